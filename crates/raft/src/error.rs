@@ -123,11 +123,3 @@ pub enum LeaderRejection {
     #[error("Raft has stopped on this node")]
     Stopped,
 }
-
-impl LeaderRejection {
-    /// Returns whether the rejected call certainly put nothing into any log.
-    #[must_use]
-    pub fn is_certain(&self) -> bool {
-        matches!(self, Self::NotLeader { .. } | Self::Retry(_))
-    }
-}

@@ -11,6 +11,12 @@
 //!     └── PeerService: call, forward ◄── Transport ◄── peer connections: append, control, snapshot, forward, admin
 //! ```
 //!
+//! | module | content |
+//! |---|---|
+//! | `protocol` | what Quorate adds to Raft, without I/O: leases, read index, failure detector, fast elections, watchdog |
+//! | `adapters` | openraft's traits, and the tasks that run the protocol over real clocks, disks and connections |
+//! | [`transport`], `wire` | connections between nodes, and their formats |
+//!
 //! Invariants:
 //! - No openraft type appears in a public signature, on the wire or on disk.
 //! - An append completes only after its fdatasync; votes and entries share one writer.
@@ -18,7 +24,7 @@
 //! - Every queue between two nodes is bounded; a slow peer slows its sender down.
 //! - Bytes from a peer never cause a panic.
 //!
-//! All tasks run on the tokio runtime that calls [`Transport::bind`] and [`Raft::start`]. Do not share it with client
+//! All tasks run on the tokio runtime that calls [`Transport::serve`] and [`Raft::start`]. Do not share it with client
 //! connections, or a busy client can delay heartbeats.
 
 mod adapters;
@@ -47,14 +53,12 @@ pub use self::{
     members::{Members, NodeInfo},
     metrics::{Leadership, Metrics, Role, SnapshotStats},
     options::RaftOptions,
-    raft::{
-        Components, Raft,
-        read_index::{LeadershipAck, Lease, LeaseRead},
-    },
+    protocol::lease::{Lease, LeaseRead},
+    raft::{Components, Raft, read_index::LeadershipAck},
     ticker::AlignedTicker,
     transport::{
         CallError, Channel, ForwardResponder, ForwardResponses, ForwardSender, Net, Peer, PeerIdentity,
-        PeerService, Secrets, TcpNet, Transport, TransportOptions,
+        PeerService, Secrets, ServiceError, TcpNet, Transport, TransportOptions,
     },
     wire::handshake::VERSION_MAX as PROTOCOL_VERSION,
     wire::membership::VERSION as MEMBERSHIP_VERSION,

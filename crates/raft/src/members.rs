@@ -47,4 +47,23 @@ impl Members {
     pub fn voter_ids(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect()
     }
+
+    /// Returns the voters of all sets, except `node`.
+    pub(crate) fn other_voters(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<> {
+        self.voter_ids().into_iter().filter(move |voter| *voter != node)
+    }
+
+    /// Returns whether these nodes are a majority of every set of voters.
+    pub(crate) fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        self.voters.iter().all(|set| set.intersection(nodes).count() > set.len() / 2)
+    }
+}
+
+#[test]
+fn a_joint_quorum_needs_a_majority_of_both_sets() {
+    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+    let mut members = Members { voters: vec![nodes(&[1, 2, 3])], ..Members::default() };
+    assert!(members.is_quorum(&nodes(&[2, 3])) && !members.is_quorum(&nodes(&[2, 4])));
+    members.voters.push(nodes(&[3, 4, 5]));
+    assert!(members.is_quorum(&nodes(&[2, 3, 4])) && !members.is_quorum(&nodes(&[2, 3])));
 }

@@ -55,8 +55,6 @@ pub struct Metrics {
     pub last_log: Option<u64>,
     /// The last entry that this node knows to be committed and has itself.
     pub committed: Option<LogId>,
-    /// The last entry that this node knows to be committed, even if it lacks it.
-    pub cluster_committed: Option<LogId>,
     /// The last applied entry. It may be durable only on other nodes so far.
     pub applied: Option<LogId>,
     /// The end of the durable prefix, in the log or in a snapshot.
@@ -106,5 +104,15 @@ impl Metrics {
         let has_room = |node: &&NodeId| !self.full_peers.contains(node);
         let can_write = |set: &BTreeSet<NodeId>| set.iter().filter(has_room).count() > set.len() / 2;
         self.disk_full || !members.voters.iter().all(can_write)
+    }
+
+    /// On the leader: returns the last entry that `node` is known to have.
+    pub(crate) fn matched(&self, node: NodeId) -> Option<LogId> {
+        *self.replication.get(&node)?
+    }
+
+    /// On the leader: returns the time since `node` last responded.
+    pub(crate) fn responded(&self, node: NodeId) -> Option<Duration> {
+        *self.since_response.get(&node)?
     }
 }

@@ -3,10 +3,16 @@
 //! It translates the node's calls for openraft, and openraft's errors for the node. Its futures are boxed so that
 //! openraft's generics are compiled once, here, and not in each crate that awaits them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use openraft::{
     Config, SnapshotPolicy,
     async_runtime::WatchReceiver as _,
@@ -25,18 +31,19 @@ use crate::{
     Error, Fault, LeaderRejection, Leadership, Members, Metrics, NodeInfo, RaftOptions, StateMachine,
     Transport,
     adapters::{
-        ORaft, Shared,
-        log::LogStore,
+        Consensus, Elections, Replication, Storage,
         machine::{Machine, MachineStore},
         network::Network,
+        now,
         service::Service,
-        tasks::{fast_election, heartbeat, missing, observe, policy, watchdog},
+        tasks::{fast_election, heartbeat, missing, observe, policy, watchdog::Watchdog},
     },
+    protocol::votes::Votes,
     raft::read_index::ReadState,
     types::{self, Data, RejectionResponder, TypeConfig},
 };
 
-pub(crate) mod membership;
+mod membership;
 pub(crate) mod read_index;
 
 /// The storage, state machine and transport that Raft runs on.
@@ -61,16 +68,15 @@ pub struct Components<M> {
 /// A cheap handle to consensus on this node, which runs until [`Raft::shutdown`].
 #[derive(Clone)]
 pub struct Raft {
-    raft: ORaft,
-    shared: Arc<Shared>,
+    raft: Arc<Consensus>,
     transport: Transport,
     leadership: watch::Receiver<Leadership>,
     members: watch::Receiver<Arc<Members>>,
     metrics: watch::Receiver<Metrics>,
     /// The highest term in which a quorum is known to have confirmed this node as its leader.
-    confirmed: Arc<watch::Sender<u64>>,
+    confirmed: Arc<AtomicU64>,
     stopped: CancellationToken,
-    reading: Arc<ReadState>,
+    reads: Arc<ReadState>,
 }
 
 impl Raft {
@@ -84,13 +90,12 @@ impl Raft {
         options: RaftOptions,
         components: Components<M>,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        let Components { log, snapshots, machine, transport, executor, peer_committed: remembered, missing } =
-            components;
+        let Components { log, snapshots, machine, transport, executor, peer_committed, missing } = components;
         let machine: Machine = Arc::new(Mutex::new(machine));
         Self::boxed(
             node,
             options,
-            Components { log, snapshots, machine, transport, executor, peer_committed: remembered, missing },
+            Components { log, snapshots, machine, transport, executor, peer_committed, missing },
         )
     }
 
@@ -104,93 +109,55 @@ impl Raft {
 
     async fn run(node: NodeId, options: RaftOptions, components: Components<Machine>) -> Result<Self, Error> {
         options.check()?;
-        let Components { log, snapshots, machine, transport, executor, peer_committed: remembered, missing } =
-            components;
+        let Components { log, snapshots, machine, transport, executor, peer_committed, missing } = components;
         repair(&log, &snapshots).await?;
         let config = config(&options)?;
-        let shared = Arc::new(Shared::new(node, options, log, snapshots, executor, remembered));
-        *shared.missing.lock() = missing.filter(|missing| Some(*missing) > shared.log.state().last);
-        let network = Network { shared: Arc::clone(&shared), transport: transport.clone() };
-        let store = LogStore(Arc::clone(&shared));
-        let mut machine = MachineStore::new(Arc::clone(&shared), machine);
+        let state = log.state();
+        let votes =
+            Votes::new(state.vote, peer_committed, missing.filter(|id| Some(*id) > state.last), now());
+        let network = Network {
+            storage: Arc::new(Storage::new(options.clone(), log, snapshots, executor)),
+            elections: Arc::new(Elections::new(options.clone(), votes)),
+            replication: Arc::new(Replication::new(node, state.last)),
+            transport: transport.clone(),
+            options,
+        };
+        let mut machine = MachineStore::new(&network.storage, &network.replication, machine);
         machine.restore().await.map_err(Error::Stopped)?;
-        let stop = CancellationToken::new();
-        let essential = transport.critical_tasks().until(&stop, &TaskTracker::new());
-        let starting = ORaft::new(node.0, Arc::new(config), network, store, machine);
-        let raft = essential.adopting(starting).await.map_err(|fatal| stopped(&shared, &fatal))?;
+        let stopped = CancellationToken::new();
+        let tasks = transport.critical_tasks().until(&stopped, &TaskTracker::new());
+        let raft = Arc::new(tasks.adopting(Consensus::start(node, config, network, machine)).await?);
 
-        let watching = fast_election::watch(raft.clone(), Arc::clone(&shared), transport.clone());
-        let until = stop.clone();
-        essential.spawn("succession", async move {
-            until.run_until_cancelled(watching).await;
-        });
-        let (leadership, leadership_watch) = watch::channel(Leadership::default());
-        let (members, members_watch) = watch::channel(Arc::default());
-        let (metrics, metrics_watch) = watch::channel(observe::current_metrics(&raft, &shared));
-        let servers = observe::publish_leadership(
+        let (ticker, stop) = (transport.ticker(), || stopped.clone());
+        let until_stopped = |work: BoxFuture<'static, ()>| stop().run_until_cancelled_owned(work).map(drop);
+        tasks.spawn(
+            "succession",
+            until_stopped(fast_election::watch(raft.clone(), transport.clone()).boxed()),
+        );
+        let (leadership_sender, leadership) = watch::channel(Leadership::default());
+        let (members_sender, members) = watch::channel(Arc::default());
+        let (metrics_sender, metrics) = watch::channel(raft.current_metrics());
+        let publish = observe::publish_leadership(
             raft.clone(),
             transport.clone(),
-            leadership,
-            members,
-            Arc::clone(&shared),
-            stop.clone(),
+            leadership_sender,
+            members_sender,
+            stop(),
         );
-        essential.spawn("leadership", servers);
-        essential.spawn("pulse", {
-            let (stop, pulse) = (
-                stop.clone(),
-                heartbeat::run(
-                    raft.clone(),
-                    Arc::clone(&shared),
-                    transport.ticker(),
-                    leadership_watch.clone(),
-                ),
-            );
-            async move {
-                stop.run_until_cancelled(pulse).await;
-            }
-        });
-        let watchdog = watchdog::Watchdog {
-            raft: raft.clone(),
-            shared: Arc::clone(&shared),
-            transport: transport.clone(),
-            members: members_watch.clone(),
-        };
-        let watching = stop.clone().run_until_cancelled_owned(watchdog.run(leadership_watch.clone()));
-        essential.spawn("watchdog", async move {
-            watching.await;
-        });
-        let metrics = observe::publish_metrics(
-            raft.clone(),
-            Arc::clone(&shared),
-            transport.ticker(),
-            metrics,
-            stop.clone(),
-        );
-        essential.spawn("metrics", metrics);
-        essential.spawn(
-            "snapshots",
-            policy::run(raft.clone(), Arc::clone(&shared), transport.ticker(), stop.clone()),
-        );
-        let resolving = missing::resolve(Arc::clone(&shared), transport.clone(), members_watch.clone());
+        tasks.spawn("leadership", publish);
+        tasks.spawn("pulse", until_stopped(heartbeat::run(raft.clone(), ticker, leadership.clone()).boxed()));
+        let watchdog =
+            Watchdog { raft: raft.clone(), transport: transport.clone(), members: members.clone() };
+        tasks.spawn("watchdog", until_stopped(watchdog.run(leadership.clone()).boxed()));
+        tasks.spawn("metrics", observe::publish_metrics(raft.clone(), ticker, metrics_sender, stop()));
+        tasks.spawn("snapshots", policy::run(raft.clone(), ticker, stop()));
         if missing.is_some() {
-            let stop = stop.clone();
-            essential.spawn_once("missing entry", async move {
-                stop.run_until_cancelled(resolving).await;
-            });
+            let resolve = missing::resolve(raft.clone(), transport.clone(), members.clone());
+            tasks.spawn_once("missing entry", until_stopped(resolve.boxed()));
         }
-        transport.set_raft(Some(Arc::new(Service::new(raft.clone(), Arc::clone(&shared)))));
-        Ok(Self {
-            raft,
-            shared,
-            transport,
-            leadership: leadership_watch,
-            members: members_watch,
-            metrics: metrics_watch,
-            confirmed: Arc::new(watch::channel(0).0),
-            stopped: stop,
-            reading: Arc::default(),
-        })
+        transport.set_raft(Some(Arc::new(Service::new(raft.clone()))));
+        let (confirmed, reads) = (Arc::default(), Arc::default());
+        Ok(Self { raft, transport, leadership, members, metrics, confirmed, stopped, reads })
     }
 
     /// Forms a new cluster of these voters. Call it on one node, or on all with the same members, once in the life of
@@ -206,16 +173,11 @@ impl Raft {
                 Ok(()) => Ok(()),
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(Error::AlreadyFormed),
                 Err(RaftError::APIError(InitializeError::NotInMembers(_))) => {
-                    Err(Error::Unsafe(format!("node {} is not among the initial members", self.shared.node)))
+                    Err(Error::Unsafe(format!("node {} is not among the initial members", self.raft.node)))
                 }
                 Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
             }
         })
-    }
-
-    /// Returns whether this node has a log or a vote.
-    pub fn is_initialized(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move { self.raft.is_initialized().await.unwrap_or(false) })
     }
 
     /// Proposes bytes on the leader, after those of all calls that have returned. Returns when openraft's core has the
@@ -232,8 +194,8 @@ impl Raft {
         rejected: impl FnOnce(LeaderRejection) + Send + 'static,
     ) -> Result<(), Error> {
         self.wait_until_confirmed().await;
-        self.shared.space.unpaused().await;
-        let (leadership, node) = (self.leadership.clone(), self.shared.node);
+        self.raft.storage.space.unpaused().await;
+        let (leadership, node) = (self.leadership.clone(), self.raft.node);
         let responder =
             RejectionResponder::new(move |why| rejected(with_leader_hint(why, &leadership, node)));
         self.raft.client_write_ff(Data(data), Some(responder)).await.map_err(|fatal| self.stopped(&fatal))
@@ -243,20 +205,16 @@ impl Raft {
     /// proposals.
     async fn wait_until_confirmed(&self) {
         let Leadership { term, leader_is_me, .. } = *self.leadership.borrow();
-        if !leader_is_me || *self.confirmed.borrow() >= term {
+        if !leader_is_me || self.confirmed.load(Relaxed) >= term {
             return;
         }
         let mut reports = self.raft.data_metrics();
-        let deadline = Instant::now() + self.shared.options.election_max;
+        let deadline = Instant::now() + self.raft.options.election_max;
         loop {
             // A single voter needs no confirmation.
-            let is_alone = self.members.borrow().voters.iter().all(|set| set.iter().eq([&self.shared.node]));
+            let is_alone = self.members.borrow().voters.iter().all(|set| set.iter().eq([&self.raft.node]));
             if is_alone || reports.borrow_and_update().last_quorum_acked.is_some() {
-                self.confirmed.send_if_modified(|known| {
-                    let is_new = *known < term;
-                    *known = term.max(*known);
-                    is_new
-                });
+                self.confirmed.fetch_max(term, Relaxed);
                 return;
             }
             let changed = timeout_at(deadline, reports.changed()).await;
@@ -270,7 +228,7 @@ impl Raft {
     /// On the leader: for a short time, sends this follower each commit index immediately, because its clients are
     /// waiting. Cheap enough to call for every message of a follower.
     pub fn notify_commit_eagerly(&self, follower: NodeId) {
-        self.shared.commit_notices.notify_eagerly(follower);
+        self.raft.replication.commit_notices.notify_eagerly(follower);
     }
 
     /// Subscribes to leadership changes.
@@ -294,7 +252,7 @@ impl Raft {
     /// Returns the current metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
-        observe::current_metrics(&self.raft, &self.shared)
+        self.raft.current_metrics()
     }
 
     /// Subscribes to [`Self::metrics`], which it follows with a short delay.
@@ -307,35 +265,35 @@ impl Raft {
     /// node voted for it.
     #[must_use]
     pub fn last_vote_of(&self, node: NodeId) -> Option<LeaderId> {
-        let granted = self.shared.granted.lock().get(&node).copied();
-        let own = self.shared.log.state().vote.map(|vote| vote.leader);
+        let granted = self.raft.elections.granted.lock().get(&node).copied();
+        let own = self.raft.storage.log.state().vote.map(|vote| vote.leader);
         granted.max(own.filter(|own| own.node == node.0))
     }
 
     /// Returns the last entry known to be committed. Every future leader has it.
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
-        *self.shared.committed.lock()
+        self.raft.replication.committed()
     }
 
     /// The entry that this node may have lost with a corrupt record. Until it has it, it votes for no node that lacks it.
     #[must_use]
     pub fn missing_entry(&self) -> Option<LogId> {
-        *self.shared.missing.lock()
+        self.raft.elections.votes.lock().missing()
     }
 
     /// Returns the index at which the durable prefix of the log ends. Entries that are not applied may still be
     /// replaced.
     #[must_use]
     pub fn durable(&self) -> u64 {
-        self.shared.log.state().durable.map_or(0, |id| id.index)
+        self.raft.storage.log.state().durable.map_or(0, |id| id.index)
     }
 
     /// Waits until an applied entry is durable on this node, or Raft has stopped.
     pub async fn wait_durable(&self, index: u64) {
         let waiting = async {
             loop {
-                let written = self.shared.written.notified();
+                let written = self.raft.storage.written.notified();
                 if self.durable() >= index {
                     return;
                 }
@@ -351,7 +309,7 @@ impl Raft {
     /// [`Error::Stopped`].
     pub fn elect(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            self.shared.embargo_over().await;
+            self.raft.elections.embargo_over().await;
             self.raft.trigger().elect(true).await.map_err(|fatal| self.stopped(&fatal))
         })
     }
@@ -363,12 +321,12 @@ impl Raft {
     pub fn snapshot(&self) -> BoxFuture<'_, Result<LogId, Error>> {
         Box::pin(async move {
             // The metrics may lag behind replies that the state machine has already sent.
-            let applied = self.metrics().applied.max(*self.shared.committed.lock());
+            let applied = self.metrics().applied.max(self.raft.replication.committed());
             let Some(applied) = applied else {
                 return Err(Error::Unavailable("no entry has been applied yet".to_owned()));
             };
-            let limit = self.shared.options.snapshot_install_timeout;
-            let mut failures = self.shared.snapshot_failed.subscribe();
+            let limit = self.raft.options.snapshot_install_timeout;
+            let mut failures = self.raft.storage.snapshot_failed.subscribe();
             failures.mark_unchanged();
             let mut reports = self.raft.data_metrics();
             let written = async {
@@ -411,7 +369,7 @@ impl Raft {
     }
 
     fn stopped(&self, fatal: &Fatal<TypeConfig>) -> Error {
-        stopped(&self.shared, fatal)
+        Error::Stopped(self.raft.storage.cause_of(fatal))
     }
 }
 
@@ -429,10 +387,6 @@ fn with_leader_hint(
     }
 }
 
-fn stopped(shared: &Shared, fatal: &Fatal<TypeConfig>) -> Error {
-    Error::Stopped(shared.fault.lock().clone().unwrap_or_else(|| Fault::new(fatal.to_string())))
-}
-
 /// Finishes a snapshot install that a crash interrupted, by dropping log entries that conflict with the snapshot. The
 /// snapshot holds only committed entries, so the conflicting ones were never committed.
 async fn repair(log: &Log, snapshots: &SnapshotStore) -> Result<(), Error> {
@@ -448,11 +402,7 @@ async fn repair(log: &Log, snapshots: &SnapshotStore) -> Result<(), Error> {
         log.purge(snapshot, move |result| {
             let _ = sender.send(result.map_err(Fault::new));
         });
-        match done.await {
-            Ok(Ok(())) => {}
-            Ok(Err(fault)) => return Err(Error::Stopped(fault)),
-            Err(_) => return Err(Error::Stopped(Fault::new("the log is closed"))),
-        }
+        done.await.unwrap_or_else(|_| Err(Fault::new("the log is closed"))).map_err(Error::Stopped)?;
     }
     Ok(())
 }

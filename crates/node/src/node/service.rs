@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate_raft::{Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService};
+use quorate_raft::{
+    Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService, ServiceError,
+};
 use tokio::sync::oneshot;
 
 use crate::cluster::addresses;
@@ -37,9 +39,9 @@ impl PeerService for Service {
         _channel: Channel,
         kind: u8,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, ServiceError>> {
         let Some(node) = self.node.upgrade() else {
-            return async { Err("the node is stopping".to_owned()) }.boxed();
+            return async { Err("the node is stopping".into()) }.boxed();
         };
         async move {
             match kind {
@@ -56,7 +58,7 @@ impl PeerService for Service {
                     }
                     let wants_lease = kind == LEASE && requester.is_some();
                     let answer = running.source.serve(requester, wants_lease).await;
-                    let (barrier, lease) = answer.map_err(|refused| refused.to_string())?;
+                    let (barrier, lease) = answer?;
                     Ok(match kind {
                         LEASE => encode_lease(barrier, lease),
                         _ => Bytes::copy_from_slice(&barrier.encode()),
@@ -109,8 +111,8 @@ impl PeerService for Service {
                     let number = rules::number_of(node.peers.transport().identity().node);
                     Ok(node.context.list_clients_for_peer(number, &body).into())
                 }
-                CLIENT_OPS => remote_clients::handle_requests(&Node { inner: node }, &body).await,
-                kind => Err(format!("unknown message kind {kind}")),
+                CLIENT_OPS => Ok(remote_clients::handle_requests(&Node { inner: node }, &body).await?),
+                kind => Err(format!("unknown message kind {kind}").into()),
             }
         }
         .boxed()
@@ -150,8 +152,8 @@ impl Drop for RejectionReply {
     }
 }
 
-fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    parse(body).map_err(|_| "the message is malformed".to_owned())
+fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ServiceError> {
+    parse(body).map_err(|_| "the message is malformed".into())
 }
 
 fn ping(node: &Inner, requester: NodeId, body: &[u8]) -> Bytes {
@@ -169,7 +171,7 @@ fn ping(node: &Inner, requester: NodeId, body: &[u8]) -> Bytes {
 }
 
 /// Replies once this node has applied and fsynced the index, or after a timeout.
-async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
+async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     let index = decode_u64(body).ok_or("the message is malformed")?;
     let running = node.running.get().ok_or("the node is starting")?;
     // On timeout, report the progress so far.
@@ -201,7 +203,7 @@ async fn discovered(node: &Inner) -> Discovered {
     Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone() }
 }
 
-async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
+async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     let form: Form = read(body)?;
     let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
     let mine = node.peers.transport().identity().cluster;
@@ -209,7 +211,7 @@ async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
         return if mine == cluster_id {
             Ok(json(&()))
         } else {
-            Err(format!("this node already belongs to cluster {mine:032x}"))
+            Err(format!("this node already belongs to cluster {mine:032x}").into())
         };
     }
     let (durable, made_durable) = oneshot::channel();
@@ -218,7 +220,7 @@ async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
     Ok(json(&()))
 }
 
-async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, String> {
+async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, ServiceError> {
     let join: Join = read(body)?;
     let running = node.running.get().ok_or("the node is starting")?;
     // A joining node has no identity: whatever it had under a former id is lost.

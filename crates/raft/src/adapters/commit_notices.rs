@@ -24,7 +24,7 @@ pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(2);
 const EAGER_DURATION: Duration = Duration::from_millis(100);
 
 /// Decides when each replication stream polls openraft for its next message.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CommitNotices(Mutex<State>);
 
 #[derive(Debug, Default)]

@@ -43,6 +43,7 @@ const DEFERRED_MAX: usize = 16;
 const EAGER_COMPLETIONS: usize = 64;
 
 /// The fsync completions that openraft has not seen yet.
+#[derive(Default)]
 pub(crate) struct Completions {
     node: NodeId,
     state: Mutex<State>,
@@ -51,6 +52,9 @@ pub(crate) struct Completions {
     /// Whether a commit needs acknowledgements from other nodes.
     needs_others: AtomicBool,
 }
+
+/// Proof of a call to [`Completions::deliver_eagerly`]. [`super::Consensus`] demands it where openraft waits for its log.
+pub(crate) struct Delivered(());
 
 #[derive(Default)]
 struct State {
@@ -64,18 +68,17 @@ struct State {
 
 impl Completions {
     pub(crate) fn new(node: NodeId) -> Self {
-        let (state, stream) = (Mutex::default(), Mutex::default());
-        Self { node, state, stream, needs_others: AtomicBool::new(false) }
+        Self { node, ..Self::default() }
     }
 
     /// Handles the fsync of entries up to `last`: responds to the leader, and defers or delivers the completion.
     pub(crate) fn synced(&self, last: LogId, vote: Option<Vote>, completion: IOFlushed<TypeConfig>) {
         let stream = self.stream.lock().clone();
-        let is_answered = stream.is_some_and(|stream| stream.durable(last, vote));
+        let has_responded = stream.is_some_and(|stream| stream.durable(last, vote));
         let is_own = last.leader.node == self.node.0 && vote.is_some_and(|vote| vote.leader == last.leader);
         let needs_others = is_own && self.needs_others.load(Ordering::Acquire);
         let mut state = self.state.lock();
-        let may_wait = is_answered || needs_others && state.acknowledged < last.index;
+        let may_wait = has_responded || needs_others && state.acknowledged < last.index;
         if may_wait && state.eager == 0 && state.count < DEFERRED_MAX {
             state.deferred = Some(completion);
             state.count += 1;
@@ -93,18 +96,20 @@ impl Completions {
     }
 
     /// Delivers the deferred completion and the next ones, because openraft is about to wait for durability.
-    pub(crate) fn deliver_eagerly(&self) {
+    pub(crate) fn deliver_eagerly(&self) -> Delivered {
         self.release(|state| state.eager = EAGER_COMPLETIONS);
+        Delivered(())
     }
 
-    fn release(&self, note: impl FnOnce(&mut State)) {
+    fn release(&self, update: impl FnOnce(&mut State)) {
         let mut state = self.state.lock();
-        note(&mut state);
+        update(&mut state);
+        assert_eq!(state.deferred.is_some(), state.count > 0, "deferred completions are counted");
         state.count = 0;
-        let held = state.deferred.take();
+        let deferred = state.deferred.take();
         drop(state);
-        if let Some(held) = held {
-            held.io_completed(Ok(()));
+        if let Some(deferred) = deferred {
+            deferred.io_completed(Ok(()));
         }
     }
 
@@ -118,13 +123,13 @@ impl Completions {
     /// Sends the deferred response, if there is one.
     pub(crate) fn flush_responses(&self) {
         if let Some(stream) = &*self.stream.lock() {
-            stream.answers.flush();
+            stream.responder.flush();
         }
     }
 
     /// Starts a new AppendEntries stream, which replaces the previous one.
-    pub(crate) fn start_stream(&self, answers: AppendResponder) -> Arc<PendingAppends> {
-        let stream = Arc::new(PendingAppends { answers, queue: Mutex::default() });
+    pub(crate) fn start_stream(&self, responder: AppendResponder) -> Arc<PendingAppends> {
+        let stream = Arc::new(PendingAppends { responder, queue: Mutex::default() });
         *self.stream.lock() = Some(Arc::clone(&stream));
         stream
     }
@@ -132,7 +137,7 @@ impl Completions {
 
 /// The messages of one AppendEntries stream that have no response yet.
 pub(crate) struct PendingAppends {
-    answers: AppendResponder,
+    responder: AppendResponder,
     queue: Mutex<Queue>,
 }
 
@@ -188,9 +193,9 @@ impl PendingAppends {
         let answer = message::encode_append_response(result, disk_full);
         match result {
             Ok(Some(has)) if queue.acknowledged.replace(*has) == Some(*has) && !disk_full => {
-                self.answers.send_later(id, answer);
+                self.responder.send_later(id, answer);
             }
-            _ => self.answers.send(id, answer),
+            _ => self.responder.send(id, answer),
         }
     }
 }
@@ -222,9 +227,9 @@ mod tests {
     /// Completes entries of `leader` up to `index`, with a durable vote for `voted`. Returns whether openraft is
     /// notified.
     fn is_delivered(completions: &Completions, leader: u64, index: u64, voted: u64) -> bool {
-        let (sender, mut told) = Channels::channel::<Result<(), io::Error>>();
+        let (sender, mut delivered) = Channels::channel::<Result<(), io::Error>>();
         completions.synced(id(leader, index), Some(vote(voted)), IOFlushed::signal(sender));
-        told.try_recv().is_ok()
+        delivered.try_recv().is_ok()
     }
 
     async fn answer(reader: &mut FrameReader<DuplexStream>) -> (u64, Option<u64>) {
@@ -279,13 +284,13 @@ mod tests {
         let completions = Completions::new(ME);
         assert!(is_delivered(&completions, 1, 5, 1), "it is alone");
         completions.needs_others.store(true, Ordering::Release);
-        let (sender, mut told) = Channels::channel();
+        let (sender, mut delivered) = Channels::channel();
         completions.synced(id(1, 6), Some(vote(1)), IOFlushed::signal(sender));
-        assert!(told.try_recv().is_err());
+        assert!(delivered.try_recv().is_err());
         completions.acknowledged(7);
-        assert!(told.try_recv().is_ok());
+        assert!(delivered.try_recv().is_ok());
         assert!(is_delivered(&completions, 1, 7, 1), "the answer was there before");
-        let is_told = (8..100).map(|index| is_delivered(&completions, 1, index, 1));
-        assert_eq!(is_told.take_while(|is_told| !is_told).count(), DEFERRED_MAX);
+        let is_delivered = (8..100).map(|index| is_delivered(&completions, 1, index, 1));
+        assert_eq!(is_delivered.take_while(|is_delivered| !is_delivered).count(), DEFERRED_MAX);
     }
 }

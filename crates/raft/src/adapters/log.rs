@@ -27,9 +27,12 @@ use openraft::{
 };
 use quorate_mutations::Mutation;
 use quorate_storage::Entry;
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep_until},
+};
 
-use super::Shared;
+use super::{Elections, Replication, Storage};
 use crate::{
     Fault,
     types::{self, OEntry, OLogId, OVote, TypeConfig},
@@ -42,36 +45,30 @@ const APPLY_ENTRIES_MAX: u64 = 4096;
 
 /// The log as openraft sees it; clones serve as its readers.
 #[derive(Clone)]
-pub(crate) struct LogStore(pub(crate) Arc<Shared>);
-
-fn failed(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    io::Error::other(error)
+pub(crate) struct LogStore {
+    pub(super) storage: Arc<Storage>,
+    pub(super) elections: Arc<Elections>,
+    pub(super) replication: Arc<Replication>,
 }
 
-/// Records the error for the metrics, and wraps it for openraft.
-fn faulted(shared: &Shared, error: &Arc<quorate_storage::Error>) -> io::Error {
-    shared.fault(Fault::new(Arc::clone(error)));
-    io::Error::other(Arc::clone(error))
+fn bounded(range: impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end.max(start)
 }
 
 impl LogStore {
-    fn range(&self, range: impl RangeBounds<u64>) -> Range<u64> {
-        let start = match range.start_bound() {
-            Bound::Included(start) => *start,
-            Bound::Excluded(before) => before.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(last) => last.saturating_add(1),
-            Bound::Excluded(end) => *end,
-            Bound::Unbounded => u64::MAX,
-        };
-        start..end.max(start)
-    }
-
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<OEntry>> {
-        let entries = self.0.log.read(range, bytes_max).map_err(failed)?;
-        entries.into_iter().map(|entry| types::o_entry(entry).map_err(failed)).collect()
+        let entries = self.storage.log.read(range, bytes_max).map_err(io::Error::other)?;
+        entries.into_iter().map(|entry| types::o_entry(entry).map_err(io::Error::other)).collect()
     }
 }
 
@@ -80,11 +77,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.read(self.range(range), usize::MAX)
+        self.read(bounded(range), usize::MAX)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<OEntry>, io::Error> {
-        self.read(start..end, self.0.options.append_bytes_max)
+        self.read(start..end, self.storage.options.append_bytes_max)
     }
 
     /// Reads entries to apply in bounded steps, however far behind the state machine is.
@@ -95,7 +92,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let range = self.range(range);
+        let range = bounded(range);
         let reader = self.clone();
         stream::unfold((reader, range), |(reader, mut range)| async move {
             if range.is_empty() {
@@ -120,7 +117,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<OVote>, io::Error> {
-        Ok(self.0.log.state().vote.map(types::o_vote))
+        Ok(self.storage.log.state().vote.map(types::o_vote))
     }
 }
 
@@ -128,7 +125,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let state = self.0.log.state();
+        let state = self.storage.log.state();
         Ok(LogState {
             last_purged_log_id: state.purged.map(types::o_log_id),
             last_log_id: state.last.map(types::o_log_id),
@@ -141,43 +138,38 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &OVote) -> Result<(), io::Error> {
         let vote = types::vote(vote);
-        self.0.completions.deliver_eagerly();
-        // From here on this node makes no more lease promises to its previous leader.
-        self.0.votes.lock().submitted = Some(vote);
+        self.replication.completions.deliver_eagerly();
+        let embargo_end = self.elections.votes.lock().submit(vote);
         if Mutation::VoteUnsaved.is_on() {
-            self.0.votes.lock().durable = Some(vote);
+            self.elections.votes.lock().synced(vote);
             return Ok(());
         }
-        self.0.election_backoff.saving();
-        if !vote.committed {
-            self.0.embargo_over().await;
+        self.elections.backoff.lock().saving();
+        // Every vote passes through here, so this wait is what makes leases safe (`protocol::lease`).
+        if let Some(end) = embargo_end {
+            sleep_until(end.into()).await;
         }
         let (sender, saved) = oneshot::channel();
         let began = Instant::now();
-        self.0.log.save_vote(vote, move |result| {
+        self.storage.log.save_vote(vote, move |result| {
             let _ = sender.send(result);
         });
-        match saved.await {
-            Ok(Ok(())) => {
-                self.0.votes.lock().durable = Some(vote);
-                self.0.election_backoff.saved(vote, began.elapsed(), &self.0.options);
-                self.0.written.notify_waiters();
-                Ok(())
-            }
-            Ok(Err(error)) => Err(faulted(&self.0, &error)),
-            Err(_) => Err(io::Error::other("the log was closed")),
-        }
+        let saved = saved.await.map_err(|_| io::Error::other("the log was closed"))?;
+        saved.map_err(|error| self.storage.fail(Fault::new(error)))?;
+        self.elections.vote_synced(vote, began.elapsed());
+        self.storage.written.notify_waiters();
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<OLogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
-            self.0.log.save_committed(types::log_id(&committed));
+            self.storage.log.save_committed(types::log_id(&committed));
         }
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<OLogId>, io::Error> {
-        Ok(self.0.log.state().committed.map(types::o_log_id))
+        Ok(self.storage.log.state().committed.map(types::o_log_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -188,57 +180,60 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries: Vec<Entry> = entries.into_iter().map(types::stored_entry).collect();
         if entries.iter().any(types::is_membership) {
             // The new membership decides whose acknowledgements the next entries need.
-            self.0.completions.set_needs_others(false);
+            self.replication.completions.set_needs_others(false);
         }
-        self.0.space.appended(entries.iter().map(|entry| entry.bytes() as u64).sum());
+        self.storage.space.appended(entries.iter().map(|entry| entry.bytes() as u64).sum());
         let last = entries.last().map(|entry| entry.id);
         if let Some(last) = last {
             // Must precede the acknowledgement: a lease read on this node waits for every entry that it has received.
-            self.0.commit_notices.appended(last.index);
+            self.replication.commit_notices.appended(last.index);
         }
-        let shared = Arc::clone(&self.0);
+        let Self { storage, elections, replication } = self.clone();
         if Mutation::ConfirmedEarly.is_on() {
             callback.io_completed(Ok(()));
-            self.0.log.append(entries, |_| {});
+            self.storage.log.append(entries, |_| {});
             return Ok(());
         }
-        self.0.log.append(entries, move |result| {
+        self.storage.log.append(entries, move |result| {
             match (result, last) {
-                (Ok(()), Some(last)) => shared.completions.synced(last, shared.durable_vote(), callback),
-                (result, _) => callback.io_completed(result.map_err(|error| faulted(&shared, &error))),
+                (Ok(()), Some(last)) => {
+                    replication.completions.synced(last, elections.settled_vote(), callback)
+                }
+                (result, _) => callback.io_completed(result.map_err(|error| storage.fail(Fault::new(error)))),
             }
-            shared.written.notify_waiters();
+            storage.written.notify_waiters();
         });
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<OLogId>) -> Result<(), io::Error> {
-        self.0.completions.deliver_eagerly();
+        self.replication.completions.deliver_eagerly();
         if Mutation::ConflictKept.is_on() {
             return Ok(());
         }
         let last = last.as_ref().map(types::log_id);
-        self.0.commit_notices.appended(last.map_or(0, |id| id.index));
-        let shared = Arc::clone(&self.0);
-        self.0.log.truncate_after(last, move |result| {
+        self.replication.commit_notices.appended(last.map_or(0, |id| id.index));
+        let storage = Arc::clone(&self.storage);
+        self.storage.log.truncate_after(last, move |result| {
             if let Err(error) = result {
-                shared.fault(Fault::new(error));
+                storage.fail(Fault::new(error));
             }
         });
         Ok(())
     }
 
     async fn purge(&mut self, upto: OLogId) -> Result<(), io::Error> {
-        let shared = Arc::clone(&self.0);
-        self.0.space.pending_purges.fetch_add(1, Relaxed);
-        self.0.log.purge(types::log_id(&upto), move |result| {
-            shared.space.pending_purges.fetch_sub(1, Relaxed);
+        let storage = Arc::clone(&self.storage);
+        self.storage.space.pending_purges.fetch_add(1, Relaxed);
+        self.storage.log.purge(types::log_id(&upto), move |result| {
+            let pending = storage.space.pending_purges.fetch_sub(1, Relaxed);
+            assert!(pending > 0, "a purge completes once");
             if let Err(error) = result {
-                shared.fault(Fault::new(error));
+                storage.fail(Fault::new(error));
             }
         });
         // The snapshot has made entries durable that were waiting for disk space.
-        self.0.written.notify_waiters();
+        self.storage.written.notify_waiters();
         Ok(())
     }
 }
@@ -246,10 +241,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 /// Waits until an entry that openraft has acknowledged to a leader is durable. `overtaking_votes` is the log's count from
 /// when the leader's stream began. False if a vote has overtaken appends since: they may be replaced before they are
 /// written, so the stream must end without a reply.
-pub(crate) async fn may_acknowledge(shared: &Shared, entry: Option<OLogId>, overtaking_votes: u64) -> bool {
+pub(crate) async fn may_acknowledge(storage: &Storage, entry: Option<OLogId>, overtaking_votes: u64) -> bool {
     loop {
-        let written = shared.written.notified();
-        let log = shared.log.state();
+        let written = storage.written.notified();
+        let log = storage.log.state();
         if log.overtaking_votes != overtaking_votes {
             return false;
         }

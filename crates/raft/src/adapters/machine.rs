@@ -16,7 +16,7 @@ use quorate_mutations::Mutation;
 use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore};
 use tokio::time::Instant;
 
-use super::{Shared, blocking, runtime};
+use super::{Replication, Storage, blocking, runtime};
 use crate::{
     Capture, Committed, Fault, Members, Payload, StateMachine,
     types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
@@ -40,7 +40,8 @@ pub(crate) type Machine = Arc<Mutex<dyn StateMachine>>;
 
 /// The state machine as openraft sees it.
 pub(crate) struct MachineStore {
-    shared: Arc<Shared>,
+    storage: Arc<Storage>,
+    replication: Arc<Replication>,
     machine: Machine,
     applied: Option<OLogId>,
     membership: OStoredMembership,
@@ -49,13 +50,10 @@ pub(crate) struct MachineStore {
 }
 
 impl MachineStore {
-    pub(crate) fn new(shared: Arc<Shared>, machine: Machine) -> Self {
-        Self { shared, machine, applied: None, membership: OStoredMembership::default(), rejects_gaps: true }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn shared(&self) -> Arc<Shared> {
-        Arc::clone(&self.shared)
+    pub(crate) fn new(storage: &Arc<Storage>, replication: &Arc<Replication>, machine: Machine) -> Self {
+        let (storage, replication, membership) =
+            (storage.clone(), replication.clone(), OStoredMembership::default());
+        Self { storage, replication, machine, applied: None, membership, rejects_gaps: true }
     }
 
     /// Advances the applied position. Fails on a gap, because skipping an entry would make this node diverge.
@@ -79,21 +77,21 @@ impl MachineStore {
     /// # Errors
     /// Corruption, or a fault of the machine.
     pub(crate) async fn restore(&mut self) -> Result<(), Fault> {
-        let shared = Arc::clone(&self.shared);
-        let fault = |error: io::Error| shared.fault.lock().clone().unwrap_or_else(|| Fault::new(error));
-        if let Some(reader) = shared.snapshots.latest().map_err(Fault::new)? {
+        let storage = Arc::clone(&self.storage);
+        let fault = |error: io::Error| storage.fault.lock().clone().unwrap_or_else(|| Fault::new(error));
+        if let Some(reader) = storage.snapshots.latest().map_err(Fault::new)? {
             let Snapshot { meta, snapshot } = open_snapshot(reader).map_err(fault)?;
             if meta.last_log_id.is_some() {
                 self.install_snapshot(&meta, snapshot).await.map_err(fault)?;
             }
         }
-        let end = shared.log.state().committed.map_or(0, |committed| committed.index + 1);
+        let end = storage.log.state().committed.map_or(0, |committed| committed.index + 1);
         loop {
             let next = self.applied.map_or(0, |applied| applied.index + 1);
             if next >= end {
                 return Ok(());
             }
-            let entries = shared
+            let entries = storage
                 .log
                 .read(next..end.min(next + REPLAY_ENTRIES_MAX), CHUNK_BYTES_MAX)
                 .map_err(Fault::new)?;
@@ -109,18 +107,13 @@ impl MachineStore {
         }
     }
 
-    /// Records the fault for the metrics, and wraps it for openraft.
-    fn fault(&self, fault: Fault) -> io::Error {
-        self.shared.fault(fault.clone());
-        io::Error::other(fault)
-    }
-
     fn builder(&mut self) -> SnapshotBuilder {
         let capture = self.applied.is_some().then(|| self.machine.lock().capture());
         SnapshotBuilder {
-            shared: Arc::clone(&self.shared),
+            storage: Arc::clone(&self.storage),
+            replication: Arc::clone(&self.replication),
             capture: Mutex::new(capture),
-            apply_time: self.shared.replay.lock().total(),
+            apply_time: self.storage.replay.lock().total(),
             last: self.applied,
             membership: self.membership.clone(),
         }
@@ -139,7 +132,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        if self.shared.commit_notices.has_eager_follower() {
+        if self.replication.commit_notices.has_eager_follower() {
             // Let the commit notice go out first, so that leader and follower apply in parallel.
             yield_to_ready_tasks().await;
         }
@@ -150,11 +143,11 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
             for item in std::iter::once(first).chain(ready).take(CHUNK_ENTRIES_MAX) {
                 let (entry, responder) =
-                    item.inspect_err(|error| self.shared.fault(Fault::new(error.to_string())))?;
+                    item.map_err(|error| self.storage.fail(Fault::new(error.to_string())))?;
                 if let EntryPayload::Normal(Data(data)) = &entry.payload {
                     bytes += data.len();
                 }
-                committed.push(self.advance(entry).map_err(|fault| self.fault(fault))?);
+                committed.push(self.advance(entry).map_err(|fault| self.storage.fail(fault))?);
                 responders.extend(responder);
                 if bytes >= CHUNK_BYTES_MAX {
                     break;
@@ -162,12 +155,12 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             }
             is_all_data &= committed.iter().all(|entry| matches!(entry.payload, Payload::Data(_)));
             let last = committed.last().map(|entry| entry.id);
-            self.shared.record_committed(last);
+            self.replication.record_committed(last);
             let started = Instant::now();
             let applied = self.machine.lock().apply(committed);
-            applied.map_err(|fault| self.fault(fault))?;
-            self.shared.replay.lock().applied(started.elapsed());
-            *self.shared.applied.lock() = last;
+            applied.map_err(|fault| self.storage.fail(fault))?;
+            self.storage.replay.lock().applied(started.elapsed());
+            *self.storage.applied.lock() = last;
             for responder in responders {
                 responder.send(());
             }
@@ -194,18 +187,18 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot to install is empty"));
         };
         // After a restart, a peer may query the commit index before anything but this snapshot is applied.
-        self.shared.record_committed(Some(types::log_id(&last)));
+        self.replication.record_committed(Some(types::log_id(&last)));
         let members = types::members(meta.last_membership.membership());
         let machine = Arc::clone(&self.machine);
-        let store = self.shared.snapshots.clone();
+        let store = self.storage.snapshots.clone();
         let install = move || {
             adopt(&store, &reader).map_err(Fault::new)?;
             install(&machine, types::log_id(&last), &members, reader)
         };
-        blocking(self.shared.executor, install).await.map_err(|fault| self.fault(fault))?;
+        blocking(self.storage.executor, install).await.map_err(|fault| self.storage.fail(fault))?;
         self.applied = Some(last);
         self.membership = meta.last_membership.clone();
-        let mut replay = self.shared.replay.lock();
+        let mut replay = self.storage.replay.lock();
         let so_far = replay.total();
         replay.covered(so_far, Duration::ZERO);
         drop(replay);
@@ -214,7 +207,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<OSnapshot>, io::Error> {
-        let reader = self.shared.snapshots.latest().map_err(io::Error::other)?;
+        let reader = self.storage.snapshots.latest().map_err(io::Error::other)?;
         reader.map(open_snapshot).transpose()
     }
 }
@@ -301,7 +294,8 @@ fn meta_of(info: &SnapshotInfo) -> Result<OSnapshotMeta, io::Error> {
 
 /// Writes one capture to the store.
 pub(crate) struct SnapshotBuilder {
-    shared: Arc<Shared>,
+    storage: Arc<Storage>,
+    replication: Arc<Replication>,
     /// The lock only makes it `Sync`, as openraft requires.
     capture: Mutex<Option<Box<dyn Capture>>>,
     /// Total apply time up to this capture.
@@ -319,36 +313,32 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let members = types::members(self.membership.membership());
         let membership =
             membership::encode_stored(self.membership.log_id().as_ref().map(types::log_id), &members);
-        let shared = Arc::clone(&self.shared);
-        self.shared.snapshot_stats.lock().is_running = true;
+        let (storage, replication) = (Arc::clone(&self.storage), Arc::clone(&self.replication));
+        self.storage.snapshot_stats.lock().is_running = true;
         let started = Instant::now();
-        let write = move || write(&shared, capture, last, membership);
-        let written = blocking(self.shared.executor, write).await;
+        let write = move || write(&storage, &replication, capture, last, membership);
+        let written = blocking(self.storage.executor, write).await;
         {
-            let mut figures = self.shared.snapshot_stats.lock();
-            figures.is_running = false;
-            figures.has_failed = written.is_err();
-            figures.written += u64::from(written.is_ok());
+            let mut stats = self.storage.snapshot_stats.lock();
+            stats.is_running = false;
+            stats.has_failed = written.is_err();
+            stats.written += u64::from(written.is_ok());
         }
         match written {
             Ok(reader) => {
-                self.shared.replay.lock().covered(self.apply_time, started.elapsed());
+                self.storage.replay.lock().covered(self.apply_time, started.elapsed());
                 open_snapshot(reader)
             }
             Err(error) if error.kind() == ErrorKind::DiskFull => {
                 // Not a fault: the log still has everything. openraft ignores a snapshot older than its current one.
                 tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir or grow its volume");
-                self.shared.snapshot_failed.send_modify(|(count, reason)| {
+                self.storage.snapshot_failed.send_modify(|(count, reason)| {
                     *count += 1;
                     *reason = error.to_string();
                 });
                 Ok(empty_snapshot())
             }
-            Err(error) => {
-                let fault = Fault::new(error);
-                self.shared.fault(fault.clone());
-                Err(io::Error::other(fault))
-            }
+            Err(error) => Err(self.storage.fail(Fault::new(error))),
         }
     }
 }
@@ -358,22 +348,23 @@ fn empty_snapshot() -> OSnapshot {
 }
 
 fn write(
-    shared: &Shared,
+    storage: &Storage,
+    replication: &Replication,
     mut capture: Box<dyn Capture>,
     last: Option<quorate_storage::LogId>,
     membership: Vec<u8>,
 ) -> Result<SnapshotReader, quorate_storage::Error> {
-    let mut writer = shared.snapshots.create()?;
+    let mut writer = storage.snapshots.create()?;
     while let Some(block) = capture.next_block() {
         writer.write_block(&block)?;
     }
-    let agreed_ms = capture.cluster_time_ms();
+    let cluster_time_ms = capture.cluster_time_ms();
     // The capture holds memory that the state machine has since replaced.
     drop(capture);
-    let last = if Mutation::SnapshotAhead.is_on() { *shared.committed.lock() } else { last };
-    let info = writer.finish(last, membership.into(), agreed_ms)?;
-    let reader = shared.snapshots.open_snapshot(&info.id)?;
-    shared.snapshots.delete_older(shared.options.snapshots_kept)?;
+    let last = if Mutation::SnapshotAhead.is_on() { replication.committed() } else { last };
+    let info = writer.finish(last, membership.into(), cluster_time_ms)?;
+    let reader = storage.snapshots.open_snapshot(&info.id)?;
+    storage.snapshots.delete_older(storage.options.snapshots_kept)?;
     tracing::info!(id = %info.id, bytes = info.file_bytes, "snapshot written");
     Ok(reader)
 }

@@ -26,13 +26,14 @@ use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Shared, commit_notices, heartbeat,
+    Elections, Replication, Storage, commit_notices, heartbeat,
     machine::{OSnapshot, SnapshotFile},
     outflow::{Activity, InFlight},
     runtime, snapshot_transfer,
 };
 use crate::{
-    CallError, Channel, Error, NodeInfo, Transport,
+    CallError, Channel, Error, NodeInfo, RaftOptions, Transport,
+    protocol::heartbeat::RoundTrips,
     transport::Link,
     types::{self, OVote, TypeConfig},
     wire::{
@@ -53,8 +54,12 @@ const CORE_MESSAGES_PER_RESPONSE: u8 = 2;
 type RpcError = RPCError<TypeConfig>;
 
 /// Creates openraft's clients.
+#[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) options: RaftOptions,
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) elections: Arc<Elections>,
+    pub(crate) replication: Arc<Replication>,
     pub(crate) transport: Transport,
 }
 
@@ -65,12 +70,11 @@ impl Network {
             self.transport.set_member(target, info);
         }
         Client {
-            shared: Arc::clone(&self.shared),
-            transport: self.transport.clone(),
+            network: self.clone(),
             target,
             is_heartbeat,
-            activity: self.shared.outflow.to(target),
-            round_trips: heartbeat::RoundTrips::default(),
+            activity: self.replication.outflow.to(target),
+            round_trips: RoundTrips::default(),
             appending: None,
             streams: 0,
         }
@@ -91,12 +95,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// openraft's client for one peer.
 pub(crate) struct Client {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) transport: Transport,
+    pub(crate) network: Network,
     pub(crate) target: NodeId,
     is_heartbeat: bool,
     activity: Arc<Activity>,
-    round_trips: heartbeat::RoundTrips,
+    round_trips: RoundTrips,
     /// The append connection, kept between streams.
     appending: Option<(Link, mpsc::Receiver<Received>)>,
     streams: u32,
@@ -118,18 +121,23 @@ fn format_error(error: Error) -> RpcError {
 
 impl Client {
     async fn control(&self, kind: u8, body: Bytes, timeout: Duration) -> Result<Bytes, RpcError> {
-        self.transport.call(self.target, Channel::Control, kind, body, timeout).await.map_err(rpc_error)
+        self.network
+            .transport
+            .call(self.target, Channel::Control, kind, body, timeout)
+            .await
+            .map_err(rpc_error)
     }
 
     /// Connects if necessary, and returns the number of a new stream on the append connection.
     async fn append_stream(&mut self) -> Result<u32, RpcError> {
         if self.appending.as_ref().is_none_or(|(link, _)| link.is_broken()) {
             self.appending = None;
-            let made = self.transport.stream(self.target, Channel::Append).await.map_err(rpc_error)?;
+            let made =
+                self.network.transport.stream(self.target, Channel::Append).await.map_err(rpc_error)?;
             self.appending = Some(made);
         }
         if let Some((link, _)) = &self.appending {
-            self.shared.space.stream_opened(self.target, link.closer());
+            self.network.storage.space.stream_opened(self.target, link.closer());
         }
         self.streams = self.streams.wrapping_add(1);
         Ok(self.streams)
@@ -143,13 +151,13 @@ impl Client {
         if Mutation::ShorterLog.is_on() {
             request.last_log_id = Some(types::o_log_id(LogId::new(u64::MAX, 0, 0)));
         }
-        if !self.shared.may_lead(request.last_log_id.as_ref().map(types::log_id)) {
+        if !self.network.elections.votes.lock().may_lead(request.last_log_id.as_ref().map(types::log_id)) {
             // This node must not win before it has caught up. Reject with its own vote, since openraft would adopt a
             // later one.
-            let own = self.shared.log.state().vote.unwrap_or_default();
+            let own = self.network.storage.log.state().vote.unwrap_or_default();
             return Ok(VoteResponse::new(types::o_vote(own), None, false));
         }
-        let options = &self.shared.options;
+        let options = &self.network.options;
         let timeout = match kind {
             _ if Mutation::NoElectionBackoff.is_on() => options.election_min,
             message::PRE_VOTE => options.election_max * PRE_VOTE_TIMEOUT_FACTOR,
@@ -168,14 +176,16 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.shared.record_committed(request.leader_commit.as_ref().map(types::log_id));
+        self.network.replication.record_committed(request.leader_commit.as_ref().map(types::log_id));
         let (body, sent) = (message::encode_append(request).concat().into(), Instant::now());
-        let answer =
-            heartbeat::send(&self.shared, &self.transport, self.target, body).await.map_err(rpc_error)?;
-        self.round_trips.record(self.target, sent, &self.shared.options);
+        let answer = heartbeat::send(&self.network, self.target, body).await.map_err(rpc_error)?;
+        let (round_trip, options) = (sent.elapsed(), &self.network.options);
+        if let Some(is_slow) = self.round_trips.sample(round_trip, options) {
+            heartbeat::log_round_trip(self.target, round_trip, is_slow, options.election_max);
+        }
         let (result, disk_full) = message::decode_append_response(answer).map_err(format_error)?;
-        self.shared.completions.acknowledged(0);
-        self.shared.record_peer_disk(self.target, disk_full);
+        self.network.replication.completions.acknowledged(0);
+        self.network.replication.record_peer_disk(self.target, disk_full);
         Ok(result.into())
     }
 
@@ -196,10 +206,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let mut input = input;
             // A stream holds back purges from here on, also while it waits to connect.
             let closed = CancellationToken::new();
-            self.shared.space.stream_opened(self.target, closed.clone());
+            self.network.storage.space.stream_opened(self.target, closed.clone());
             let opened = closed.run_until_cancelled(async {
                 let first = input.next().await?;
-                self.shared.outflow.open(&self.activity).await;
+                self.network.replication.outflow.open(&self.activity).await;
                 Some((first, self.append_stream().await))
             });
             let (first, stream) = match opened.await {
@@ -207,7 +217,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 Some(None) => return Ok(futures_util::stream::empty().boxed()),
                 None => return Err(rpc_error(CallError::Broken(format!("node {}", self.target)))),
             };
-            let notices = self.shared.commit_notices.timer_for(self.target);
+            let notices = self.network.replication.commit_notices.timer_for(self.target);
             let pipeline = AppendStream {
                 client: self,
                 notices,
@@ -242,7 +252,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let leader = types::vote(&request.vote).leader;
         let answer = self.request_vote(message::VOTE, request).await?;
         if answer.vote_granted {
-            self.shared.granted.lock().insert(self.target, leader);
+            self.network.elections.granted.lock().insert(self.target, leader);
         }
         Ok(answer)
     }
@@ -278,7 +288,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let timeout = self.shared.options.election_max;
+        let timeout = self.network.options.election_max;
         let answer = self.control(message::TRANSFER, message::encode_transfer(&request), timeout).await?;
         Ok(match answer.first() {
             Some(0) => Ok(()),
@@ -336,21 +346,21 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         runtime::defer_wakeup(0);
         while !self.is_finished {
             if let Some(index) = self.unreleased.take() {
-                self.client.shared.completions.acknowledged(index);
+                self.client.network.replication.completions.acknowledged(index);
             }
             if self.input.is_none() && self.inflight.is_empty() && self.withheld.is_empty() {
                 return None;
             }
-            let shared = Arc::clone(&self.client.shared);
-            let options = &shared.options;
-            let has_room = self.inflight.len() < options.append_inflight_max
+            let replication = Arc::clone(&self.client.network.replication);
+            let options = &self.client.network.options;
+            let is_window_open = self.inflight.len() < options.append_inflight_max
                 && self.inflight_bytes < options.append_inflight_bytes_max;
-            let countable = self.withheld.front().map(|first| shared.lease_holders.countable(first.index));
-            let due = self.notices.due(&shared.commit_notices, self.polled_at, self.sent_index);
+            let countable = self.withheld.front().map(|first| replication.countable(first.index));
+            let due = self.notices.due(&replication.commit_notices, self.polled_at, self.sent_index);
             let activity = &self.client.activity;
             let due = async {
                 due.await;
-                shared.outflow.open(activity).await;
+                replication.outflow.open(activity).await;
             };
             let (link, answers) = self.client.appending.as_mut()?;
             tokio::select! {
@@ -366,7 +376,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                     }
                     return Some(item);
                 },
-                request = next_request(&mut self.first, &mut self.input, due), if has_room && self.input.is_some() => match request {
+                request = next_request(&mut self.first, &mut self.input, due), if is_window_open && self.input.is_some() => match request {
                     None => self.input = None,
                     Some(request) => {
                         self.polled_at = Instant::now();
@@ -375,8 +385,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                         let id = u64::from(self.stream) << 32 | u64::from(self.sent);
                         self.sent = self.sent.wrapping_add(1);
                         self.vote = Some(types::vote(&request.vote));
-                        let told = request.leader_commit.as_ref().map(types::log_id);
-                        self.client.shared.record_committed(told);
+                        let committed = request.leader_commit.as_ref().map(types::log_id);
+                        self.client.network.replication.record_committed(committed);
                         let body = message::encode_append(request);
                         let frame = Frame { class: Class::Request, kind: message::APPEND, id, body };
                         let bytes = frame.body_bytes();
@@ -409,6 +419,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
             self.inflight_bytes -= bytes;
         }
         if self.inflight.is_empty() {
+            assert_eq!(self.inflight_bytes, 0, "an empty window holds no bytes");
             self.in_flight = None;
         }
         match message::decode_append_response(received.body.freeze()) {
@@ -416,11 +427,11 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                 let confirmed = result.as_ref().ok().copied().flatten();
                 match confirmed {
                     Some(id) => self.unreleased = Some(id.index),
-                    None => self.client.shared.completions.acknowledged(0),
+                    None => self.client.network.replication.completions.acknowledged(0),
                 }
                 // Only heartbeats clear the flag: responses from the follower's log thread never set it.
                 if disk_full {
-                    self.client.shared.record_peer_disk(self.client.target, true);
+                    self.client.network.replication.record_peer_disk(self.client.target, true);
                 }
                 self.is_finished = result.is_err();
                 let is_known =
@@ -438,13 +449,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
     /// Returns whether an acknowledgement only updates metrics: the entry is already committed and the stream
     /// continues. A stream of one message may be a probe, after which the core must decide what to send.
     fn is_for_metrics_only(&self, index: u64) -> bool {
-        self.sent > 1 && self.input.is_some() && index == self.client.shared.committed_index()
+        self.sent > 1 && self.input.is_some() && index == self.client.network.replication.committed_index()
     }
 
     /// Withholds an acknowledgement if a lease holder lacks the entry.
     fn withhold_for_lease_holders(&mut self, item: StreamItem) -> Option<StreamItem> {
         let (Ok(Ok(Some(has))), Some(vote)) = (&item, self.vote) else { return Some(item) };
-        let may_count = self.client.shared.lease_holders.acknowledge(vote, self.client.target, has.index);
+        let may_count = self.client.network.replication.acknowledge(vote, self.client.target, has.index);
         if may_count && self.withheld.is_empty() {
             return Some(item);
         }

@@ -1,7 +1,7 @@
 //! What the leader is sending to each peer, and a switch that suspends it.
 //!
 //! The replication streams record here whether a request is in flight and when a connection broke. The watchdog
-//! (`raft/watchdog.rs`) uses that to tell slow replication from failing replication, and suspends heartbeats and entries
+//! (`tasks/watchdog.rs`) uses that to tell slow replication from failing replication, and suspends heartbeats and entries
 //! to let the peers elect another leader.
 //!
 //! Invariant: suspension only withholds messages, which Raft tolerates at any time.
@@ -55,7 +55,8 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
+        let waiting = self.0.waiting.fetch_sub(1, Ordering::Relaxed);
+        assert!(waiting > 0, "every request in flight is counted");
     }
 }
 
@@ -73,6 +74,7 @@ impl Outflow {
 
     /// Withholds heartbeats and entries from these peers until the result is dropped.
     pub(crate) fn suspend(&self, peers: &BTreeSet<NodeId>) -> Suspension<'_> {
+        assert!(!self.is_any_suspended(), "suspensions do not overlap");
         peers.iter().for_each(|peer| self.to(*peer).is_suspended.store(true, Ordering::Relaxed));
         Suspension(self)
     }

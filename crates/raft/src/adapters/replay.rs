@@ -29,6 +29,7 @@ impl ReplayTime {
 
     /// Records a snapshot that covers the apply time `so_far`.
     pub(crate) fn covered(&mut self, so_far: Duration, written_in: Duration) {
+        assert!(so_far <= self.applied, "a snapshot covers only applied entries");
         *self = Self { covered: self.covered.max(so_far), written_in, ..*self };
     }
 

@@ -10,8 +10,13 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
-use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult, TransferLeaderError, VoteResponse};
+use openraft::{
+    async_runtime::WatchReceiver as _,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
+        TransferLeaderError, VoteResponse,
+    },
+};
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_storage::NodeId;
@@ -20,23 +25,15 @@ use tokio::{
     time::Instant,
 };
 
-use super::{ORaft, Shared, log::may_acknowledge, snapshot_transfer::SnapshotService};
+use super::{Consensus, completions::Completions, log::may_acknowledge, now, snapshot_transfer};
 use crate::{
-    adapters::tasks::fast_election,
-    transport::{AppendResponder, RaftService},
+    transport::{AppendResponder, RaftService, RequestError, ServiceError},
     types::{self, TypeConfig},
     wire::message,
 };
 
 pub(crate) struct Service {
-    raft: ORaft,
-    shared: Arc<Shared>,
-    receiving: Arc<SnapshotService>,
-    early: Arc<EarlyResponses>,
-}
-
-/// Limits on early heartbeat responses.
-struct EarlyResponses {
+    raft: Arc<Consensus>,
     /// When a heartbeat was last passed to openraft on a full disk, where its responses wait and must not pile up.
     passed_on: Mutex<Option<Instant>>,
     /// One permit per heartbeat that openraft has not answered.
@@ -49,233 +46,174 @@ const EARLY_MAX: usize = 128;
 /// The same limit on a full disk: some hours of heartbeats.
 const EARLY_FULL_MAX: usize = 1 << 16;
 
-impl Service {
-    pub(crate) fn new(raft: ORaft, shared: Arc<Shared>) -> Self {
-        let receiving = Arc::new(SnapshotService::new(Arc::clone(&shared)));
-        let early =
-            EarlyResponses { passed_on: Mutex::default(), permits: Arc::new(Semaphore::new(EARLY_FULL_MAX)) };
-        Self { raft, shared, receiving, early: Arc::new(early) }
-    }
-}
-
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
+type Heartbeat = AppendEntriesRequest<TypeConfig>;
 
 impl RaftService for Service {
-    fn control(&self, _from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
-        let (raft, shared) = (self.raft.clone(), Arc::clone(&self.shared));
-        let early = Arc::clone(&self.early);
-        if matches!(kind, message::VOTE | message::PRE_VOTE) {
-            shared.completions.deliver_eagerly();
-        }
+    fn control(self: Arc<Self>, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, ServiceError>> {
         Box::pin(async move {
-            match kind {
+            let Consensus { storage, elections, .. } = &*self.raft;
+            let leader = |body| message::decode_plain_vote(body).map(|vote| types::vote(&vote));
+            let byte = |value: u8| Bytes::copy_from_slice(&[value]);
+            Ok(match kind {
                 message::APPEND => {
-                    let request = message::decode_append(body).map_err(text)?;
-                    let result = heartbeat(&raft, &shared, &early, request).await?;
-                    Ok(message::encode_append_response(&result, shared.space.is_full()))
+                    let result = self.heartbeat(message::decode_append(body)?).await?;
+                    message::encode_append_response(&result, storage.space.is_full())
                 }
-                message::VOTE | message::PRE_VOTE if Mutation::VoteNotNoted.is_on() => {
-                    let request = message::decode_vote(body).map_err(text)?;
-                    Ok(message::encode_vote_response(&VoteResponse::new(request.vote, None, true)))
-                }
-                message::VOTE | message::PRE_VOTE if !may_lead(&shared, &body)? => Ok(rejection(&shared)),
-                // Its successor must be elected without this node, whose disk is the reason.
-                message::PRE_VOTE if is_suspended_by_own_disk(&shared) => Ok(rejection(&shared)),
-                message::VOTE => {
-                    // `save_vote` enforces the embargo, but waiting there would block openraft's core.
-                    shared.embargo_over().await;
-                    let answer = raft.vote(message::decode_vote(body).map_err(text)?).await.map_err(text)?;
-                    Ok(message::encode_vote_response(&answer))
-                }
-                message::PRE_VOTE => {
-                    let answer =
-                        raft.pre_vote(message::decode_vote(body).map_err(text)?).await.map_err(text)?;
-                    Ok(message::encode_vote_response(&answer))
+                message::VOTE | message::PRE_VOTE => {
+                    message::encode_vote_response(&self.vote(kind, body).await?)
                 }
                 message::CONFIRM_LEADER => {
-                    let vote = message::decode_plain_vote(body).map_err(text)?;
-                    let is_with_it =
-                        shared.is_durable_vote(types::vote(&vote)) || Mutation::ConfirmedAnybody.is_on();
-                    Ok(Bytes::copy_from_slice(&[u8::from(is_with_it)]))
+                    let is_settled = elections.settled_vote() == Some(leader(body)?);
+                    byte(u8::from(is_settled || Mutation::ConfirmedAnybody.is_on()))
                 }
-                message::PROMISE => {
-                    let vote = message::decode_plain_vote(body).map_err(text)?;
-                    Ok(Bytes::copy_from_slice(&[u8::from(shared.promise(types::vote(&vote)))]))
-                }
+                message::PROMISE => byte(u8::from(elections.promise(leader(body)?))),
                 message::LEADER_DOWN => {
-                    let vote = types::vote(&message::decode_plain_vote(body).map_err(text)?);
-                    let is_gone =
-                        fast_election::is_leader_down(&shared, vote).await && shared.is_durable_vote(vote);
-                    Ok(message::encode_leader_down_response(is_gone, shared.log.state().last))
+                    let vote = leader(body)?;
+                    let is_down =
+                        elections.is_leader_down(vote).await && elections.settled_vote() == Some(vote);
+                    message::encode_leader_down_response(is_down, storage.log.state().last)
                 }
                 message::TRANSFER => {
-                    let request = message::decode_transfer(body).map_err(text)?;
-                    shared.embargo_over().await;
-                    shared.completions.deliver_eagerly();
-                    let answer = raft.handle_transfer_leader(request).await.map_err(text)?;
-                    let tag = match answer {
+                    byte(match self.raft.handle_transfer_leader(message::decode_transfer(body)?).await? {
                         Ok(()) => 0,
                         Err(TransferLeaderError::VoteChanged { .. }) => 1,
                         Err(TransferLeaderError::LogNotFlushed { .. }) => 2,
-                    };
-                    Ok(Bytes::copy_from_slice(&[tag]))
+                    })
                 }
-                message::ECHO => Ok(body),
-                _ => Err(format!("unknown Raft message kind {kind}")),
-            }
+                message::ECHO => body,
+                _ => return Err(RequestError::UnknownKind(kind).into()),
+            })
         })
     }
 
     fn append(
-        &self,
+        self: Arc<Self>,
         messages: BoxStream<'static, (u64, Bytes)>,
-        answers: AppendResponder,
+        responder: AppendResponder,
     ) -> BoxFuture<'static, bool> {
-        let (raft, shared) = (self.raft.clone(), Arc::clone(&self.shared));
         Box::pin(async move {
-            let _end = StreamEnd(Arc::clone(&shared));
-            let unanswered = shared.completions.start_stream(answers);
-            let (waiting, hearing) = (Arc::clone(&unanswered), Arc::clone(&shared));
+            let Consensus { storage, elections, replication, .. } = &*self.raft;
+            let _end = StreamEnd(&replication.completions);
+            let pending = replication.completions.start_stream(responder);
+            let (arrivals, elections) = (Arc::clone(&pending), Arc::clone(elections));
             // A malformed message ends the stream, and with it the connection.
             let requests = messages.scan((), move |(), (id, message)| {
                 let request = message::decode_append(message).inspect_err(
                     |error| tracing::warn!(%error, "rejected a malformed AppendEntries message from a peer"),
                 );
                 if let Ok(request) = &request {
-                    hearing.failure_detector.message();
+                    elections.detector.lock().message(now());
                     let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-                    let last = last.as_ref().map(types::log_id);
-                    waiting.arrived(id, types::vote(&request.vote), last);
+                    arrivals.arrived(id, types::vote(&request.vote), last.as_ref().map(types::log_id));
                 }
                 std::future::ready(request.ok())
             });
-            let overtaking_votes = shared.log.state().overtaking_votes;
-            let mut results = std::pin::pin!(raft.stream_append(requests));
-            let mut is_refused = false;
+            let overtaking_votes = storage.log.state().overtaking_votes;
+            let mut results = std::pin::pin!(self.raft.stream_append(requests));
             while let Some(Ok(result)) = results.next().await {
-                is_refused = result.is_err();
                 if let Ok(entry) = result
-                    && !may_acknowledge(&shared, entry, overtaking_votes).await
+                    && !may_acknowledge(storage, entry, overtaking_votes).await
                 {
                     break;
                 }
-                unanswered.responded(&result, shared.space.is_full());
-                if is_refused {
-                    break;
+                pending.responded(&result, storage.space.is_full());
+                if result.is_err() {
+                    return true;
                 }
             }
-            is_refused
+            false
         })
     }
 
-    fn snapshot(&self, from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
-        self.shared.completions.deliver_eagerly();
-        let (raft, receiving) = (self.raft.clone(), Arc::clone(&self.receiving));
-        Box::pin(async move { receiving.step(&raft, from, kind, body).await })
+    fn snapshot(
+        self: Arc<Self>,
+        from: NodeId,
+        kind: u8,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, ServiceError>> {
+        Box::pin(async move { snapshot_transfer::receive(&self.raft, from, kind, body).await })
     }
 }
 
-/// Returns whether the candidate has every entry that this node may have lost.
-fn may_lead(shared: &Shared, request: &Bytes) -> Result<bool, String> {
-    let request = message::decode_vote(request.clone()).map_err(text)?;
-    Ok(shared.may_lead(request.last_log_id.as_ref().map(types::log_id)))
-}
+impl Service {
+    pub(crate) fn new(raft: Arc<Consensus>) -> Self {
+        Self { raft, passed_on: Mutex::default(), permits: Arc::new(Semaphore::new(EARLY_FULL_MAX)) }
+    }
 
-/// Whether this node is a leader that has suspended its heartbeats while its own disk has writes outstanding.
-fn is_suspended_by_own_disk(shared: &Shared) -> bool {
-    let log = shared.log.state();
-    log.durable < log.last && shared.outflow.is_any_suspended()
-}
+    /// Handles a vote or pre-vote request.
+    async fn vote(&self, kind: u8, body: Bytes) -> Result<VoteResponse<TypeConfig>, ServiceError> {
+        let Consensus { storage, elections, replication, .. } = &*self.raft;
+        let delivered = replication.completions.deliver_eagerly();
+        let request = message::decode_vote(body)?;
+        if Mutation::VoteNotNoted.is_on() {
+            return Ok(VoteResponse::new(request.vote, None, true));
+        }
+        let (log, is_pre_vote) = (storage.log.state(), kind == message::PRE_VOTE);
+        let may_lead = elections.votes.lock().may_lead(request.last_log_id.as_ref().map(types::log_id));
+        // A leader that has suspended its heartbeats because of its own disk must be replaced without its help.
+        if !may_lead || is_pre_vote && log.durable < log.last && replication.outflow.is_any_suspended() {
+            let own = types::o_vote(log.vote.unwrap_or_default());
+            Ok(VoteResponse::new(own, log.last.map(types::o_log_id), false))
+        } else if is_pre_vote {
+            Ok(self.raft.pre_vote(delivered, request).await?)
+        } else {
+            Ok(self.raft.vote(delivered, request).await?)
+        }
+    }
 
-/// The reply that rejects a vote or pre-vote request.
-fn rejection(shared: &Shared) -> Bytes {
-    let state = shared.log.state();
-    let vote = types::o_vote(state.vote.unwrap_or_default());
-    message::encode_vote_response(&VoteResponse::new(vote, state.last.map(types::o_log_id), false))
+    async fn heartbeat(&self, request: Heartbeat) -> Result<StreamAppendResult<TypeConfig>, ServiceError> {
+        let Consensus { options, storage, elections, replication, .. } = &*self.raft;
+        let (leader, previous) = (types::vote(&request.vote), request.prev_log_id);
+        let matching = request.entries.last().map(|entry| entry.log_id).or(previous);
+        replication.completions.flush_responses();
+        if let Some(permit) = self.early_permit(&request) {
+            replication.completions.acknowledged(0);
+            elections.record_heartbeat(leader);
+            if !storage.log.state().disk_full || is_due(&self.passed_on, options.election_max / 2) {
+                // openraft must see the heartbeat, or it would start an election.
+                self.raft.spawn_heartbeat(request, permit);
+            }
+            return Ok(Ok(matching));
+        }
+        if elections.settled_vote() == Some(leader) {
+            // The response may wait for a hung disk, but the leader is alive.
+            elections.detector.lock().message(now());
+        }
+        let result = match self.raft.append_entries(request).await? {
+            AppendEntriesResponse::Success => Ok(matching),
+            AppendEntriesResponse::PartialSuccess(matching) => Ok(matching),
+            AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
+            // Nothing conflicts with the empty log.
+            AppendEntriesResponse::Conflict => {
+                previous.map_or(Ok(None), |id| Err(StreamAppendError::Conflict(id)))
+            }
+        };
+        if result.is_ok() {
+            elections.record_heartbeat(leader);
+        }
+        Ok(result)
+    }
+
+    /// Returns a permit to respond without waiting for openraft.
+    fn early_permit(&self, request: &Heartbeat) -> Option<OwnedSemaphorePermit> {
+        let Consensus { storage, elections, .. } = &*self.raft;
+        let is_early = request.entries.is_empty()
+            && elections.settled_vote() == Some(types::vote(&request.vote))
+            && request.prev_log_id.is_none_or(|id| storage.has_entry(types::log_id(&id)))
+            && self.raft.metrics().borrow_watched().running_state.is_ok()
+            && (EARLY_FULL_MAX - self.permits.available_permits() < EARLY_MAX
+                || storage.log.state().disk_full);
+        is_early.then(|| Arc::clone(&self.permits).try_acquire_owned().ok()).flatten()
+    }
 }
 
 /// Delivers deferred completions when an AppendEntries stream ends, because an election may follow.
-struct StreamEnd(Arc<Shared>);
+struct StreamEnd<'a>(&'a Completions);
 
-impl Drop for StreamEnd {
+impl Drop for StreamEnd<'_> {
     fn drop(&mut self) {
-        self.0.completions.deliver_eagerly();
+        self.0.deliver_eagerly();
     }
-}
-
-type Heartbeat = AppendEntriesRequest<TypeConfig>;
-
-async fn heartbeat(
-    raft: &ORaft,
-    shared: &Arc<Shared>,
-    early: &EarlyResponses,
-    request: Heartbeat,
-) -> Result<StreamAppendResult<TypeConfig>, String> {
-    let matching = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-    let conflict = request.prev_log_id;
-    shared.completions.flush_responses();
-    if let Some(permit) = may_answer_early(raft, shared, early, &request) {
-        shared.completions.acknowledged(0);
-        shared.record_heartbeat(types::vote(&request.vote));
-        let is_full = shared.log.state().disk_full;
-        if !is_full || is_due(&early.passed_on, shared.options.election_max / 2) {
-            // openraft must see the heartbeat, or it would start an election.
-            let raft = raft.clone();
-            tokio::spawn(async move {
-                let answer = raft.append_entries(request).await;
-                drop(permit);
-                answer
-            });
-        }
-        return Ok(Ok(matching));
-    }
-    shared.completions.deliver_eagerly();
-    let leader = types::vote(&request.vote);
-    if shared.is_durable_vote(leader) {
-        // The response may wait for a hung disk, but the leader is alive.
-        shared.failure_detector.message();
-    }
-    let answer = raft.append_entries(request).await.map_err(text)?;
-    let result = answer_result(answer, conflict, matching);
-    if result.is_ok() {
-        shared.record_heartbeat(leader);
-    }
-    Ok(result)
-}
-
-fn answer_result(
-    answer: openraft::raft::AppendEntriesResponse<TypeConfig>,
-    conflict: Option<types::OLogId>,
-    matching: Option<types::OLogId>,
-) -> StreamAppendResult<TypeConfig> {
-    use openraft::raft::{AppendEntriesResponse, StreamAppendError};
-    match (answer, conflict) {
-        (AppendEntriesResponse::Success, _) => Ok(matching),
-        (AppendEntriesResponse::PartialSuccess(matching), _) => Ok(matching),
-        (AppendEntriesResponse::HigherVote(vote), _) => Err(StreamAppendError::HigherVote(vote)),
-        (AppendEntriesResponse::Conflict, Some(conflict)) => Err(StreamAppendError::Conflict(conflict)),
-        // Nothing conflicts with the empty log.
-        (AppendEntriesResponse::Conflict, None) => Ok(None),
-    }
-}
-
-/// Returns a permit to respond without waiting for openraft.
-fn may_answer_early(
-    raft: &ORaft,
-    shared: &Shared,
-    early: &EarlyResponses,
-    request: &Heartbeat,
-) -> Option<OwnedSemaphorePermit> {
-    let is_running = || raft.metrics().borrow_watched().running_state.is_ok();
-    let is_early = request.entries.is_empty()
-        && shared.is_durable_vote(types::vote(&request.vote))
-        && request.prev_log_id.is_none_or(|id| shared.has_entry(types::log_id(&id)))
-        && is_running();
-    let open = EARLY_FULL_MAX - early.permits.available_permits();
-    let is_early = is_early && (open < EARLY_MAX || shared.log.state().disk_full);
-    is_early.then(|| Arc::clone(&early.permits).try_acquire_owned().ok()).flatten()
 }
 
 /// Returns true at most once per `pause`.

@@ -3,10 +3,11 @@
 //! The file is sent verbatim, so an interrupted transfer can resume, even from another leader that has the same
 //! snapshot. Each chunk is covered by its frame's checksum, and the file has its own.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use openraft::{
+    async_runtime::WatchReceiver as _,
     errors::{NetworkError, StreamingError, Unreachable},
     raft::SnapshotResponse,
 };
@@ -17,13 +18,14 @@ use tokio::{
 };
 
 use super::{
-    ORaft, Shared, blocking,
+    Consensus, blocking,
+    completions::Delivered,
     machine::{self, OSnapshot},
     network::{Client, rpc_error},
 };
 use crate::{
     CallError, Channel,
-    transport::Link,
+    transport::{Link, RequestError, ServiceError},
     types::{self, OVote, TypeConfig},
     wire::message::{self, BeginResponse, SnapshotBegin},
 };
@@ -43,7 +45,7 @@ pub(super) async fn send(client: &Client, vote: OVote, snapshot: OSnapshot) -> S
     let Some(reader) = snapshot.snapshot.0 else {
         return Err(unreadable("there is no snapshot to send"));
     };
-    let options = &client.shared.options;
+    let options = &client.network.options;
     let info = reader.info();
     let begin = SnapshotBegin {
         vote,
@@ -52,34 +54,35 @@ pub(super) async fn send(client: &Client, vote: OVote, snapshot: OSnapshot) -> S
         name: info.id.as_str().to_owned(),
     };
     let total_bytes = info.file_bytes;
-    let link = client.transport.link(client.target, Channel::Snapshot).await.map_err(streaming)?;
+    let link = client.network.transport.link(client.target, Channel::Snapshot).await.map_err(streaming)?;
     let call = |kind, body: Vec<Bytes>, timeout| {
         let link: Link = link.clone();
         async move { link.call(kind, body, timeout).await.map_err(streaming) }
     };
-    let answer =
+    let response =
         call(message::SNAPSHOT_BEGIN, vec![message::encode_begin(&begin)], options.snapshot_chunk_timeout)
             .await?;
-    let answer = message::decode_begin_response(answer).map_err(unreadable)?;
-    let Some(mut offset) = answer.offset else { return Ok(SnapshotResponse::new(answer.vote)) };
+    let response = message::decode_begin_response(response).map_err(unreadable)?;
+    let Some(mut offset) = response.offset else { return Ok(SnapshotResponse::new(response.vote)) };
     tracing::info!(target = %client.target, snapshot = begin.name, total_bytes, offset, "sending a snapshot");
 
     let mut throttle = Throttle::new(options.snapshot_bytes_per_second);
     let reader = Arc::new(reader);
     while offset < total_bytes {
-        let chunk = read(client.shared.executor, &reader, offset, options.snapshot_chunk_bytes).await?;
+        let chunk =
+            read(client.network.storage.executor, &reader, offset, options.snapshot_chunk_bytes).await?;
         throttle.wait(chunk.len() as u64).await;
         let body = vec![message::encode_offset(offset), chunk];
-        let answer = call(message::SNAPSHOT_CHUNK, body, options.snapshot_chunk_timeout).await?;
-        let (next, _) = message::decode_offset(answer).map_err(unreadable)?;
+        let response = call(message::SNAPSHOT_CHUNK, body, options.snapshot_chunk_timeout).await?;
+        let (next, _) = message::decode_offset(response).map_err(unreadable)?;
         if next <= offset {
             return Err(unreadable(format!("the peer did not accept the snapshot beyond byte {offset}")));
         }
         offset = next;
     }
     let end = vec![message::encode_plain_vote(&vote)];
-    let answer = call(message::SNAPSHOT_END, end, options.snapshot_install_timeout).await?;
-    let vote = message::decode_plain_vote(answer).map_err(unreadable)?;
+    let response = call(message::SNAPSHOT_END, end, options.snapshot_install_timeout).await?;
+    let vote = message::decode_plain_vote(response).map_err(unreadable)?;
     Ok(SnapshotResponse::new(vote))
 }
 
@@ -113,14 +116,11 @@ impl Throttle {
 
     async fn wait(&mut self, bytes: u64) {
         if self.bytes_per_second > 0 {
-            sleep_until(self.since + due(self.bytes, self.bytes_per_second)).await;
+            let due = Duration::from_secs_f64(self.bytes as f64 / self.bytes_per_second as f64);
+            sleep_until(self.since + due).await;
             self.bytes += bytes;
         }
     }
-}
-
-fn due(bytes: u64, bytes_per_second: u64) -> Duration {
-    Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)
 }
 
 /// A transfer is abandoned when its sender has sent nothing for this long.
@@ -189,108 +189,97 @@ impl Inbound {
     }
 }
 
-/// The receiving side.
-pub(super) struct SnapshotService {
-    shared: Arc<Shared>,
+/// Handles one message of an incoming transfer.
+pub(super) async fn receive(
+    raft: &Consensus,
+    from: NodeId,
+    kind: u8,
+    body: Bytes,
+) -> Result<Bytes, ServiceError> {
+    let delivered = raft.replication.completions.deliver_eagerly();
+    let inbound = &raft.storage.space.inbound;
+    let _step = inbound.steps.read().await;
+    match kind {
+        message::SNAPSHOT_BEGIN => inbound.begin(raft, from, body).await,
+        message::SNAPSHOT_CHUNK => inbound.chunk(raft.storage.executor, from, body).await,
+        message::SNAPSHOT_END => inbound.end(raft, delivered, from, body).await,
+        _ => Err(RequestError::UnknownSnapshotKind(kind).into()),
+    }
 }
 
-impl SnapshotService {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
-    }
-
-    fn inbound(&self) -> &Inbound {
-        &self.shared.space.inbound
-    }
-
-    pub(super) async fn step(
-        &self,
-        raft: &ORaft,
-        from: NodeId,
-        kind: u8,
-        body: Bytes,
-    ) -> Result<Bytes, String> {
-        let _step = self.inbound().steps.read().await;
-        match kind {
-            message::SNAPSHOT_BEGIN => self.begin(raft, from, body).await,
-            message::SNAPSHOT_CHUNK => self.chunk(from, body).await,
-            message::SNAPSHOT_END => self.end(raft, from, body).await,
-            _ => Err(format!("unknown snapshot message kind {kind}")),
-        }
-    }
-
-    async fn begin(&self, raft: &ORaft, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        use openraft::async_runtime::WatchReceiver as _;
-        let begin = message::decode_begin(body).map_err(text)?;
-        let mut current = self.inbound().current.lock().await;
+impl Inbound {
+    async fn begin(&self, raft: &Consensus, from: NodeId, body: Bytes) -> Result<Bytes, ServiceError> {
+        let begin = message::decode_begin(body)?;
+        let mut current = self.current.lock().await;
         *current = None;
         let mine = raft.metrics().borrow_watched().snapshot;
-        let vote = types::o_vote(self.shared.log.state().vote.unwrap_or_default());
+        let vote = types::o_vote(raft.storage.log.state().vote.unwrap_or_default());
         if begin.last.is_none() || mine.map(|id| id.index) >= begin.last.map(|id| id.index) {
             return Ok(message::encode_begin_response(&BeginResponse { vote, offset: None }));
         }
-        let id = SnapshotId::parse(&begin.name).map_err(text)?;
+        let id = SnapshotId::parse(&begin.name)?;
         // The policy task frees the space for it. If that takes a moment, the leader's next attempt succeeds.
         let (last, active) = (begin.last.map_or(0, |id| id.index), Some(Instant::now()));
-        *self.inbound().progress.lock() =
-            Progress { last, total_bytes: begin.total_bytes, received_bytes: 0, active };
-        self.shared.space.wake.notify_one();
-        let store = self.shared.snapshots.clone();
+        *self.progress.lock() = Progress { last, total_bytes: begin.total_bytes, received_bytes: 0, active };
+        raft.storage.space.wake.notify_one();
+        let store = raft.storage.snapshots.clone();
         let open = move || store.receive(&id, begin.total_bytes);
-        let receiver = blocking(self.shared.executor, open).await.map_err(text)?;
+        let receiver = blocking(raft.storage.executor, open).await?;
         let offset = receiver.offset();
-        self.inbound().received(offset);
+        self.received(offset);
         tracing::info!(%from, snapshot = begin.name, offset, total_bytes = begin.total_bytes, "receiving a snapshot");
         *current = Some(Current { from, receiver });
         Ok(message::encode_begin_response(&BeginResponse { vote, offset: Some(offset) }))
     }
 
-    async fn take(&self, from: NodeId) -> Result<SnapshotReceiver, String> {
-        let mut current = self.inbound().current.lock().await;
+    async fn take(&self, from: NodeId) -> Result<SnapshotReceiver, RequestError> {
+        let mut current = self.current.lock().await;
         match current.take() {
             Some(taken) if taken.from == from => Ok(taken.receiver),
             other => {
                 *current = other;
-                Err("no snapshot transfer from this sender is in progress".to_owned())
+                Err(RequestError::NoTransfer)
             }
         }
     }
 
-    async fn chunk(&self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        let (offset, bytes) = message::decode_offset(body).map_err(text)?;
+    async fn chunk(&self, executor: Executor, from: NodeId, body: Bytes) -> Result<Bytes, ServiceError> {
+        let (offset, bytes) = message::decode_offset(body)?;
         let mut receiver = self.take(from).await?;
         let write = move || {
             let next = receiver.write_at(offset, &bytes);
             (receiver, next)
         };
-        let (receiver, next) = blocking(self.shared.executor, write).await;
-        self.inbound().received(receiver.offset());
-        let mut current = self.inbound().current.lock().await;
+        let (receiver, next) = blocking(executor, write).await;
+        self.received(receiver.offset());
+        let mut current = self.current.lock().await;
         if current.is_none() {
             *current = Some(Current { from, receiver });
         }
-        next.map(message::encode_offset).map_err(text)
+        Ok(message::encode_offset(next?))
     }
 
-    async fn end(&self, raft: &ORaft, from: NodeId, body: Bytes) -> Result<Bytes, String> {
-        let vote = message::decode_plain_vote(body).map_err(text)?;
+    async fn end(
+        &self,
+        raft: &Consensus,
+        delivered: Delivered,
+        from: NodeId,
+        body: Bytes,
+    ) -> Result<Bytes, ServiceError> {
+        let vote = message::decode_plain_vote(body)?;
         let receiver = self.take(from).await?;
-        let shared = Arc::clone(&self.shared);
+        let store = raft.storage.snapshots.clone();
         let finish = move || {
             let info = receiver.finish()?;
-            shared.snapshots.open_snapshot(&info.id)
+            store.open_snapshot(&info.id)
         };
-        let reader = blocking(self.shared.executor, finish).await.map_err(text)?;
-        let snapshot = machine::open_snapshot(reader).map_err(|error: io::Error| error.to_string())?;
-        let answer = raft.install_full_snapshot(vote, snapshot).await.map_err(text)?;
-        let (store, kept) = (self.shared.snapshots.clone(), self.shared.options.snapshots_kept);
-        if let Err(error) = blocking(self.shared.executor, move || store.delete_older(kept)).await {
+        let reader = blocking(raft.storage.executor, finish).await?;
+        let snapshot = machine::open_snapshot(reader)?;
+        let response = raft.install_full_snapshot(delivered, vote, snapshot).await?;
+        let (store, kept) = (raft.storage.snapshots.clone(), raft.options.snapshots_kept);
+        if let Err(error) = blocking(raft.storage.executor, move || store.delete_older(kept)).await {
             tracing::warn!(%error, "cannot remove old snapshots");
         }
-        Ok(message::encode_plain_vote(&answer.vote))
+        Ok(message::encode_plain_vote(&response.vote))
     }
-}
-
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
 }

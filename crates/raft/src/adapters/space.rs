@@ -1,6 +1,6 @@
 //! What the adapters and the policy task share about disk space.
 //!
-//! The adapters report appends, purges and incoming snapshots. The policy task (`crate::policy`) measures the volume and
+//! The adapters report appends, purges and incoming snapshots. The policy task (`tasks::policy`) measures the volume and
 //! publishes whether it is full.
 
 use std::{

@@ -23,16 +23,19 @@ use quorate_storage::{
 };
 use tokio::sync::oneshot;
 
-use super::{Shared, log::LogStore, machine::MachineStore};
+use super::{Elections, Replication, Storage, log::LogStore, machine::MachineStore, now};
 use crate::{
     Capture, Committed, Fault, Members, RaftOptions, StateMachine,
-    adapters::tasks::fast_election,
+    protocol::votes::Votes,
     types::{self, Data, OEntry, TypeConfig},
 };
 
 /// A state machine that only counts entries.
 #[derive(Clone, Default)]
 struct Tally(Arc<AtomicUsize>);
+
+/// At this count the state machine faults.
+const BROKEN: usize = usize::MAX;
 
 struct Empty;
 
@@ -44,8 +47,10 @@ impl Capture for Empty {
 
 impl StateMachine for Tally {
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), Fault> {
-        self.0.fetch_add(entries.len(), Ordering::SeqCst);
-        Ok(())
+        match self.0.fetch_add(entries.len(), Ordering::SeqCst) {
+            BROKEN => Err(Fault::new("the machine is broken")),
+            _ => Ok(()),
+        }
     }
 
     fn capture(&mut self) -> Box<dyn Capture> {
@@ -56,28 +61,30 @@ impl StateMachine for Tally {
         &mut self,
         _last: LogId,
         _members: &Members,
-        blocks: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
+        mut blocks: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
     ) -> Result<(), Fault> {
-        for block in blocks {
-            block?;
-        }
-        Ok(())
+        (&mut blocks).try_for_each(|block| block.map(drop))
     }
 }
 
-fn open(disk: &SimDisk, executor: Executor) -> Arc<Shared> {
+fn open(disk: &SimDisk, executor: Executor) -> LogStore {
     let disk = Arc::new(disk.clone());
     let options = LogOptions { segment_bytes: 64 << 10, when_full: WhenFull::Wait, ..LogOptions::default() };
     let (log, _) =
         Log::open(disk.clone(), options, LogEngineKind::Segments, executor).expect("a simulated disk opens");
     let snapshots = SnapshotStore::open(disk).expect("a simulated disk opens");
-    Arc::new(Shared::new(NodeId(1), RaftOptions::default(), log, snapshots, executor, None))
+    let (state, options) = (log.state(), RaftOptions::default());
+    LogStore {
+        elections: Arc::new(Elections::new(options.clone(), Votes::new(state.vote, None, None, now()))),
+        replication: Arc::new(Replication::new(NodeId(1), state.last)),
+        storage: Arc::new(Storage::new(options, log, snapshots, executor)),
+    }
 }
 
 fn stores(disk: &SimDisk, executor: Executor) -> (LogStore, MachineStore, Tally) {
-    let shared = open(disk, executor);
-    let tally = Tally::default();
-    (LogStore(Arc::clone(&shared)), MachineStore::new(shared, Arc::new(Mutex::new(tally.clone()))), tally)
+    let (log, tally) = (open(disk, executor), Tally::default());
+    let machine = MachineStore::new(&log.storage, &log.replication, Arc::new(Mutex::new(tally.clone())));
+    (log, machine, tally)
 }
 
 struct Builder(Executor);
@@ -141,7 +148,7 @@ async fn a_failed_sync_is_reported_and_never_retried() {
     assert!(append(&mut log, vec![entry(2, 10)]).await.await.expect("called").is_err());
     let vote = types::o_vote(Vote::default());
     assert!(log.save_vote(&vote).await.is_err());
-    let reason = log.0.fault.lock().clone().expect("it is kept for the metrics");
+    let reason = log.storage.fault.lock().clone().expect("it is kept for the metrics");
     assert!(reason.to_string().contains("sync"), "the first reason: {reason}");
 }
 
@@ -153,10 +160,10 @@ async fn a_saved_vote_implies_that_earlier_appends_are_durable() {
     let mut done = append(&mut log, (0..100).map(|index| entry(index, 1000)).collect()).await;
     log.save_vote(&types::o_vote(vote)).await.expect("saved");
     assert!(matches!(done.try_recv(), Ok(Ok(()))));
-    assert!(log.0.is_durable_vote(vote));
+    assert_eq!(log.elections.settled_vote(), Some(vote));
     disk.cut_power();
     disk.restart();
-    let state = open(&disk, Executor::Inline).log.state();
+    let state = open(&disk, Executor::Inline).storage.log.state();
     assert_eq!((state.vote, state.last.map(|id| id.index)), (Some(vote), Some(99)));
 }
 
@@ -166,17 +173,15 @@ async fn a_pending_vote_confirms_no_leader_and_the_commit_index_is_monotonic() {
     let (mut log, _, _) = stores(&SimDisk::new(1), Executor::Thread);
     let vote = |node| Vote { leader: quorate_storage::LeaderId { term: 7, node }, committed: true };
     log.save_vote(&types::o_vote(vote(1))).await.expect("saved");
-    assert_eq!(log.0.durable_vote(), Some(vote(1)));
+    assert_eq!(log.elections.settled_vote(), Some(vote(1)));
     // The same term, another leader: whole votes are compared.
-    assert!(!log.0.is_durable_vote(vote(2)));
-    log.0.votes.lock().submitted = Some(vote(2));
-    assert_eq!(log.0.durable_vote(), None);
-    assert!(!log.0.is_durable_vote(vote(1)) && !log.0.is_durable_vote(vote(2)));
+    let _ = log.elections.votes.lock().submit(vote(2));
+    assert_eq!(log.elections.settled_vote(), None);
 
     let id = |index| Some(quorate_storage::LogId::new(7, 1, index));
-    for told in [id(5), id(3), None] {
-        log.0.record_committed(told);
-        assert_eq!(*log.0.committed.lock(), id(5), "after {told:?}");
+    for committed in [id(5), id(3), None] {
+        log.replication.record_committed(committed);
+        assert_eq!(log.replication.committed(), id(5), "after {committed:?}");
     }
 }
 
@@ -194,11 +199,11 @@ async fn reads_are_bounded_by_bytes() {
 
 #[tokio::test]
 async fn a_gap_is_never_applied() {
-    let (_log, mut machine, tally) = stores(&SimDisk::new(1), Executor::Inline);
+    let (log, mut machine, tally) = stores(&SimDisk::new(1), Executor::Inline);
     machine.apply(applied(vec![entry(0, 10), entry(1, 10)])).await.expect("applied");
     assert!(machine.apply(applied(vec![entry(3, 10)])).await.is_err());
     assert_eq!(tally.0.load(Ordering::SeqCst), 2);
-    assert!(machine.shared().fault.lock().is_some());
+    assert!(log.storage.fault.lock().is_some());
 }
 
 fn applied(entries: Vec<OEntry>) -> impl futures_util::Stream<Item = Item> + Unpin + OptionalSend {
@@ -210,19 +215,18 @@ type Item = Result<openraft::storage::EntryResponder<TypeConfig>, std::io::Error
 #[tokio::test]
 async fn a_snapshot_on_a_full_disk_is_no_fault_and_a_reported_one_is_durable() {
     let disk = SimDisk::new(1);
-    let (_log, mut machine, tally) = stores(&disk, Executor::Inline);
-    let shared = machine.shared();
+    let (log, mut machine, tally) = stores(&disk, Executor::Inline);
     machine.apply(applied(vec![entry(0, 10), entry(1, 10)])).await.expect("applied");
     assert_eq!(tally.0.load(Ordering::SeqCst), 2);
 
     disk.set_capacity(Some(disk.used_bytes()));
-    let mut failures = shared.snapshot_failed.subscribe();
+    let mut failures = log.storage.snapshot_failed.subscribe();
     let mut builder = machine.try_create_snapshot_builder(true).await.expect("a builder");
     let nothing = builder.build_snapshot().await.expect("no fault");
     assert_eq!(nothing.meta.last_log_id, None);
     assert!(failures.has_changed().expect("still there"));
     assert!(failures.borrow_and_update().1.contains("not enough disk space"));
-    assert_eq!(*shared.fault.lock(), None);
+    assert_eq!(*log.storage.fault.lock(), None);
 
     disk.set_capacity(None);
     let mut builder = machine.try_create_snapshot_builder(true).await.expect("a builder");
@@ -237,27 +241,10 @@ async fn a_snapshot_on_a_full_disk_is_no_fault_and_a_reported_one_is_durable() {
 
 #[tokio::test]
 async fn a_state_machine_fault_is_recorded() {
-    struct Faulty;
-    impl StateMachine for Faulty {
-        fn apply(&mut self, _: Vec<Committed>) -> Result<(), Fault> {
-            Err(Fault::new("the machine is broken"))
-        }
-        fn capture(&mut self) -> Box<dyn Capture> {
-            Box::new(Empty)
-        }
-        fn install(
-            &mut self,
-            _: LogId,
-            _: &Members,
-            _: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
-        ) -> Result<(), Fault> {
-            Ok(())
-        }
-    }
-    let shared = open(&SimDisk::new(1), Executor::Inline);
-    let mut machine = MachineStore::new(Arc::clone(&shared), Arc::new(Mutex::new(Faulty)));
+    let (log, mut machine, tally) = stores(&SimDisk::new(1), Executor::Inline);
+    tally.0.store(BROKEN, Ordering::SeqCst);
     assert!(machine.apply(applied(vec![entry(0, 10)])).await.is_err());
-    let fault = shared.fault.lock().clone().expect("it is kept for the metrics");
+    let fault = log.storage.fault.lock().clone().expect("it is kept for the metrics");
     assert_eq!(fault.to_string(), "the machine is broken");
 }
 
@@ -272,7 +259,7 @@ async fn a_full_disk_holds_an_append_until_there_is_space() {
         held.push(append(&mut log, vec![entry(index, 32 << 10)]).await);
     }
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    while !log.0.log.state().disk_full {
+    while !log.storage.log.state().disk_full {
         assert!(tokio::time::Instant::now() < deadline, "the log does not notice");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -285,17 +272,17 @@ async fn a_full_disk_holds_an_append_until_there_is_space() {
     for done in held {
         done.await.expect("called").expect("written in the end");
     }
-    assert!(!log.0.log.state().disk_full);
-    assert_eq!(*log.0.fault.lock(), None);
+    assert!(!log.storage.log.state().disk_full);
+    assert_eq!(*log.storage.fault.lock(), None);
 }
 
 #[tokio::test]
 async fn a_heartbeat_clears_the_suspicion() {
-    let shared = open(&SimDisk::new(1), Executor::Inline);
+    let elections = Elections::default();
     let vote = |node| Vote { leader: LeaderId { term: 3, node }, committed: true };
-    shared.down_leader.send_replace(Some(vote(2)));
-    assert!(fast_election::is_leader_down(&shared, vote(2)).await);
-    assert!(!fast_election::is_leader_down(&shared, vote(3)).await, "nobody spoke of it");
-    shared.record_heartbeat(vote(2));
-    assert!(!fast_election::is_leader_down(&shared, vote(2)).await);
+    elections.down_leader.send_replace(Some(vote(2)));
+    assert!(elections.is_leader_down(vote(2)).await);
+    assert!(!elections.is_leader_down(vote(3)).await, "another leader");
+    elections.record_heartbeat(vote(2));
+    assert!(!elections.is_leader_down(vote(2)).await);
 }

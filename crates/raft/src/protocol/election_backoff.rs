@@ -6,17 +6,13 @@
 //! With fast disks the first backoff is shorter than the election timeout and has no effect.
 //!
 //! Invariant: the backoff only delays this node's own candidacy, by a bounded time after its vote is durable.
-//!
-//! Called by: the log store (`saving`, `saved`), the heartbeat task (`is_waiting`), whatever learns of a leader (`reset`).
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_storage::Vote;
-use tokio::time::Instant;
 
-use crate::{RaftOptions, adapters::runtime};
+use crate::RaftOptions;
 
 /// The fsyncs that may remain of an election when this node's vote is durable: two, and one that was in progress.
 const FSYNCS: u32 = 3;
@@ -26,10 +22,7 @@ const BACKOFF_FACTOR_MAX: u32 = 8;
 const FAILURES_LOGGED: u32 = 2;
 
 #[derive(Debug, Default)]
-pub(crate) struct ElectionBackoff(Mutex<State>);
-
-#[derive(Debug, Default)]
-struct State {
+pub(crate) struct ElectionBackoff {
     /// Terms in which this node has voted since it last knew a leader.
     elections: u32,
     term: u64,
@@ -40,55 +33,53 @@ struct State {
     is_slow_disk_logged: bool,
 }
 
+/// The warnings to log after a vote.
+#[derive(Debug)]
+pub(crate) struct Warnings {
+    pub(crate) slow_disk: bool,
+    /// The number of consecutive failed elections, and the resulting backoff.
+    pub(crate) failures: Option<(u32, Duration)>,
+}
+
 impl ElectionBackoff {
-    /// A vote is about to be written.
-    pub(crate) fn saving(&self) {
-        self.0.lock().is_saving = true;
+    /// Records that a vote is about to be written.
+    pub(crate) fn saving(&mut self) {
+        self.is_saving = true;
     }
 
-    /// The vote is durable, after `latency`.
-    pub(crate) fn saved(&self, vote: Vote, latency: Duration, options: &RaftOptions) {
-        let mut state = self.0.lock();
-        let is_new_election = !vote.committed && vote.leader.term > state.term;
-        state.term = vote.leader.term;
-        state.elections = state.elections.saturating_add(u32::from(is_new_election));
-        let failures = state.elections.saturating_sub(1);
+    /// Starts the backoff for a vote whose fsync took `latency`.
+    pub(crate) fn saved(
+        &mut self,
+        vote: Vote,
+        latency: Duration,
+        random: u8,
+        now: Instant,
+        options: &RaftOptions,
+    ) -> Warnings {
+        let is_new_election = !vote.committed && vote.leader.term > self.term;
+        self.term = vote.leader.term;
+        self.elections = self.elections.saturating_add(u32::from(is_new_election));
+        let failures = self.elections.saturating_sub(1);
         let backoff = backoff(failures, latency, options);
         // Jitter of up to a half, so that one node's backoff ends first.
-        let jitter = backoff * u32::from(runtime::draw_seed() as u8) / 512;
-        (state.is_saving, state.until) = (false, Some(Instant::now() + backoff + jitter));
+        let jitter = backoff * u32::from(random) / 512;
+        (self.is_saving, self.until) = (false, Some(now + backoff + jitter));
 
-        let election = options.election_max;
-        let is_slow = state.has_had_leader && latency > options.election_min;
-        if is_slow && !state.is_slow_disk_logged {
-            tracing::warn!(
-                fsync = ?latency,
-                ?election,
-                "the disk is slow: the fsync of a vote took more than half of `election`, so failover takes longer; use a faster disk or raise `election`"
-            );
-        }
-        state.is_slow_disk_logged = is_slow;
-        if is_new_election && failures >= FAILURES_LOGGED && failures.is_power_of_two() {
-            tracing::warn!(
-                failures,
-                fsync = ?latency,
-                ?backoff,
-                "elections keep failing; backing off. Check the fsync latency of the voters and the round trips between them"
-            );
-        }
+        let is_slow = self.has_had_leader && latency > options.election_min;
+        let was_slow = std::mem::replace(&mut self.is_slow_disk_logged, is_slow);
+        let keeps_failing = is_new_election && failures >= FAILURES_LOGGED && failures.is_power_of_two();
+        Warnings { slow_disk: is_slow && !was_slow, failures: keeps_failing.then_some((failures, backoff)) }
     }
 
-    /// There is a leader.
-    pub(crate) fn reset(&self) {
-        let mut state = self.0.lock();
-        (state.elections, state.until, state.has_had_leader) = (0, None, true);
+    /// Records that there is a leader.
+    pub(crate) fn reset(&mut self) {
+        (self.elections, self.until, self.has_had_leader) = (0, None, true);
     }
 
-    /// Whether this node must not start an election now.
-    pub(crate) fn is_waiting(&self) -> bool {
-        let state = self.0.lock();
-        let is_waiting = state.is_saving || state.until.is_some_and(|until| Instant::now() < until);
-        is_waiting && !Mutation::NoElectionBackoff.is_on()
+    /// Returns whether this node must not start an election now.
+    pub(crate) fn is_waiting(&self, now: Instant) -> bool {
+        (self.is_saving || self.until.is_some_and(|until| now < until))
+            && !Mutation::NoElectionBackoff.is_on()
     }
 }
 
@@ -103,10 +94,8 @@ fn backoff(failures: u32, latency: Duration, options: &RaftOptions) -> Duration 
 
 #[cfg(test)]
 mod tests {
-    use quorate_storage::LeaderId;
-    use tokio::time::advance;
-
     use super::*;
+    use crate::protocol::leader;
 
     #[test]
     fn the_backoff_grows_with_failures_and_fsync_latency_up_to_a_limit() {
@@ -125,30 +114,22 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_term_counts_once_and_a_leader_resets_the_backoff() {
-        let (backoff, options) = (ElectionBackoff::default(), RaftOptions::default());
-        let vote = |term, node| {
+    #[test]
+    fn a_term_counts_once_and_a_leader_resets_the_backoff() {
+        let (mut backoff, now) = (ElectionBackoff::default(), Instant::now());
+        let waits_after_vote = |backoff: &mut ElectionBackoff, term| {
             backoff.saving();
-            assert!(backoff.is_waiting(), "the vote is not durable yet");
-            backoff.saved(
-                Vote { leader: LeaderId { term, node }, committed: false },
-                Duration::ZERO,
-                &options,
-            );
+            assert!(backoff.is_waiting(now), "the vote is not durable yet");
+            let vote = Vote { committed: false, ..leader(term) };
+            backoff.saved(vote, Duration::ZERO, u8::MAX, now, &RaftOptions::default());
+            backoff.is_waiting(now)
         };
-        vote(1, 1);
-        vote(1, 2);
-        assert!(!backoff.is_waiting());
-        vote(2, 1);
-        advance(Duration::from_millis(499)).await;
-        assert!(backoff.is_waiting());
-        advance(Duration::from_millis(251)).await;
-        assert!(!backoff.is_waiting());
-        vote(3, 1);
+        assert_eq!([1, 1, 2].map(|term| waits_after_vote(&mut backoff, term)), [false, false, true]);
+        assert!(backoff.is_waiting(now + Duration::from_millis(499)));
+        assert!(!backoff.is_waiting(now + Duration::from_millis(750)));
+        assert!(waits_after_vote(&mut backoff, 3));
         backoff.reset();
-        assert!(!backoff.is_waiting());
-        vote(4, 1);
-        assert!(!backoff.is_waiting());
+        assert!(!backoff.is_waiting(now));
+        assert!(!waits_after_vote(&mut backoff, 4));
     }
 }

@@ -2,16 +2,19 @@
 //!
 //! A follower with a lease serves a read once it has applied all that it has received. So no entry may commit before
 //! every lease holder has received it. The leader enforces this by withholding acknowledgements from openraft until
-//! each holder has acknowledged the entry too, or its lease has expired. `raft/read_index.rs` has the safety argument.
+//! each holder has acknowledged the entry too, or its lease has expired. [`super::lease`] has the safety argument.
 //!
 //! Invariant: no entry above `counted` is committed in this term. A new holder must apply up to there before it reads.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
-use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_storage::{NodeId, Vote};
-use tokio::{sync::Notify, time::Instant};
+
+use super::lease::VOTE_EMBARGO;
 
 /// A holder that acknowledges this much later than another follower gets no new lease.
 const LAG_MAX: Duration = Duration::from_millis(20);
@@ -21,12 +24,6 @@ const LAG_BACKOFF: Duration = Duration::from_secs(1);
 /// The leases that this leader has granted.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseHolders {
-    state: Mutex<State>,
-    changed: Notify,
-}
-
-#[derive(Debug, Default)]
-struct State {
     /// The leader's vote; a later one resets the state.
     vote: Option<Vote>,
     /// The highest acknowledged index that was passed to openraft.
@@ -50,190 +47,147 @@ struct Follower {
     not_before: Option<Instant>,
 }
 
-impl State {
+/// The result of [`LeaseHolders::acknowledge`].
+#[derive(Debug)]
+pub(crate) struct Acknowledged {
+    /// Whether openraft may count it now. Otherwise retry with [`LeaseHolders::count`].
+    pub(crate) may_count: bool,
+    /// It came from a holder, so withheld acknowledgements may count now.
+    pub(crate) is_from_holder: bool,
+}
+
+impl LeaseHolders {
     /// Resets the state for a later vote. Returns false for an earlier one, whose streams may still be running.
     fn enter_term(&mut self, vote: Vote) -> bool {
         if self.vote.is_none_or(|known| known.leader < vote.leader) {
-            *self = State { vote: Some(vote), changes: self.changes, ..State::default() };
+            *self = Self { vote: Some(vote), changes: self.changes, ..Self::default() };
         }
         self.vote == Some(vote)
     }
 
     /// Counts an acknowledgement of `index`. Fails with the earliest expiry among the holders that lack the entry.
-    fn count(&mut self, index: u64) -> Result<(), Instant> {
-        let now = Instant::now();
-        let mut over = None;
+    pub(crate) fn count(&mut self, index: u64, now: Instant) -> Result<(), Instant> {
+        let mut expiry = None;
         for follower in self.followers.values_mut() {
             match follower.until {
                 Some(until) if until <= now => follower.until = None,
                 Some(until) if follower.acknowledged < index && !Mutation::ReaderOverlooked.is_on() => {
                     follower.behind.get_or_insert((index, now));
-                    over = over.min(Some(until)).or(Some(until));
+                    expiry = expiry.min(Some(until)).or(Some(until));
                 }
                 _ => {}
             }
         }
-        match over {
-            Some(over) => Err(over),
-            None => {
-                self.counted = self.counted.max(index);
-                Ok(())
-            }
+        if let Some(expiry) = expiry {
+            return Err(expiry);
         }
+        self.counted = self.counted.max(index);
+        Ok(())
     }
-}
 
-impl LeaseHolders {
-    /// Records an acknowledgement. Returns whether openraft may count it now; otherwise await
-    /// [`LeaseHolders::countable`].
-    pub(crate) fn acknowledge(&self, vote: Vote, node: NodeId, index: u64) -> bool {
-        let mut state = self.state.lock();
-        if !state.enter_term(vote) {
-            return true;
+    /// Records that `node` has acknowledged the entries up to `index` to the leader with `vote`.
+    pub(crate) fn acknowledge(&mut self, vote: Vote, node: NodeId, index: u64, now: Instant) -> Acknowledged {
+        if !self.enter_term(vote) {
+            return Acknowledged { may_count: true, is_from_holder: false };
         }
-        let follower = state.followers.entry(node).or_default();
+        let follower = self.followers.entry(node).or_default();
         follower.acknowledged = follower.acknowledged.max(index);
         if let Some((_, since)) = follower.behind.take_if(|(first, _)| *first <= index)
-            && since.elapsed() > LAG_MAX
+            && now - since > LAG_MAX
         {
-            follower.not_before = Some(Instant::now() + LAG_BACKOFF);
+            follower.not_before = Some(now + LAG_BACKOFF);
         }
-        if follower.until.is_some() {
-            self.changed.notify_waiters();
-        }
-        state.count(index).is_ok()
-    }
-
-    /// Waits until openraft may count an acknowledgement of this entry.
-    pub(crate) async fn countable(&self, index: u64) {
-        loop {
-            let changed = self.changed.notified();
-            let Err(over) = self.state.lock().count(index) else { return };
-            tokio::select! {
-                () = changed => {}
-                () = tokio::time::sleep_until(over) => {}
-            }
-        }
+        Acknowledged { is_from_holder: follower.until.is_some(), may_count: self.count(index, now).is_ok() }
     }
 
     /// Grants a follower a lease, and returns the index that it must apply first. Grants none to a lagging follower or
     /// during a membership change.
-    pub(crate) fn grant(&self, vote: Vote, node: NodeId, until: Instant) -> Option<u64> {
-        let now = Instant::now();
-        let mut state = self.state.lock();
-        if !state.enter_term(vote) {
+    pub(crate) fn grant(&mut self, vote: Vote, node: NodeId, now: Instant) -> Option<u64> {
+        if !self.enter_term(vote) {
             return None;
         }
-        let (counted, is_changing) = (state.counted, state.changes > 0);
-        let follower = state.followers.entry(node).or_default();
+        let follower = self.followers.entry(node).or_default();
         let is_behind = follower.behind.is_some_and(|(_, since)| now - since > LAG_MAX);
-        if is_changing || is_behind || follower.not_before.is_some_and(|from| now < from) {
+        if self.changes > 0 || is_behind || follower.not_before.is_some_and(|from| now < from) {
             return None;
         }
-        follower.until = follower.until.max(Some(until));
-        Some(counted)
+        follower.until = follower.until.max(Some(now + VOTE_EMBARGO));
+        Some(self.counted)
     }
 
-    /// Grants the leader a lease, except during a membership change: new voters have made no promise.
-    pub(crate) fn grant_to_leader(&self, vote: Vote, until: Instant) -> bool {
-        let mut state = self.state.lock();
-        let may_read = state.enter_term(vote) && state.changes == 0;
+    /// Grants the leader a lease, except during a membership change.
+    pub(crate) fn grant_to_leader(&mut self, vote: Vote, now: Instant) -> bool {
+        let may_read = self.enter_term(vote) && self.changes == 0;
         if may_read {
-            state.own_until = state.own_until.max(Some(until));
+            self.own_until = self.own_until.max(Some(now + VOTE_EMBARGO));
         }
         may_read
     }
 
-    /// Stops granting leases until the guard is dropped, and waits for the granted ones to expire.
-    pub(crate) async fn suspend(&self) -> LeaseSuspension<'_> {
-        self.state.lock().changes += 1;
-        let none = LeaseSuspension(self);
-        let last = {
-            let state = self.state.lock();
-            state.followers.values().map(|follower| follower.until).max().max(Some(state.own_until)).flatten()
-        };
-        if let Some(last) = last {
-            tokio::time::sleep_until(last).await;
-        }
-        none
+    /// Stops granting leases until [`Self::resume`], and returns when the last one expires.
+    pub(crate) fn suspend(&mut self) -> Option<Instant> {
+        self.changes += 1;
+        self.followers.values().filter_map(|follower| follower.until).chain(self.own_until).max()
     }
-}
 
-/// While this guard lives, no lease is granted.
-pub(crate) struct LeaseSuspension<'a>(&'a LeaseHolders);
-
-impl Drop for LeaseSuspension<'_> {
-    fn drop(&mut self) {
-        self.0.state.lock().changes -= 1;
+    pub(crate) fn resume(&mut self) {
+        assert!(self.changes > 0, "each resume follows a suspend");
+        self.changes -= 1;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-    use quorate_storage::LeaderId;
-
     use super::*;
+    use crate::protocol::leader;
 
-    const LEASE: Duration = Duration::from_millis(200);
     const A: NodeId = NodeId(2);
     const B: NodeId = NodeId(3);
 
-    fn vote(term: u64) -> Vote {
-        Vote { leader: LeaderId { term, node: 1 }, committed: true }
+    #[test]
+    fn an_entry_counts_once_every_holder_has_it() {
+        let (mut holders, now) = (LeaseHolders::default(), Instant::now());
+        assert!(holders.acknowledge(leader(1), A, 5, now).may_count, "there is no holder");
+        assert_eq!(holders.grant(leader(1), B, now), Some(5));
+        assert!(!holders.acknowledge(leader(1), A, 6, now).may_count);
+        assert_eq!(holders.count(6, now), Err(now + VOTE_EMBARGO));
+        let acknowledged = holders.acknowledge(leader(1), B, 6, now);
+        assert!(acknowledged.may_count && acknowledged.is_from_holder);
+        assert_eq!(holders.count(6, now), Ok(()));
+        assert_eq!(holders.grant(leader(1), A, now), Some(6));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn an_entry_counts_once_every_holder_has_it() {
-        let readers = LeaseHolders::default();
-        assert!(readers.acknowledge(vote(1), A, 5), "nobody reads");
-        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), Some(5));
-        assert!(!readers.acknowledge(vote(1), A, 6));
-        assert!(readers.countable(6).now_or_never().is_none());
-        assert!(readers.acknowledge(vote(1), B, 6));
-        assert!(readers.countable(6).now_or_never().is_some());
-        assert_eq!(readers.grant(vote(1), A, Instant::now() + LEASE), Some(6));
+    #[test]
+    fn a_dead_holder_delays_commits_for_one_lease() {
+        let (mut holders, now) = (LeaseHolders::default(), Instant::now());
+        holders.grant(leader(1), B, now);
+        assert!(!holders.acknowledge(leader(1), A, 1, now).may_count);
+        let now = now + VOTE_EMBARGO;
+        assert!(holders.acknowledge(leader(1), A, 2, now).may_count, "its lease has expired");
+        assert_eq!(holders.grant(leader(1), B, now), None, "it lags");
+        assert!(holders.acknowledge(leader(1), B, 2, now).may_count);
+        assert_eq!(holders.grant(leader(1), B, now), None, "it lagged a moment ago");
+        assert_eq!(holders.grant(leader(1), B, now + LAG_BACKOFF), Some(2));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_dead_holder_delays_commits_for_one_lease() {
-        let readers = LeaseHolders::default();
-        readers.grant(vote(1), B, Instant::now() + LEASE);
-        assert!(!readers.acknowledge(vote(1), A, 1));
-        let began = Instant::now();
-        readers.countable(1).await;
-        assert!(began.elapsed() >= LEASE && began.elapsed() < LEASE * 2);
-        assert!(readers.acknowledge(vote(1), A, 2), "its lease is over");
-        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), None, "it is behind");
-        assert!(readers.acknowledge(vote(1), B, 2));
-        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), None, "and was so a moment ago");
-        tokio::time::advance(LAG_BACKOFF).await;
-        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), Some(2));
+    #[test]
+    fn acknowledgements_of_an_earlier_term_are_forgotten() {
+        let (mut holders, now) = (LeaseHolders::default(), Instant::now());
+        assert!(holders.acknowledge(leader(1), B, 9, now).may_count);
+        assert_eq!(holders.grant(leader(2), B, now), Some(0));
+        assert!(!holders.acknowledge(leader(2), A, 7, now).may_count);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn acknowledgements_of_an_earlier_term_are_forgotten() {
-        let readers = LeaseHolders::default();
-        assert!(readers.acknowledge(vote(1), B, 9));
-        assert_eq!(readers.grant(vote(2), B, Instant::now() + LEASE), Some(0));
-        assert!(!readers.acknowledge(vote(2), A, 7));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn no_lease_is_granted_during_a_membership_change() {
-        let readers = LeaseHolders::default();
-        readers.grant(vote(1), B, Instant::now() + LEASE);
-        let began = Instant::now();
-        let change = readers.suspend().await;
-        assert!(began.elapsed() >= LEASE);
-        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), None);
-        assert!(!readers.grant_to_leader(vote(1), Instant::now() + LEASE));
-        drop(change);
-        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), Some(0));
-        // The leader's own lease is waited for as well.
-        assert!(readers.grant_to_leader(vote(1), Instant::now() + LEASE * 2));
-        let began = Instant::now();
-        readers.suspend().await;
-        assert!(began.elapsed() >= LEASE * 2);
+    #[test]
+    fn a_membership_change_waits_for_all_leases_and_allows_no_new_one() {
+        let (mut holders, now) = (LeaseHolders::default(), Instant::now());
+        holders.grant(leader(1), B, now);
+        assert_eq!(holders.suspend(), Some(now + VOTE_EMBARGO));
+        assert_eq!(holders.grant(leader(1), B, now), None);
+        assert!(!holders.grant_to_leader(leader(1), now));
+        holders.resume();
+        assert_eq!(holders.grant(leader(1), B, now), Some(0));
+        assert!(holders.grant_to_leader(leader(1), now + VOTE_EMBARGO));
+        assert_eq!(holders.suspend(), Some(now + VOTE_EMBARGO * 2), "the leader's own lease");
     }
 }

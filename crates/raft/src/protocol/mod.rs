@@ -1,5 +1,23 @@
-//! The protocol that Quorate adds to Raft.
+//! The protocol that Quorate adds to Raft, as logic without I/O.
+//!
+//! Everything here takes the time and its inputs as arguments, and returns a decision. It uses no openraft, async code,
+//! lock, channel, clock, randomness or logging (`tidy.rs` checks this); [`crate::adapters`] supplies those.
+//!
+//! Safety rests on [`votes`], [`read_index`], [`lease`] and [`lease_holders`]. The other modules only affect
+//! availability: they decide when to send heartbeats and when to start an election.
 
 pub(crate) mod election_backoff;
 pub(crate) mod failure_detector;
+pub(crate) mod fast_election;
+pub(crate) mod heartbeat;
+pub(crate) mod lease;
 pub(crate) mod lease_holders;
+pub(crate) mod read_index;
+pub(crate) mod votes;
+pub(crate) mod watchdog;
+
+/// Returns the vote for node 1 as the elected leader of `term`.
+#[cfg(test)]
+fn leader(term: u64) -> crate::Vote {
+    crate::Vote { leader: crate::LeaderId { term, node: 1 }, committed: true }
+}

@@ -1,9 +1,6 @@
 //! Membership changes and leadership transfer, on the leader.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    future::Future,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use openraft::{
@@ -16,7 +13,6 @@ use tokio::time::timeout;
 use super::Raft;
 use crate::{
     Error, Fault, LeaderRejection, Metrics, NodeInfo, Role,
-    adapters::{ORaft, Shared, tasks::observe},
     types::{self, TypeConfig},
 };
 
@@ -59,11 +55,11 @@ impl Raft {
             if voters.is_empty() {
                 return Err(Error::Unsafe("a cluster needs at least one voter".to_owned()));
             }
-            let stays = voters.contains(&self.shared.node);
+            let stays = voters.contains(&self.raft.node);
             self.change(ChangeMembers::ReplaceAllVoters(ids(voters)), retain_old_as_learners).await?;
             if !stays {
                 // openraft would let it lead as a learner. If no node can take over now, the policy task retries.
-                transfer_to_best_voter(&self.raft, &self.shared, 0).await;
+                self.raft.transfer_to_best_voter(0).await;
             }
             Ok(())
         })
@@ -108,15 +104,12 @@ impl Raft {
         self.wait_until_confirmed().await;
         let changes_quorum = !matches!(change, ChangeMembers::AddNodes(_) | ChangeMembers::SetNodes(_));
         let change = async {
-            let _none = if changes_quorum { Some(self.shared.lease_holders.suspend().await) } else { None };
+            let _suspension =
+                if changes_quorum { Some(self.raft.replication.suspend_leases().await) } else { None };
             self.raft.change_membership(change, retain).await.map_err(|error| self.write_error(error))
         };
-        self.with_timeout(change).await.map(|_| ())
-    }
-
-    async fn with_timeout<T>(&self, operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        let limit = self.shared.options.operation_timeout;
-        timeout(limit, operation).await.map_err(|_| Error::Timeout(limit))?
+        let limit = self.raft.options.operation_timeout;
+        timeout(limit, change).await.map_err(|_| Error::Timeout(limit))?.map(drop)
     }
 
     fn write_error(&self, error: WriteError) -> Error {
@@ -156,10 +149,10 @@ impl Raft {
             let metrics = self.metrics();
             if metrics.role != Role::Leader {
                 return Err(Error::NotLeader {
-                    leader: metrics.leader.filter(|leader| *leader != self.shared.node),
+                    leader: metrics.leader.filter(|leader| *leader != self.raft.node),
                 });
             }
-            if to == self.shared.node {
+            if to == self.raft.node {
                 return Ok(());
             }
             if !self.members.borrow().is_voter(to) {
@@ -168,7 +161,7 @@ impl Raft {
             self.check_target(&metrics, to)?;
             let mut leadership = self.leadership();
             self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| self.stopped(&fatal))?;
-            let limit = self.shared.options.election_max * TRANSFER_TIMEOUT_FACTOR;
+            let limit = self.raft.options.election_max * TRANSFER_TIMEOUT_FACTOR;
             let moved = leadership.wait_for(|now| !now.leader_is_me && now.leader.is_some());
             match timeout(limit, moved).await {
                 Ok(Ok(_)) => Ok(()),
@@ -179,8 +172,8 @@ impl Raft {
     }
 
     fn check_target(&self, metrics: &Metrics, to: NodeId) -> Result<(), Error> {
-        let options = &self.shared.options;
-        let matched = metrics.replication.get(&to).copied().flatten().map_or(0, |id| id.index);
+        let options = &self.raft.options;
+        let matched = metrics.matched(to).map_or(0, |id| id.index);
         let lag = metrics.last_log.unwrap_or_default().saturating_sub(matched);
         if lag > options.transfer_lag_max {
             return Err(Error::Unsafe(format!("node {to} lags by {lag} entries")));
@@ -188,37 +181,10 @@ impl Raft {
         if metrics.full_peers.contains(&to) {
             return Err(Error::Unsafe(format!("the disk of node {to} is full")));
         }
-        match metrics.since_response.get(&to).copied().flatten() {
+        match metrics.responded(to) {
             Some(since) if since <= options.election_max => Ok(()),
             Some(since) => Err(Error::Unsafe(format!("node {to} has not responded for {since:?}"))),
             None => Err(Error::Unsafe(format!("node {to} has not responded yet"))),
         }
     }
-}
-
-/// Transfers leadership to the responsive voter with free disk space and the longest log, if it has the entry at
-/// `written`. Returns that voter; does nothing if there is none or this node is not the leader.
-pub(crate) async fn transfer_to_best_voter(raft: &ORaft, shared: &Shared, written: u64) -> Option<NodeId> {
-    let metrics = observe::current_metrics(raft, shared);
-    if metrics.role != Role::Leader {
-        return None;
-    }
-    let voters: BTreeSet<u64> = raft.voter_ids().collect();
-    let is_able = |node: &NodeId| {
-        let since = metrics.since_response.get(node).copied().flatten();
-        *node != shared.node
-            && voters.contains(&node.0)
-            && !metrics.full_peers.contains(node)
-            && since.is_some_and(|since| since <= shared.options.election_max)
-    };
-    let able = metrics.replication.iter().filter(|(node, _)| is_able(node));
-    let (to, matched) = able.max_by_key(|(_, matched)| **matched)?;
-    let matched = matched.map_or(0, |id| id.index);
-    let lag = metrics.last_log.unwrap_or_default().saturating_sub(matched);
-    if matched < written || lag > shared.options.transfer_lag_max {
-        return None;
-    }
-    tracing::info!(%to, "transferring leadership");
-    raft.trigger().transfer_leader(to.0).await.ok()?;
-    Some(*to)
 }

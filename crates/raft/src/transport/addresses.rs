@@ -38,9 +38,9 @@ struct NodeAddresses {
 impl Addresses {
     /// Returns a node's addresses, best first.
     pub(super) fn of(&self, node: NodeId) -> Vec<String> {
-        let Some(place) = self.nodes.get(&node) else { return Vec::new() };
-        let listed = self.configured.get(&place.number);
-        let all = [Some(&place.reached), Some(&place.advertised), listed, Some(&place.member)];
+        let Some(entry) = self.nodes.get(&node) else { return Vec::new() };
+        let listed = self.configured.get(&entry.number);
+        let all = [Some(&entry.reached), Some(&entry.advertised), listed, Some(&entry.member)];
         let mut found: Vec<String> = Vec::new();
         for address in all.into_iter().flatten().filter(|address| !address.is_empty()) {
             if !found.contains(address) {
@@ -58,14 +58,14 @@ impl Addresses {
     }
 
     fn member(&mut self, node: NodeId, number: u32, address: &str) -> bool {
-        self.update(node, |place| {
-            place.number = number;
-            place.replace(|place| &mut place.member, address);
+        self.update(node, |entry| {
+            entry.number = number;
+            entry.replace(|entry| &mut entry.member, address);
         })
     }
 
     fn advertised(&mut self, node: NodeId, address: &str) -> bool {
-        self.update(node, |place| place.replace(|place| &mut place.advertised, address))
+        self.update(node, |entry| entry.replace(|entry| &mut entry.advertised, address))
     }
 
     /// Records that a node was reached at this address.
@@ -118,7 +118,7 @@ impl Transport {
             .addresses
             .nodes
             .get(&node)
-            .map(|place| place.reached.clone())
+            .map(|entry| entry.reached.clone())
             .filter(|reached| !reached.is_empty())
     }
 

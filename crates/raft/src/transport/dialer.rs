@@ -75,30 +75,30 @@ impl Dialer {
         Self { net, from, names: Names::default() }
     }
 
-    /// The addresses of `place`: fresh ones if the lookup is fast, otherwise the last known ones. Waits up to `limit` if
+    /// The addresses of `host_port`: fresh ones if the lookup is fast, otherwise the last known ones. Waits up to `limit` if
     /// none is known.
-    pub(super) async fn resolve(&self, place: &str, limit: Duration) -> Result<Vec<String>, LookupError> {
-        if place.parse::<SocketAddr>().is_ok() {
-            return Ok(vec![place.to_owned()]);
+    pub(super) async fn resolve(&self, host_port: &str, limit: Duration) -> Result<Vec<String>, LookupError> {
+        if host_port.parse::<SocketAddr>().is_ok() {
+            return Ok(vec![host_port.to_owned()]);
         }
         if Mutation::AddressForgotten.is_on() {
-            let found = timeout(limit, self.net.resolve(place.to_owned())).await;
+            let found = timeout(limit, self.net.resolve(host_port.to_owned())).await;
             let found = found.map_err(|_| LookupError::Timeout(limit))?;
             return found.map_err(|error| LookupError::Failed(Arc::new(error)));
         }
-        let Lookup { started, done } = self.lookup(place);
-        let is_known = !self.known(place).is_empty();
+        let Lookup { started, done } = self.lookup(host_port);
+        let is_known = !self.known(host_port).is_empty();
         let deadline = if is_known { started + REFRESH_TIMEOUT } else { Instant::now() + limit };
         let outcome = timeout_at(deadline, done).await;
-        match (self.known(place), outcome) {
+        match (self.known(host_port), outcome) {
             (addresses, _) if !addresses.is_empty() => Ok(addresses),
             (_, Ok(Err(error))) => Err(LookupError::Failed(error)),
             _ => Err(LookupError::Timeout(limit)),
         }
     }
 
-    /// Connects to whichever of the addresses of `place` accepts first. If none does, returns the last error.
-    pub(super) async fn connect(&self, place: &str, addresses: &[String]) -> io::Result<Connection> {
+    /// Connects to whichever of the addresses of `host_port` accepts first. If none does, returns the last error.
+    pub(super) async fn connect(&self, host_port: &str, addresses: &[String]) -> io::Result<Connection> {
         let mut untried = addresses.iter();
         let mut attempts = FuturesUnordered::new();
         let mut error = no_address();
@@ -110,7 +110,7 @@ impl Dialer {
                 biased;
                 attempt = attempts.next() => match attempt {
                     Some((address, Ok(connection))) => {
-                        self.prefer(place, address);
+                        self.prefer(host_port, address);
                         return Ok(connection);
                     }
                     Some((_, Err(failed))) => error = failed,
@@ -121,9 +121,9 @@ impl Dialer {
         }
     }
 
-    /// Whether nothing listens at `place`: every address fails within `limit`, and one of them by refusing.
-    pub(super) async fn is_refused(&self, place: &str, limit: Duration) -> bool {
-        let Ok(addresses) = self.resolve(place, limit).await else { return false };
+    /// Whether nothing listens at `host_port`: every address fails within `limit`, and one of them by refusing.
+    pub(super) async fn is_refused(&self, host_port: &str, limit: Duration) -> bool {
+        let Ok(addresses) = self.resolve(host_port, limit).await else { return false };
         let attempts = addresses.into_iter().map(|address| self.net.connect(self.from, address));
         let Ok(results) = timeout(limit, join_all(attempts)).await else { return false };
         let errors = || results.iter().map(|result| result.as_ref().err().map(io::Error::kind));
@@ -132,43 +132,43 @@ impl Dialer {
 
     /// Uses `host` for a name that has never been resolved, until a lookup succeeds. The cache does not survive a restart,
     /// but the source address of a peer's own connection usually is the address of its name.
-    pub(super) fn assume(&self, place: &str, host: IpAddr) {
-        let Some(port) = place.rsplit_once(':').and_then(|(_, port)| port.parse().ok()) else { return };
-        if let Some(name) = self.names.lock().get_mut(place).filter(|name| name.addresses.is_empty()) {
+    pub(super) fn assume(&self, host_port: &str, host: IpAddr) {
+        let Some(port) = host_port.rsplit_once(':').and_then(|(_, port)| port.parse().ok()) else { return };
+        if let Some(name) = self.names.lock().get_mut(host_port).filter(|name| name.addresses.is_empty()) {
             name.addresses.push(SocketAddr::new(host.to_canonical(), port).to_string());
         }
     }
 
-    fn known(&self, place: &str) -> Vec<String> {
-        self.names.lock().get(place).map(|name| name.addresses.clone()).unwrap_or_default()
+    fn known(&self, host_port: &str) -> Vec<String> {
+        self.names.lock().get(host_port).map(|name| name.addresses.clone()).unwrap_or_default()
     }
 
-    fn prefer(&self, place: &str, address: &str) {
-        if let Some(name) = self.names.lock().get_mut(place) {
+    fn prefer(&self, host_port: &str, address: &str) {
+        if let Some(name) = self.names.lock().get_mut(host_port) {
             name.addresses.sort_by_key(|known| known != address);
         }
     }
 
     /// The running lookup of this name, started if there is none.
-    fn lookup(&self, place: &str) -> Lookup {
+    fn lookup(&self, host_port: &str) -> Lookup {
         let mut names = self.names.lock();
-        if names.len() >= NAMES_MAX && !names.contains_key(place) {
+        if names.len() >= NAMES_MAX && !names.contains_key(host_port) {
             let unresolved = names.iter().find(|(_, name)| name.addresses.is_empty());
-            let evicted = unresolved.or(names.first_key_value()).map(|(place, _)| place.clone());
-            evicted.and_then(|place| names.remove(&place));
+            let evicted = unresolved.or(names.first_key_value()).map(|(host_port, _)| host_port.clone());
+            evicted.and_then(|host_port| names.remove(&host_port));
         }
-        let name = names.entry(place.to_owned()).or_default();
+        let name = names.entry(host_port.to_owned()).or_default();
         if let Some(running) = &name.lookup {
             return running.clone();
         }
-        let (found, started) = (self.net.resolve(place.to_owned()), Instant::now());
-        let (cache, place) = (Arc::downgrade(&self.names), place.to_owned());
+        let (found, started) = (self.net.resolve(host_port.to_owned()), Instant::now());
+        let (cache, host_port) = (Arc::downgrade(&self.names), host_port.to_owned());
         let done = async move {
             let found =
                 found.await.and_then(|found| (!found.is_empty()).then_some(found).ok_or_else(no_address));
             let Some(cache) = cache.upgrade() else { return Ok(()) };
             let mut cache = cache.lock();
-            cache.get_mut(&place).map_or(Ok(()), |name| name.update(&place, found, started.elapsed()))
+            cache.get_mut(&host_port).map_or(Ok(()), |name| name.update(&host_port, found, started.elapsed()))
         };
         let lookup = Lookup { started, done: done.boxed().shared() };
         name.lookup = Some(lookup.clone());
@@ -184,7 +184,7 @@ impl Dialer {
 impl Name {
     fn update(
         &mut self,
-        place: &str,
+        host_port: &str,
         found: io::Result<Vec<String>>,
         took: Duration,
     ) -> Result<(), Arc<io::Error>> {
@@ -197,7 +197,7 @@ impl Name {
                 self.is_degraded = took > SLOW_LOOKUP_TIMEOUT;
                 if self.is_degraded && !was_degraded {
                     tracing::warn!(
-                        name = place,
+                        name = host_port,
                         ?took,
                         "name lookup is slow; check the name servers of this host"
                     );
@@ -208,7 +208,7 @@ impl Name {
                 // A name that never had an address is reported by the connection attempt that fails.
                 self.is_degraded = !self.addresses.is_empty();
                 if let Some(address) = self.addresses.first().filter(|_| !was_degraded) {
-                    tracing::warn!(name = place, address, %error, "name lookup failed; using the last known address");
+                    tracing::warn!(name = host_port, address, %error, "name lookup failed; using the last known address");
                 }
                 Err(Arc::new(error))
             }

@@ -18,14 +18,14 @@ pub struct ForwardSender {
 
 /// The responses of a forward stream.
 pub struct ForwardResponses {
-    answers: mpsc::Receiver<Received>,
+    responses: mpsc::Receiver<Received>,
     /// Keeps the connection open.
     _link: Link,
 }
 
-pub(super) fn stream(link: Link, answers: mpsc::Receiver<Received>) -> (ForwardSender, ForwardResponses) {
+pub(super) fn stream(link: Link, responses: mpsc::Receiver<Received>) -> (ForwardSender, ForwardResponses) {
     let sender = ForwardSender { link: link.clone(), next: Arc::new(Mutex::new(1)) };
-    (sender, ForwardResponses { answers, _link: link })
+    (sender, ForwardResponses { responses, _link: link })
 }
 
 impl ForwardSender {
@@ -53,23 +53,12 @@ impl ForwardSender {
         *next += 1;
         Ok(Some(*next - 1))
     }
-
-    /// Whether the connection broke.
-    #[must_use]
-    pub fn is_broken(&self) -> bool {
-        self.link.is_broken()
-    }
-
-    /// Waits until the connection breaks.
-    pub async fn broken(&self) {
-        self.link.broken().await;
-    }
 }
 
 impl ForwardResponses {
     /// Returns the next response with its sequence number; `None` once the connection broke. Cancel-safe.
     pub async fn next(&mut self) -> Option<(u64, Bytes)> {
-        let received = self.answers.recv().await?;
+        let received = self.responses.recv().await?;
         Some((received.id, received.body.freeze()))
     }
 }

@@ -38,10 +38,10 @@ impl Incarnations {
             return None;
         }
         let mut nodes = self.0.peers.lock();
-        let heard = nodes.entry(peer.node).or_default();
-        heard.incarnation = heard.incarnation.max(peer.incarnation);
-        heard.connections += 1;
-        heard.source = Some(source);
+        let record = nodes.entry(peer.node).or_default();
+        record.incarnation = record.incarnation.max(peer.incarnation);
+        record.connections += 1;
+        record.source = Some(source);
         Some(Connected { incarnations: self.clone(), node: peer.node })
     }
 
@@ -64,10 +64,11 @@ pub(super) struct Connected {
 impl Drop for Connected {
     fn drop(&mut self) {
         let nodes = &self.incarnations.0;
-        let mut heard = nodes.peers.lock();
-        let Some(heard) = heard.get_mut(&self.node) else { return };
-        heard.connections -= 1;
-        if heard.connections == 0 {
+        let mut record = nodes.peers.lock();
+        let Some(record) = record.get_mut(&self.node) else { return };
+        assert!(record.connections > 0, "every open connection is counted");
+        record.connections -= 1;
+        if record.connections == 0 {
             nodes.departures.send_replace(());
         }
     }
@@ -95,8 +96,8 @@ impl Transport {
     /// Returns whether all addresses of the node refuse connections.
     pub(crate) async fn is_refused(&self, node: NodeId, within: Duration) -> bool {
         let Ok(target) = self.target(node, Channel::Control) else { return false };
-        for place in target.addresses {
-            if !self.inner.dialer.is_refused(&place, within).await {
+        for address in target.addresses {
+            if !self.inner.dialer.is_refused(&address, within).await {
                 return false;
             }
         }

@@ -46,7 +46,7 @@ enum Sink {
 /// A connection to a peer. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Link {
-    outlet: FrameWriter,
+    frames: FrameWriter,
     shared: Arc<Shared>,
 }
 
@@ -72,8 +72,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    fn name(&self, place: &str) -> String {
-        if self.node.0 == 0 { place.to_owned() } else { format!("node {} at {place}", self.node) }
+    fn name(&self, address: &str) -> String {
+        if self.node.0 == 0 { address.to_owned() } else { format!("node {} at {address}", self.node) }
     }
 
     /// Verifies the peer's identity: the address may belong to another node by now.
@@ -95,15 +95,15 @@ impl Target {
 type Halves = (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>);
 
 /// Connects to one address of the target and performs the handshake.
-async fn dial(port: &Inner, target: &Target, place: &str) -> Result<Halves, CallError> {
+async fn dial(port: &Inner, target: &Target, address: &str) -> Result<Halves, CallError> {
     let options = &port.options;
-    let peer = || target.name(place);
+    let peer = || target.name(address);
     let unreachable = |reason: String| CallError::Unreachable { peer: peer(), reason };
-    let resolved = port.dialer.resolve(place, options.connect_timeout).await;
+    let resolved = port.dialer.resolve(address, options.connect_timeout).await;
     let resolved = resolved.map_err(|error| unreachable(error.to_string()))?;
     let mut is_connected = false;
     let connecting = async {
-        let connection = secure::connect(port, place, &resolved).await?;
+        let connection = secure::connect(port, address, &resolved).await?;
         is_connected = true;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
         let secrets = options.secrets.current();
@@ -117,7 +117,7 @@ async fn dial(port: &Inner, target: &Target, place: &str) -> Result<Halves, Call
         Ok(Ok(halves)) => Ok(halves),
         // A peer's rejection of our certificate arrives only after the TLS handshake.
         Ok(Err(HandshakeError::Io(error))) if quorate_tls::is_rejection(&error) => {
-            let reason = format!("{} {}", secure::TLS, secure::explained(&error));
+            let reason = format!("{} {}", secure::TLS, quorate_tls::explain(&error));
             Err(CallError::Rejected { peer: peer(), reason })
         }
         Ok(Err(HandshakeError::Io(error))) => Err(unreachable(error.to_string())),
@@ -143,22 +143,22 @@ impl Link {
         port: &Inner,
         target: Target,
     ) -> Result<(Self, mpsc::Receiver<Received>), CallError> {
-        let (sink, answers) = mpsc::channel(port.options.queue_frames_max);
+        let (sink, responses) = mpsc::channel(port.options.queue_frames_max);
         let link = Self::open(port, target, Sink::Stream(sink), Arc::new(Mutex::new(None))).await?;
-        Ok((link, answers))
+        Ok((link, responses))
     }
 
     async fn open(port: &Inner, target: Target, sink: Sink, pending: Pending) -> Result<Self, CallError> {
         let mut failure = None;
-        for place in &target.addresses {
-            match dial(port, &target, place).await {
-                Ok(halves) => return Ok(Self::run(halves, &target, place, port, sink, pending)),
+        for address in &target.addresses {
+            match dial(port, &target, address).await {
+                Ok(halves) => return Ok(Self::run(halves, &target, address, port, sink, pending)),
                 // The error of the best address is the most informative.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
         if let Some(host) = port.incarnations.source(target.node) {
-            target.addresses.iter().for_each(|place| port.dialer.assume(place, host));
+            target.addresses.iter().for_each(|address| port.dialer.assume(address, host));
         }
         Err(failure.unwrap_or(CallError::NoAddress(target.node)))
     }
@@ -166,21 +166,21 @@ impl Link {
     fn run(
         (reader, writer): Halves,
         target: &Target,
-        place: &str,
+        address: &str,
         port: &Inner,
         sink: Sink,
         pending: Pending,
     ) -> Self {
         let options = &port.options;
-        let peer = target.name(place);
+        let peer = target.name(address);
         let broken = CancellationToken::new();
-        let outlet = FrameWriter::new(writer, options.queue_frames_max, broken.clone());
+        let frames = FrameWriter::new(writer, options.queue_frames_max, broken.clone());
         let reader = FrameReader::new(reader, options.frame_bytes_max, options.idle_timeout);
         tokio::spawn(read(reader, sink, Arc::clone(&pending), broken.clone(), peer.clone()));
-        tokio::spawn(outlet.clone().run(port.ticker, options.idle_timeout));
+        tokio::spawn(frames.clone().run(port.ticker, options.idle_timeout));
         let shared = Shared {
             peer,
-            address: place.to_owned(),
+            address: address.to_owned(),
             pending,
             next_id: AtomicU64::new(1),
             inflight_max: options.inflight_max,
@@ -188,7 +188,7 @@ impl Link {
             _guard: broken.clone().drop_guard(),
             broken,
         };
-        Self { outlet, shared: Arc::new(shared) }
+        Self { frames, shared: Arc::new(shared) }
     }
 
     /// The address at which the peer was reached.
@@ -205,10 +205,6 @@ impl Link {
         self.shared.broken.is_cancelled()
     }
 
-    pub(crate) async fn broken(&self) {
-        self.shared.broken.cancelled().await;
-    }
-
     fn error(&self) -> CallError {
         CallError::Broken(self.shared.peer.clone())
     }
@@ -216,14 +212,14 @@ impl Link {
     /// Sends a frame, and waits if the queue is full.
     pub(crate) async fn send(&self, frame: Frame) -> Result<(), CallError> {
         self.check(&frame)?;
-        self.outlet.send(frame).await;
+        self.frames.send(frame).await;
         if self.is_broken() { Err(self.error()) } else { Ok(()) }
     }
 
     /// Sends a frame, or returns it if the queue is full.
     pub(crate) fn try_send(&self, frame: Frame) -> Result<Result<(), Frame>, CallError> {
         self.check(&frame)?;
-        Ok(self.outlet.push(frame))
+        Ok(self.frames.push(frame))
     }
 
     /// Fails if the frame is too large or the link is broken.
@@ -238,7 +234,7 @@ impl Link {
     /// Sends a request and waits for its response.
     pub(crate) async fn call(&self, kind: u8, body: Vec<Bytes>, limit: Duration) -> Response {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         {
             let mut pending = self.shared.pending.lock();
             let pending = pending.as_mut().ok_or_else(|| self.error())?;
@@ -251,7 +247,7 @@ impl Link {
         let _forget = PendingCall { link: self, id };
         let exchange = async {
             self.send(Frame { class: Class::Request, kind, id, body }).await?;
-            answer.await.unwrap_or_else(|_| Err(self.error()))
+            response.await.unwrap_or_else(|_| Err(self.error()))
         };
         let late = |_| CallError::Timeout { peer: self.shared.peer.clone(), timeout: limit };
         timeout(limit, exchange).await.map_err(late)?

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
-    handshake::{self, HandshakeError, Hello},
+    handshake::{self, HandshakeError, Hello, HelloError},
 };
 
 /// Keeps the loop from spinning when `accept` fails.
@@ -39,25 +39,46 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Append messages of one stream that wait for Raft.
 const APPEND_QUEUE_MAX: usize = 64;
 
+/// The error of a request from a peer. Its text is sent back, and arrives as [`super::CallError::Remote`].
+pub type ServiceError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a request from a peer cannot be handled.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("this node is starting")]
+    Starting,
+    #[error("unknown Raft message kind {0}")]
+    UnknownKind(u8),
+    #[error("unknown snapshot message kind {0}")]
+    UnknownSnapshotKind(u8),
+    #[error("no snapshot transfer from this sender is in progress")]
+    NoTransfer,
+}
+
 /// Handles Raft's own messages, which are opaque to the transport.
 pub(crate) trait RaftService: Send + Sync + 'static {
     /// A request on [`Channel::Control`].
-    fn control(&self, from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
+    fn control(self: Arc<Self>, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, ServiceError>>;
     /// Responds in order to a stream of AppendEntries messages. Returns whether it ended because one was rejected.
     fn append(
-        &self,
+        self: Arc<Self>,
         messages: BoxStream<'static, (u64, Bytes)>,
-        answers: AppendResponder,
+        writer: AppendResponder,
     ) -> BoxFuture<'static, bool>;
     /// A step of a snapshot transfer; one at a time per connection.
-    fn snapshot(&self, from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
+    fn snapshot(
+        self: Arc<Self>,
+        from: NodeId,
+        kind: u8,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, ServiceError>>;
 }
 
 /// Responds to a forwarded batch. Dropping it unused closes the connection, so that the origin resends.
 #[derive(Debug)]
 pub struct ForwardResponder {
     id: u64,
-    answers: Option<FrameWriter>,
+    writer: Option<FrameWriter>,
     broken: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
@@ -65,20 +86,20 @@ pub struct ForwardResponder {
 impl ForwardResponder {
     /// Sends the response without blocking.
     pub fn send(mut self, body: Bytes) {
-        if let Some(answers) = self.answers.take() {
-            answers.respond(Frame::new(Class::Response, 0, self.id, body));
+        if let Some(writer) = self.writer.take() {
+            writer.respond(Frame::new(Class::Response, 0, self.id, body));
         }
     }
 
     /// Sends no response, and keeps the connection open.
     pub fn omit(mut self) {
-        self.answers = None;
+        self.writer = None;
     }
 }
 
 impl Drop for ForwardResponder {
     fn drop(&mut self) {
-        if self.answers.is_some() {
+        if self.writer.is_some() {
             self.broken.cancel();
         }
     }
@@ -99,7 +120,7 @@ pub(super) async fn listen(inner: Arc<Inner>, mut listener: Box<dyn Listener>) {
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&inner.connections).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&inner.connections).try_acquire_owned() else {
             tracing::warn!(peer = %connection.peer, "too many peer connections; closing the new one");
             continue;
         };
@@ -109,7 +130,7 @@ pub(super) async fn listen(inner: Arc<Inner>, mut listener: Box<dyn Listener>) {
             if let Err(error) = serve(&inner, connection).await {
                 tracing::debug!(%peer, %error, "peer connection closed");
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -121,17 +142,17 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let _guard = broken.clone().drop_guard();
     let me = inner.identity();
     let addr = connection.peer;
-    let shaking = async {
+    let handshake = async {
         let (connection, certificate) = secure::accept(options.tls.as_deref(), connection).await?;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
-        let judge = |hello: &Hello| {
+        let check = |hello: &Hello| {
             secure::check(inner, certificate.as_ref(), hello.from.node)?;
             check_hello(&me, hello)
         };
-        let accepted = handshake::accept(&mut stream, me, &options.secrets.current(), judge).await?;
+        let accepted = handshake::accept(&mut stream, me, &options.secrets.current(), check).await?;
         Ok((stream, accepted))
     };
-    let (stream, (hello, channel, version)) = match timeout(options.connect_timeout, shaking).await {
+    let (stream, (hello, channel, version)) = match timeout(options.connect_timeout, handshake).await {
         Ok(Ok(accepted)) => accepted,
         Ok(Err(HandshakeError::Io(error))) => return Err(error),
         Ok(Err(HandshakeError::Rejected(reason))) => {
@@ -150,12 +171,12 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let _connected = inner.incarnations.connected(hello.from, addr.ip());
     let (reader, writer) = stream.into_inner();
     // Capacity for a response to every running request, so that responding never waits.
-    let answers = FrameWriter::new(writer, 2 * options.inflight_max, broken.clone());
-    tokio::spawn(answers.clone().run(inner.ticker, options.idle_timeout));
+    let writer = FrameWriter::new(writer, 2 * options.inflight_max, broken.clone());
+    tokio::spawn(writer.clone().run(inner.ticker, options.idle_timeout));
     let requests = Requests {
         inner: Arc::clone(inner),
         peer,
-        answers,
+        writer,
         permits: Arc::new(Semaphore::new(options.inflight_max)),
         broken: broken.clone(),
         append: None,
@@ -173,25 +194,24 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
 }
 
 /// Checks that a peer may open the channel that it requests.
-fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
-    let channel =
-        Channel::from_byte(hello.channel).ok_or_else(|| format!("unknown channel {}", hello.channel))?;
+fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, HelloError> {
+    let channel = Channel::from_byte(hello.channel).ok_or(HelloError::UnknownChannel(hello.channel))?;
     if visits::is_visit(me, hello) {
         // The connection is closed right after the handshake.
         return Ok(channel);
     }
     if hello.to.0 != 0 && hello.to != me.node {
-        return Err(format!("this is node {}, not {}", me.node, hello.to));
+        return Err(HelloError::WrongNode(me.node, hello.to));
     }
     let formed = me.cluster != 0 && hello.from.cluster != 0;
     if formed && me.cluster != hello.from.cluster {
-        return Err("this node belongs to another cluster".to_owned());
+        return Err(HelloError::OtherCluster);
     }
     if channel != Channel::Admin && !(formed && hello.from.node.0 != 0) {
-        return Err("only members of the cluster may open this channel".to_owned());
+        return Err(HelloError::NotAMember);
     }
     if formed && hello.from.node == me.node {
-        return Err(format!("the connecting node has the same ID as this node ({})", me.node));
+        return Err(HelloError::SameId(me.node));
     }
     Ok(channel)
 }
@@ -200,7 +220,7 @@ fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, Strin
 struct Requests {
     inner: Arc<Inner>,
     peer: Peer,
-    answers: FrameWriter,
+    writer: FrameWriter,
     permits: Arc<Semaphore>,
     broken: CancellationToken,
     /// The current append stream and where its messages go.
@@ -236,24 +256,22 @@ impl Requests {
         let Received { kind, id, body, .. } = received;
         let body = body.freeze();
         let result = if channel == Channel::Control && kind < USER_KIND_MIN {
-            self.inner.raft().map(|raft| raft.control(self.peer.identity.node, kind, body))
+            self.inner.raft().map(|raft| raft.control(kind, body))
         } else {
             self.inner.service().map(|service| service.call(self.peer, channel, kind, body))
         };
-        let mut answering = match result {
-            Some(answer) => answer,
-            None => future::ready(Err(STARTING.to_owned())).boxed(),
-        };
+        let mut responding =
+            result.unwrap_or_else(|| future::ready(Err(RequestError::Starting.into())).boxed());
         // Most responses are ready immediately and need no task.
-        if let Some(answer) = (&mut answering).now_or_never() {
-            self.answers.respond(response_frame(id, answer));
+        if let Some(response) = (&mut responding).now_or_never() {
+            self.writer.respond(response_frame(id, response));
             return;
         }
-        let (answers, broken) = (self.answers.clone(), self.broken.clone());
+        let (writer, broken) = (self.writer.clone(), self.broken.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = broken.cancelled() => {}
-                answer = answering => answers.respond(response_frame(id, answer)),
+                response = responding => writer.respond(response_frame(id, response)),
             }
             drop(permit);
         });
@@ -261,25 +279,25 @@ impl Requests {
 
     async fn snapshot(&self, received: Received) {
         let Received { kind, id, body, .. } = received;
-        let answer = match self.inner.raft() {
+        let response = match self.inner.raft() {
             Some(raft) => raft.snapshot(self.peer.identity.node, kind, body.freeze()).await,
-            None => Err(STARTING.to_owned()),
+            None => Err(RequestError::Starting.into()),
         };
-        self.answers.send(response_frame(id, answer)).await;
+        self.writer.send(response_frame(id, response)).await;
     }
 
     async fn forward(&self, received: Received) {
         let permit = self.permit().await;
-        let answer = ForwardResponder {
+        let response = ForwardResponder {
             id: received.id,
-            answers: Some(self.answers.clone()),
+            writer: Some(self.writer.clone()),
             broken: self.broken.clone(),
             _permit: permit,
         };
         match self.inner.service() {
-            Some(service) => service.forward(self.peer, received.body, answer),
+            Some(service) => service.forward(self.peer, received.body, response),
             // Dropping the responder closes the connection, and the origin retries.
-            None => drop(answer),
+            None => drop(response),
         }
     }
 
@@ -293,11 +311,11 @@ impl Requests {
                 return;
             };
             let (sender, receiver) = mpsc::channel(APPEND_QUEUE_MAX);
-            let answering = serve_appends(raft, receiver, self.answers.clone(), self.broken.clone());
+            let responding = serve_appends(raft, receiver, self.writer.clone(), self.broken.clone());
             // If the task panics, close the connection so that the leader stops waiting.
             let guard = self.broken.clone().drop_guard();
             tokio::spawn(async move {
-                answering.await;
+                responding.await;
                 guard.disarm();
             });
             self.append = Some((stream, sender));
@@ -309,12 +327,10 @@ impl Requests {
     }
 }
 
-const STARTING: &str = "this node is starting";
-
-fn response_frame(id: u64, answer: Result<Bytes, String>) -> Frame {
-    match answer {
+fn response_frame(id: u64, response: Result<Bytes, ServiceError>) -> Frame {
+    match response {
         Ok(body) => Frame::new(Class::Response, 0, id, body),
-        Err(reason) => Frame::new(Class::Error, 0, id, reason.into()),
+        Err(error) => Frame::new(Class::Error, 0, id, error.to_string().into()),
     }
 }
 
@@ -348,7 +364,7 @@ impl AppendResponder {
 async fn serve_appends(
     raft: Arc<dyn RaftService>,
     messages: mpsc::Receiver<(u64, Bytes)>,
-    answers: FrameWriter,
+    writer: FrameWriter,
     broken: CancellationToken,
 ) {
     let replaced = Arc::new(AtomicBool::new(false));
@@ -360,9 +376,9 @@ async fn serve_appends(
         }
         message.map(|message| (message, (messages, ended)))
     });
-    let answering = raft.append(messages.boxed(), AppendResponder(answers));
-    let refused = broken.run_until_cancelled(answering).await;
-    if refused == Some(false) && !replaced.load(Ordering::Acquire) {
+    let responding = raft.append(messages.boxed(), AppendResponder(writer));
+    let rejected = broken.run_until_cancelled(responding).await;
+    if rejected == Some(false) && !replaced.load(Ordering::Acquire) {
         broken.cancel();
     }
 }

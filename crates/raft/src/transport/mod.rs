@@ -47,14 +47,14 @@ mod visits;
 
 pub use self::{
     forward::{ForwardResponses, ForwardSender},
-    listener::ForwardResponder,
+    listener::{ForwardResponder, ServiceError},
     net::{Connection, Listener, Net, TcpNet},
     secrets::Secrets,
     visits::Visit,
 };
 pub(crate) use self::{
     link::Link,
-    listener::{AppendResponder, RaftService},
+    listener::{AppendResponder, RaftService, RequestError},
     probe::Path,
 };
 
@@ -154,7 +154,7 @@ pub trait PeerService: Send + Sync + 'static {
         channel: Channel,
         kind: u8,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>>;
+    ) -> BoxFuture<'static, Result<Bytes, ServiceError>>;
 
     /// Handles a forwarded batch. It runs in arrival order on the connection's task, so it must be fast. Responses may
     /// be sent later, from any thread, in any order.
@@ -307,21 +307,6 @@ struct SlotState {
 }
 
 impl Transport {
-    /// Binds one address and calls [`Self::serve`].
-    ///
-    /// # Errors
-    /// If the address cannot be bound.
-    pub fn bind(
-        net: Arc<dyn Net>,
-        listen: SocketAddr,
-        options: TransportOptions,
-    ) -> BoxFuture<'static, io::Result<Self>> {
-        Box::pin(async move {
-            let listener = net.bind(listen, false).await?;
-            Self::serve(net, vec![listener], options)
-        })
-    }
-
     /// Serves peers on these listeners. Until [`Self::set_service`], every request fails with "this node is starting".
     ///
     /// # Errors
@@ -351,13 +336,14 @@ impl Transport {
             inbound_rejections: logged_reasons::LoggedReasons::default(),
             outbound_rejections: logged_reasons::LoggedReasons::default(),
         });
-        let deaf = Arc::new(inner.listeners_closed.clone().drop_guard());
+        let listening_guard = Arc::new(inner.listeners_closed.clone().drop_guard());
         let essential = inner.options.critical_tasks.until(&inner.closed, &TaskTracker::new());
         for listener in listeners {
-            let (listening, deaf) = (listener::listen(Arc::clone(&inner), listener), Arc::clone(&deaf));
+            let (listening, listening_guard) =
+                (listener::listen(Arc::clone(&inner), listener), Arc::clone(&listening_guard));
             essential.spawn("peer port", async move {
                 listening.await;
-                drop(deaf);
+                drop(listening_guard);
             });
         }
         Ok(Self { inner })
@@ -486,11 +472,11 @@ impl Transport {
             return Err(CallError::Closed);
         }
         let state = self.inner.state.read();
-        let places = state.addresses.of(to);
-        if places.is_empty() {
+        let addresses = state.addresses.of(to);
+        if addresses.is_empty() {
             return Err(CallError::NoAddress(to));
         }
-        Ok(Target { addresses: places, node: to, channel, from: state.identity })
+        Ok(Target { addresses, node: to, channel, from: state.identity })
     }
 
     /// Opens a dedicated connection whose responses arrive in order.

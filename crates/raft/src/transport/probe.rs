@@ -3,7 +3,7 @@
 //! On a path with a smaller MTU than its ends assume, small messages pass while a connection stalls for good at its first
 //! large one. The probe therefore uses a connection of its own.
 //!
-//! Called by: the leader's watchdog (`raft/watchdog.rs`).
+//! Called by: the leader's watchdog (`adapters/tasks/watchdog.rs`).
 
 use std::time::Duration;
 

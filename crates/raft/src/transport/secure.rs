@@ -6,14 +6,12 @@
 //!   [`Peers::takes_plain`] allows it.
 //! - A member with known addresses must present a certificate for the host of one of them.
 
-use std::io;
-
 use quorate_storage::NodeId;
 use quorate_tls::{FIRST_BYTE, PeerCertificate, PeerFailure, Peers};
 use tokio::io::{AsyncReadExt, Join};
 
 use super::{Connection, Inner, net::Peeked};
-use crate::wire::handshake::HandshakeError;
+use crate::wire::handshake::{HandshakeError, HelloError};
 
 /// The prefix of TLS errors.
 pub(super) const TLS: &str = "TLS:";
@@ -59,27 +57,20 @@ async fn negotiate(
 ) -> Result<(Connection, Option<PeerCertificate>), HandshakeError> {
     let peer = connection.peer;
     let first = connection.reader.read_u8().await?;
-    let Some(tls) = tls else {
-        if first == FIRST_BYTE {
-            return Err(HandshakeError::Rejected(
-                "the peer uses TLS, but this node does not; set peer-tls consistently on all nodes"
-                    .to_owned(),
-            ));
-        }
-        connection.reader = Box::new(Peeked::new(Some(first), connection.reader));
-        return Ok((connection, None));
-    };
+    let rejected = |reason: &str| Err(HandshakeError::Rejected(reason.to_owned()));
     if first != FIRST_BYTE {
-        if !tls.takes_plain() {
-            return Err(HandshakeError::Rejected(
+        if tls.is_some_and(|tls| !tls.takes_plain()) {
+            return rejected(
                 "TLS: the peer connected in plaintext, but this node requires TLS; set peer-tls \
-                 consistently on all nodes"
-                    .to_owned(),
-            ));
+                 consistently on all nodes",
+            );
         }
         connection.reader = Box::new(Peeked::new(Some(first), connection.reader));
         return Ok((connection, None));
     }
+    let Some(tls) = tls else {
+        return rejected("the peer uses TLS, but this node does not; set peer-tls consistently on all nodes");
+    };
     match tls.accept(duplex(connection, Some(first))).await {
         Ok((stream, certificate)) => Ok((tls_connection(stream, peer), Some(certificate))),
         Err(PeerFailure::Plain(error)) => Err(HandshakeError::Io(error)),
@@ -93,22 +84,17 @@ pub(super) fn check(
     inner: &Inner,
     certificate: Option<&PeerCertificate>,
     node: NodeId,
-) -> Result<(), String> {
+) -> Result<(), HelloError> {
     let Some(certificate) = certificate else { return Ok(()) };
-    let places = inner.state.read().addresses.of(node);
-    let checked = places.iter().map(|place| certificate.check_names(place));
+    let addresses = inner.state.read().addresses.of(node);
+    let checked = addresses.iter().map(|address| certificate.check_names(address));
     let refusal = checked.reduce(|first, next| next.or(first)).and_then(Result::err);
     refusal.map_or(Ok(()), |reason| {
         if let Some(tls) = &inner.options.tls {
             tls.note_refused();
         }
-        Err(format!("TLS: cannot verify that the peer is node {node}: {reason}"))
+        Err(HelloError::Certificate(node, reason.into()))
     })
-}
-
-/// Describes a connection error, in TLS terms if TLS caused it.
-pub(super) fn explained(error: &io::Error) -> String {
-    quorate_tls::explain(error)
 }
 
 fn duplex(connection: Connection, first: Option<u8>) -> Duplex {

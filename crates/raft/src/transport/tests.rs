@@ -27,7 +27,7 @@ impl PeerService for Arc<Echo> {
         channel: Channel,
         kind: u8,
         body: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, String>> {
+    ) -> BoxFuture<'static, Result<Bytes, ServiceError>> {
         let me = Arc::clone(self);
         Box::pin(async move {
             me.calls.fetch_add(1, Ordering::SeqCst);
@@ -60,8 +60,8 @@ fn identity(node: u64) -> PeerIdentity {
 
 async fn node(identity: PeerIdentity, options: TransportOptions) -> (Transport, Arc<Echo>) {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-    let transport =
-        Transport::bind(Arc::new(TcpNet), listen, options).await.expect("loopback has free ports");
+    let listener = TcpNet.bind(listen, false).await.expect("loopback has free ports");
+    let transport = Transport::serve(Arc::new(TcpNet), vec![listener], options).expect("it is bound");
     transport.set_identity(identity);
     let echo = Arc::new(Echo::default());
     transport.set_service(Arc::new(Arc::clone(&echo)));
@@ -138,14 +138,13 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
     }
     echo.held.lock().clear();
     assert_eq!(answers.next().await, None);
-    sender.broken().await;
     assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 
     // So does the peer's shutdown.
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects again");
     two.shutdown().await;
     assert_eq!(answers.next().await, None);
-    sender.broken().await;
+    assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 }
 
 #[tokio::test]
@@ -269,7 +268,7 @@ async fn an_unresponsive_peer_is_disconnected() {
     one.set_advertised_address(NodeId(2), &addr.to_string());
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
     assert_eq!(answers.next().await, None);
-    sender.broken().await;
+    assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 }
 
 #[tokio::test]
@@ -279,7 +278,7 @@ async fn keepalives_keep_an_idle_connection_open() {
     let (two, _) = node(identity(2), options).await;
     one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
-    let idle = tokio::time::timeout(Duration::from_millis(400), sender.broken()).await;
+    let idle = tokio::time::timeout(Duration::from_millis(400), answers.next()).await;
     assert!(idle.is_err(), "the connection was closed although both sides live");
     sender.send("still ".into(), "there".into()).await.expect("sent");
     assert_eq!(answers.next().await, Some((1, "still there".into())));

@@ -238,9 +238,10 @@ impl Buf for Parts {
     }
 
     fn advance(&mut self, mut count: usize) {
+        assert!(count <= self.remaining, "advance stays within the remaining bytes");
         self.remaining -= count;
         while count > 0 {
-            let front = self.parts.front_mut().expect("advance stays within the remaining bytes");
+            let front = self.parts.front_mut().expect("`remaining` is the sum of the parts");
             if count < front.len() {
                 front.advance(count);
                 return;

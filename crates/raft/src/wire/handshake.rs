@@ -61,17 +61,37 @@ pub(crate) struct Hello {
 }
 
 /// Why a handshake failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    Io(io::Error),
-    /// Either side rejected the connection.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// Either side rejected the connection. The reason may be the peer's text.
+    #[error("{0}")]
     Rejected(String),
 }
 
-impl From<io::Error> for HandshakeError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
+/// Why the accepting side rejects a hello. The text is sent to the peer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HelloError {
+    #[error(
+        "no common peer protocol version: the connecting node supports {0} to {1}, the accepting node \
+         {VERSION_MIN} to {VERSION_MAX}; upgrade the older node"
+    )]
+    Version(u16, u16),
+    #[error("this cluster requires a shared secret; set secret-file")]
+    SecretRequired,
+    #[error("TLS: cannot verify that the peer is node {0}: {1}")]
+    Certificate(NodeId, crate::ServiceError),
+    #[error("unknown channel {0}")]
+    UnknownChannel(u8),
+    #[error("this is node {0}, not {1}")]
+    WrongNode(NodeId, NodeId),
+    #[error("this node belongs to another cluster")]
+    OtherCluster,
+    #[error("only members of the cluster may open this channel")]
+    NotAMember,
+    #[error("the connecting node has the same ID as this node ({0})")]
+    SameId(NodeId),
 }
 
 fn invalid(reason: &str) -> HandshakeError {
@@ -92,12 +112,12 @@ fn proof(
     secret: &[u8],
     side: &[u8],
     hello: &[u8; HELLO_BYTES],
-    answer: &[u8; RESPONSE_BYTES],
+    response: &[u8; RESPONSE_BYTES],
 ) -> Hmac<sha2::Sha256> {
     let mut mac = Hmac::<sha2::Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.update(side);
     mac.update(hello);
-    mac.update(&answer[..64]);
+    mac.update(&response[..64]);
     mac
 }
 
@@ -172,26 +192,26 @@ fn encode_response(
     hello: &[u8; HELLO_BYTES],
     nonce: [u8; 16],
 ) -> [u8; RESPONSE_BYTES] {
-    let mut answer = [0; RESPONSE_BYTES];
-    answer[0..8].copy_from_slice(MAGIC);
-    answer[8] = match (refusal, secret) {
+    let mut response = [0; RESPONSE_BYTES];
+    response[0..8].copy_from_slice(MAGIC);
+    response[8] = match (refusal, secret) {
         (Some(_), _) => REFUSED,
         (None, None) => ACCEPTED,
         (None, Some(_)) => PROVE,
     };
-    answer[10..12].copy_from_slice(&version.to_le_bytes());
-    answer[12..14].copy_from_slice(&(refusal.map_or(0, <[u8]>::len) as u16).to_le_bytes());
-    answer[16..32].copy_from_slice(&me.cluster.to_le_bytes());
-    answer[32..40].copy_from_slice(&me.node.0.to_le_bytes());
-    answer[40..48].copy_from_slice(&me.incarnation.to_le_bytes());
-    answer[48..64].copy_from_slice(&nonce);
+    response[10..12].copy_from_slice(&version.to_le_bytes());
+    response[12..14].copy_from_slice(&(refusal.map_or(0, <[u8]>::len) as u16).to_le_bytes());
+    response[16..32].copy_from_slice(&me.cluster.to_le_bytes());
+    response[32..40].copy_from_slice(&me.node.0.to_le_bytes());
+    response[40..48].copy_from_slice(&me.incarnation.to_le_bytes());
+    response[48..64].copy_from_slice(&nonce);
     if let (None, Some(secret)) = (refusal, secret) {
-        let proof = proof(secret, b"server", hello, &answer).finalize().into_bytes();
-        answer[64..96].copy_from_slice(&proof);
+        let proof = proof(secret, b"server", hello, &response).finalize().into_bytes();
+        response[64..96].copy_from_slice(&proof);
     }
-    let crc = crc(&answer[..96]);
-    answer[96..100].copy_from_slice(&crc);
-    answer
+    let crc = crc(&response[..96]);
+    response[96..100].copy_from_slice(&crc);
+    response
 }
 
 /// Runs the connecting side. Returns the peer's identity and the negotiated version.
@@ -216,20 +236,20 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     stream.write_all(&hello).await?;
     stream.flush().await?;
 
-    let mut answer = [0; RESPONSE_BYTES];
-    stream.read_exact(&mut answer).await?;
-    if &answer[..8] != MAGIC {
+    let mut response = [0; RESPONSE_BYTES];
+    stream.read_exact(&mut response).await?;
+    if &response[..8] != MAGIC {
         return Err(invalid(
             "the remote side does not use the Quorate peer protocol; check that this is its peer port",
         ));
     }
-    if answer[96..100] != crc(&answer[..96]) {
+    if response[96..100] != crc(&response[..96]) {
         return Err(invalid("the handshake response is corrupt"));
     }
-    let reason_bytes = usize::from(u16_at(&answer, 12)).min(REASON_BYTES_MAX);
+    let reason_bytes = usize::from(u16_at(&response, 12)).min(REASON_BYTES_MAX);
     let mut reason = vec![0; reason_bytes];
     stream.read_exact(&mut reason).await?;
-    match (answer[8], secrets) {
+    match (response[8], secrets) {
         (REFUSED, _) => return Err(HandshakeError::Rejected(String::from_utf8_lossy(&reason).into_owned())),
         (ACCEPTED, []) => {}
         (ACCEPTED, _) => {
@@ -237,17 +257,17 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
                 "the peer does not have the cluster's secret; use the same secret-file on all nodes",
             ));
         }
-        (PROVE, [_, ..]) => prove(stream, secrets, &hello, &answer).await?,
+        (PROVE, [_, ..]) => prove(stream, secrets, &hello, &response).await?,
         _ => return Err(invalid("unexpected handshake response from the peer")),
     }
-    let version = u16_at(&answer, 10);
+    let version = u16_at(&response, 10);
     if !(VERSION_MIN..=VERSION_MAX).contains(&version) {
         return Err(invalid("the peer chose a protocol version that was not offered"));
     }
     let peer = PeerIdentity {
-        cluster: u128_at(&answer, 16),
-        node: NodeId(u64_at(&answer, 32)),
-        incarnation: u64_at(&answer, 40),
+        cluster: u128_at(&response, 16),
+        node: NodeId(u64_at(&response, 32)),
+        incarnation: u64_at(&response, 40),
     };
     Ok((peer, version))
 }
@@ -256,15 +276,15 @@ async fn prove<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     secrets: &[Bytes],
     hello: &[u8; HELLO_BYTES],
-    answer: &[u8; RESPONSE_BYTES],
+    response: &[u8; RESPONSE_BYTES],
 ) -> Result<(), HandshakeError> {
     let is_theirs =
-        |secret: &&Bytes| proof(secret, b"server", hello, answer).verify_slice(&answer[64..96]).is_ok();
+        |secret: &&Bytes| proof(secret, b"server", hello, response).verify_slice(&response[64..96]).is_ok();
     let secret = secrets.iter().find(is_theirs);
     let secret = secret.ok_or_else(|| {
         invalid("the peer does not have the cluster's secret; use the same secret-file on all nodes")
     })?;
-    stream.write_all(&proof(secret, b"client", hello, answer).finalize().into_bytes()).await?;
+    stream.write_all(&proof(secret, b"client", hello, response).finalize().into_bytes()).await?;
     stream.flush().await?;
     if stream.read_u8().await? != ACCEPTED {
         return Err(invalid("the peer rejected this node's secret; use the same secret-file on all nodes"));
@@ -277,7 +297,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     me: PeerIdentity,
     secrets: &[Bytes],
-    check: impl FnOnce(&Hello) -> Result<Channel, String>,
+    check: impl FnOnce(&Hello) -> Result<Channel, HelloError>,
 ) -> Result<(Hello, Channel, u16), HandshakeError> {
     let mut hello_bytes = [0; HELLO_BYTES];
     stream.read_exact(&mut hello_bytes).await?;
@@ -286,21 +306,18 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     let secret = secrets.iter().find(is_wanted).or(secrets.first()).map(|secret| &secret[..]);
     let version = hello.versions.1.min(VERSION_MAX);
     let verdict = if version < hello.versions.0.max(VERSION_MIN) {
-        Err(format!(
-            "no common peer protocol version: the connecting node supports {} to {}, the accepting node \
-             {VERSION_MIN} to {VERSION_MAX}; upgrade the older node",
-            hello.versions.0, hello.versions.1
-        ))
+        Err(HelloError::Version(hello.versions.0, hello.versions.1))
     } else if secret.is_some() && !hello.has_secret {
-        Err("this cluster requires a shared secret; set secret-file".to_owned())
+        Err(HelloError::SecretRequired)
     } else {
         check(&hello)
     };
+    let verdict = verdict.map_err(|error| error.to_string());
 
     let reason =
         verdict.as_ref().err().map(|reason| &reason.as_bytes()[..reason.len().min(REASON_BYTES_MAX)]);
-    let answer = encode_response(me, version, reason, secret, &hello_bytes, nonce()?);
-    stream.write_all(&answer).await?;
+    let response = encode_response(me, version, reason, secret, &hello_bytes, nonce()?);
+    stream.write_all(&response).await?;
     stream.write_all(reason.unwrap_or_default()).await?;
     stream.flush().await?;
     let channel = verdict.map_err(HandshakeError::Rejected)?;
@@ -308,7 +325,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     if let Some(secret) = secret {
         let mut theirs = [0; PROOF_BYTES];
         stream.read_exact(&mut theirs).await?;
-        let good = proof(secret, b"client", &hello_bytes, &answer).verify_slice(&theirs).is_ok();
+        let good = proof(secret, b"client", &hello_bytes, &response).verify_slice(&theirs).is_ok();
         stream.write_u8(if good { ACCEPTED } else { REFUSED }).await?;
         stream.flush().await?;
         if !good {
@@ -341,7 +358,7 @@ mod tests {
         let accepting = async {
             let result = accept(&mut far, YOU, &server, |hello| {
                 assert_eq!((hello.from, hello.to), (ME, YOU.node));
-                if welcome { Ok(Channel::Forward) } else { Err("not welcome".into()) }
+                if welcome { Ok(Channel::Forward) } else { Err(HelloError::OtherCluster) }
             })
             .await;
             drop(far);
@@ -395,14 +412,14 @@ mod tests {
             nonce: [0xa5; 16],
         };
         let hello_bytes = encode_hello(&hello);
-        let answer = |refusal, secret| encode_response(YOU, 1, refusal, secret, &hello_bytes, [0x5a; 16]);
-        let prove = answer(None, Some(secret));
+        let response = |refusal, secret| encode_response(YOU, 1, refusal, secret, &hello_bytes, [0x5a; 16]);
+        let prove = response(None, Some(secret));
         let kept = kept::check(
             "fixtures/v1/handshake.txt",
             &[
                 ("hello", hello_bytes.to_vec()),
-                ("accepted", answer(None, None).to_vec()),
-                ("refused", answer(Some(b"not welcome"), None).to_vec()),
+                ("accepted", response(None, None).to_vec()),
+                ("refused", response(Some(b"not welcome"), None).to_vec()),
                 ("prove", prove.to_vec()),
                 ("proof", proof(secret, b"client", &hello_bytes, &prove).finalize().into_bytes().to_vec()),
             ],
@@ -420,7 +437,7 @@ mod tests {
     #[tokio::test]
     async fn a_refusal_gives_its_reason() {
         let (accepted, reason) = handshake(&[], &[], false).await;
-        assert!(!accepted && reason.contains("not welcome"), "{reason}");
+        assert!(!accepted && reason.contains("another cluster"), "{reason}");
     }
 
     #[tokio::test]

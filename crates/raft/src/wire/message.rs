@@ -338,11 +338,8 @@ pub(crate) fn decode_leader_down_response(mut body: Bytes) -> Result<(bool, Opti
 
 #[cfg(test)]
 mod tests {
-    use openraft::EntryPayload;
-
     use super::*;
-    use crate::types::{Data, OEntry};
-    use crate::wire::kept;
+    use crate::{types::Data, wire::kept};
 
     fn id(index: u64) -> OLogId {
         types::o_log_id(LogId::new(3, 2, index))

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_raft::{
     Capture, Committed, Components, Error, Executor, Fault, LeaderRejection, Leadership, Log, LogId, Members,
-    Metrics, NodeId, NodeInfo, Payload, PeerIdentity, Raft, RaftOptions, Role, SnapshotStore, StateMachine,
-    TcpNet, Transport, TransportOptions,
+    Metrics, Net, NodeId, NodeInfo, Payload, PeerIdentity, Raft, RaftOptions, Role, SnapshotStore,
+    StateMachine, TcpNet, Transport, TransportOptions,
 };
 use quorate_storage::{LogEngineKind, LogOptions, WhenFull, disk::sim::SimDisk};
 
@@ -120,10 +120,8 @@ impl Node {
     pub(crate) async fn until(&self, what: &str, mut condition: impl FnMut(&Metrics) -> bool) -> Metrics {
         let mut watch = self.raft.metrics_watch();
         let met = tokio::time::timeout(TEST_TIMEOUT, watch.wait_for(|now| condition(now))).await;
-        match met {
-            Ok(Ok(metrics)) => return metrics.clone(),
-            Ok(Err(_)) => {}
-            Err(_) => {}
+        if let Ok(Ok(metrics)) = met {
+            return metrics.clone();
         }
         panic!("node {}: {what} did not come about: {:?}", self.id, self.raft.metrics())
     }
@@ -155,9 +153,14 @@ pub(crate) async fn propose_until_applied(cluster: &Cluster, number: u64) {
         if told.lock().is_empty() {
             return;
         }
-        assert!(told.lock().iter().all(LeaderRejection::is_certain), "{:?}", told.lock());
+        assert!(told.lock().iter().all(is_certain), "{:?}", told.lock());
         assert!(tokio::time::Instant::now() < deadline, "{:?}", told.lock());
     }
+}
+
+/// Returns whether the rejected call certainly put nothing into any log.
+pub(crate) fn is_certain(rejection: &LeaderRejection) -> bool {
+    matches!(rejection, LeaderRejection::NotLeader { .. } | LeaderRejection::Retry(_))
 }
 
 pub(crate) fn data(number: u64) -> Bytes {
@@ -257,9 +260,9 @@ impl Cluster {
             .expect("the log opens");
         let snapshots = SnapshotStore::open(disk).expect("the snapshots open");
         let listen = self.addrs[at].unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)));
-        let transport = Transport::bind(Arc::new(TcpNet), listen, TransportOptions::default())
-            .await
-            .expect("the port is free");
+        let listener = TcpNet.bind(listen, false).await.expect("the port is free");
+        let transport = Transport::serve(Arc::new(TcpNet), vec![listener], TransportOptions::default())
+            .expect("it is bound");
         self.addrs[at] = Some(transport.local_addr());
         transport.set_identity(PeerIdentity { cluster: 1, node: NodeId(id), incarnation: 1 });
         let counter = Counter::default();

@@ -52,7 +52,6 @@ async fn nodes_join_as_learners_become_voters_and_leave_the_leader_too() {
 async fn a_cluster_is_formed_only_once() {
     let cluster = Cluster::start(3, test_options()).await;
     let infos = cluster.infos();
-    assert!(!cluster.node(1).raft.is_initialized().await);
     let outsider = BTreeMap::from([(NodeId(2), cluster.info(2))]);
     assert!(matches!(cluster.node(1).raft.initialize(outsider).await, Err(Error::Unsafe(_))));
     cluster.node(1).raft.initialize(infos.clone()).await.expect("a fresh node can be initialized");
@@ -63,7 +62,6 @@ async fn a_cluster_is_formed_only_once() {
             now.leader.is_some() && !node.raft.members().nodes.is_empty()
         })
         .await;
-        assert!(node.raft.is_initialized().await);
         assert!(matches!(node.raft.initialize(infos.clone()).await, Err(Error::AlreadyFormed)));
         assert_eq!(node.raft.members().voter_ids(), set([1, 2, 3]));
     }

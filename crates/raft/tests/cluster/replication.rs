@@ -10,7 +10,7 @@ use std::{
 
 use quorate_raft::{Error, LeaderRejection, LeadershipAck, NodeId, RaftOptions, Role};
 
-use crate::harness::{Cluster, data, propose_until_applied, rejections, retry, test_options};
+use crate::harness::{Cluster, data, is_certain, propose_until_applied, rejections, retry, test_options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_proposals_reach_all_nodes_in_one_order() {
@@ -22,7 +22,7 @@ async fn ten_thousand_proposals_reach_all_nodes_in_one_order() {
     }
     leader.until("outcomes", |_| leader.seen().count + told.lock().len() as u64 == 10_000).await;
     // A leader that keeps its quorum refuses nothing; one on a busy machine may lose it for a moment.
-    assert!(told.lock().iter().all(LeaderRejection::is_certain));
+    assert!(told.lock().iter().all(is_certain));
     cluster.agree(leader.seen().count).await;
     let metrics = leader.until("replication of everything", |now| {
         now.replication.values().all(|matched| matched.map(|id| id.index) == now.last_log)
@@ -43,7 +43,6 @@ async fn a_follower_refuses_and_names_the_leader() {
     retry("the refusal", || async { if told.lock().is_empty() { Err(Error::InProgress) } else { Ok(()) } })
         .await;
     assert_eq!(told.lock().first(), Some(&expected));
-    assert!(expected.is_certain());
     assert_eq!(follower.raft.read_index().await, Err(expected));
     cluster.shutdown().await;
 }

@@ -102,6 +102,7 @@ impl<T> Sender<T> {
             return Poll::Ready(Err(SendError(message)));
         }
         state.messages.push_back(message);
+        assert!(state.messages.len() <= state.capacity, "the queue is bounded");
         let wakes = should_wake() || state.messages.len() >= DEFERRED_MAX.min(state.capacity);
         let receiving = state.receiving.take_if(|_| wakes);
         drop(state);

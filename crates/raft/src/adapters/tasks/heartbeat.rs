@@ -7,7 +7,7 @@
 //! Invariant: openraft's timer is running when its leader lease expires on a follower. The election timeout starts only
 //! then, so elections begin as early as with that timer alone, except during an election backoff.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use openraft::{Instant as _, async_runtime::WatchReceiver as _};
 use tokio::{
@@ -15,26 +15,19 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::{
-    AlignedTicker, Leadership, RaftOptions,
-    adapters::{ORaft, Shared},
-};
-
-/// Heartbeats of an idle leader per election timeout.
-const IDLE_HEARTBEATS: u32 = 4;
+use crate::{AlignedTicker, Leadership, adapters::Consensus, protocol::heartbeat};
 
 /// Runs until it is dropped, or Raft has stopped.
 pub(crate) async fn run(
-    raft: ORaft,
-    shared: Arc<Shared>,
-    rounds: AlignedTicker,
+    raft: Arc<Consensus>,
+    ticker: AlignedTicker,
     mut leadership: watch::Receiver<Leadership>,
 ) {
-    let options = &shared.options;
+    let Consensus { options, storage, elections, replication, .. } = &*raft;
     let mut next = Instant::now();
     // The last index, and since when it is unchanged.
-    let mut last = (shared.commit_notices.last_entry(), next);
-    let _standby = shared.executor.has_threads().then(|| shared.standby.start(options));
+    let mut last = (replication.commit_notices.last_entry(), next);
+    let _standby = storage.executor.has_threads().then(|| replication.standby.start(options));
     let (mut wake, mut is_timer_running) = (next, false);
     loop {
         let now = Instant::now();
@@ -42,69 +35,32 @@ pub(crate) async fn run(
         wake = if leads {
             is_timer_running = false;
             raft.runtime_config().tick(false);
-            shared.election_backoff.reset();
-            shared.standby.alive();
+            elections.backoff.lock().reset();
+            replication.standby.alive();
             if next <= now {
-                let entry = shared.commit_notices.last_entry();
+                let entry = replication.commit_notices.last_entry();
                 last = if entry == last.0 { last } else { (entry, now) };
-                let answered = raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
-                next = rounds.next(heartbeat_interval(options, now - last.1, answered));
+                let since_ack = raft.data_metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed());
+                next = ticker.next(heartbeat::interval(options, now - last.1, since_ack));
                 if raft.trigger().heartbeat().await.is_err() {
                     return;
                 }
             }
             next
         } else {
-            let late = shared.failure_detector.last_heartbeat().map(|heard| heard + options.election_max);
-            let late = late.filter(|late| *late > now);
+            let last_heartbeat = elections.detector.lock().last_heartbeat().map(Instant::from_std);
+            let lease_end = last_heartbeat.map(|last| last + options.election_max).filter(|end| *end > now);
             // After a pause of this thread, the leader's heartbeats may be waiting in the socket: read them first.
             let was_paused = !is_timer_running && now > wake + options.heartbeat;
-            is_timer_running = late.is_none();
-            raft.runtime_config().elect(!was_paused && !shared.election_backoff.is_waiting());
+            is_timer_running = lease_end.is_none();
+            raft.runtime_config().elect(!was_paused && !elections.backoff.lock().is_waiting(now.into_std()));
             raft.runtime_config().tick(is_timer_running);
-            shared.standby.retire();
-            late.unwrap_or(now + options.heartbeat)
+            replication.standby.retire();
+            lease_end.unwrap_or(now + options.heartbeat)
         };
         tokio::select! {
             () = sleep_until(wake) => {}
             changed = leadership.changed() => if changed.is_err() { return },
-        }
-    }
-}
-
-/// Returns the heartbeat interval. `idle_for` is the time since the last write, and `since_quorum_ack` the age of the
-/// last heartbeat that a quorum acknowledged, which a single voter does not have.
-fn heartbeat_interval(
-    options: &RaftOptions,
-    idle_for: Duration,
-    since_quorum_ack: Option<Duration>,
-) -> Duration {
-    let idle = options.heartbeat.max(options.election_max / IDLE_HEARTBEATS);
-    let is_answered = since_quorum_ack.is_none_or(|since| since < idle + options.heartbeat);
-    if idle_for >= options.election_max && is_answered { idle } else { options.heartbeat }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn heartbeats_are_rare_only_while_nothing_is_written_and_none_is_lost() {
-        let millis = Duration::from_millis;
-        // The configured interval, the idle time, the age of the last acknowledgement, and the expected interval.
-        let cases = [
-            (50, 0, Some(50), 50),
-            (50, 499, Some(50), 50),
-            (50, 500, Some(50), 125),
-            (50, 9_000, Some(125), 125),
-            (50, 9_000, Some(250), 50),
-            (50, 9_000, None, 125),
-            (150, 9_000, Some(150), 150),
-        ];
-        for (heartbeat, still, answered, expected) in cases {
-            let options = RaftOptions { heartbeat: millis(heartbeat), ..RaftOptions::default() };
-            let found = heartbeat_interval(&options, millis(still), answered.map(millis));
-            assert_eq!(found, millis(expected), "{heartbeat} {still} {answered:?}");
         }
     }
 }

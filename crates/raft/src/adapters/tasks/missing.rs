@@ -1,7 +1,7 @@
 //! Elections after the last group of this node's log was found corrupt (`docs/decisions/0032`).
 //!
 //! The node may have acknowledged the entries that it lost, so it votes as if it still had them: for no candidate whose log
-//! ends before them, itself included ([`Shared::may_lead`]). That ends when it has received them again. It also ends when
+//! ends before them, itself included (`Votes::may_lead`). That ends when it has received them again. It also ends when
 //! every other voter has reported a log without them: then no intact copy exists, and waiting could save nothing.
 //!
 //! Invariant: the required entry is lowered only to the longest log among all voters, each asked after this start.
@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{Channel, Members, Transport, adapters::Shared, types, wire::message};
+use crate::{Channel, Members, Transport, adapters::Consensus, types, wire::message};
 
 /// How often the other voters are asked where their logs end.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -25,28 +25,29 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until no entry is missing.
 pub(crate) async fn resolve(
-    shared: Arc<Shared>,
+    raft: Arc<Consensus>,
     transport: Transport,
     members: watch::Receiver<Arc<Members>>,
 ) {
+    let (votes, log) = (&raft.elections.votes, &raft.storage.log);
     let mut report_at = Instant::now();
     loop {
-        let Some(missing) = *shared.missing.lock() else { return };
-        if shared.log.state().durable >= Some(missing) {
-            *shared.missing.lock() = None;
+        let Some(missing) = votes.lock().missing() else { return };
+        if log.state().durable >= Some(missing) {
+            votes.lock().lower_missing(None);
             tracing::info!("the log has advanced past the corrupt record; this node votes normally again");
             return;
         }
         let voters = members.borrow().voter_ids();
-        let others: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != shared.node).collect();
+        let others: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != raft.node).collect();
         let ends = join_all(others.iter().map(|voter| log_end(&transport, *voter))).await;
-        let longest = ends.iter().flatten().copied().max().flatten().max(shared.log.state().last);
+        let longest = ends.iter().flatten().copied().max().flatten().max(log.state().last);
         let unreachable: Vec<u64> =
             others.iter().zip(&ends).filter(|(_, end)| end.is_none()).map(|(voter, _)| voter.0).collect();
         if longest >= Some(missing) || voters.is_empty() {
             // A node that has the entry can be elected, or the membership is not known yet.
         } else if unreachable.is_empty() {
-            *shared.missing.lock() = longest;
+            votes.lock().lower_missing(longest);
             tracing::error!(
                 entry = missing.index,
                 "no voter has an intact copy of the corrupt end of the log; continuing without it. A write in it is \

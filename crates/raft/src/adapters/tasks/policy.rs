@@ -26,8 +26,7 @@ use self::{
 };
 use crate::{
     AlignedTicker,
-    adapters::{ORaft, Shared, blocking, tasks::observe},
-    raft::membership::transfer_to_best_voter,
+    adapters::{Consensus, Storage, blocking},
     types::TypeConfig,
 };
 
@@ -45,11 +44,11 @@ const UNMEASURED_BYTES_MAX: u64 = 4 << 20;
 /// Proposals wait when this many bytes of entries wait in memory for disk space.
 const WAITING_BYTES_MAX: u64 = 32 << 20;
 
-pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: AlignedTicker, stopped: CancellationToken) {
-    let mut ticks = rounds.every(shared.options.policy_interval);
+pub(crate) async fn run(raft: Arc<Consensus>, ticker: AlignedTicker, stopped: CancellationToken) {
+    let storage = Arc::clone(&raft.storage);
+    let mut ticks = ticker.every(storage.options.policy_interval);
     let mut policy = Policy {
         raft,
-        shared: Arc::clone(&shared),
         reclaimer: Reclaimer::default(),
         followers: Followers::default(),
         full: None,
@@ -61,7 +60,7 @@ pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: AlignedTicker,
             let is_tick = tokio::select! {
                 biased;
                 _ = ticks.tick() => true,
-                () = shared.space.wake.notified() => false,
+                () = storage.space.wake.notified() => false,
                 () = sleep(recheck.unwrap_or_default()), if recheck.is_some() => false,
             };
             let Ok(next) = policy.step(is_tick).await else { return };
@@ -69,12 +68,11 @@ pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: AlignedTicker,
         }
     };
     stopped.run_until_cancelled(running).await;
-    shared.space.set_paused(false);
+    storage.space.set_paused(false);
 }
 
 struct Policy {
-    raft: ORaft,
-    shared: Arc<Shared>,
+    raft: Arc<Consensus>,
     reclaimer: Reclaimer,
     followers: Followers,
     /// Since when the disk is full, and the end of the log then.
@@ -86,27 +84,27 @@ struct Policy {
 impl Policy {
     /// Measures and acts once. Returns how soon to do so again, if before the next tick.
     async fn step(&mut self, is_tick: bool) -> Result<Option<Duration>, Fatal<TypeConfig>> {
-        let (shared, now) = (Arc::clone(&self.shared), Instant::now());
-        let (applied, covered, votes) = {
+        let (storage, now) = (Arc::clone(&self.raft.storage), Instant::now());
+        let (applied, covered, is_voter) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let mut voters = metrics.committed_membership_config.voter_ids().peekable();
             // No voter is known before the first membership is committed.
-            let votes = voters.peek().is_none() || voters.any(|id| id == shared.node.0);
+            let is_voter = voters.peek().is_none() || voters.any(|id| id == self.raft.node.0);
             // openraft's applied index may lag.
             let applied =
-                metrics.last_applied.map(|id| id.index).max(shared.applied.lock().map(|id| id.index));
-            (applied, metrics.snapshot.map(|id| id.index), votes)
+                metrics.last_applied.map(|id| id.index).max(storage.applied.lock().map(|id| id.index));
+            (applied, metrics.snapshot.map(|id| id.index), is_voter)
         };
-        let log = shared.log.state();
-        let usage = measure(&shared, &log, applied);
-        let is_due = is_tick && (is_snapshot_due(&shared, &usage) || self.is_purge_stranded(&log, now));
+        let log = storage.log.state();
+        let usage = measure(&storage, &log, applied);
+        let is_due = is_tick && (is_snapshot_due(&storage, &usage) || self.is_purge_stranded(&log, now));
         let snapshots = self.reclaimer.update(&usage, is_due, now);
         let is_full = self.reclaimer.is_full() || Mutation::FreeSpaceIgnored.is_on() && log.disk_full;
         let unmeasured_max = self.publish(&usage, &log, is_full, now);
 
         if usage.is_short() {
-            delete_unneeded_snapshots(&shared, &usage, applied).await;
+            delete_unneeded_snapshots(&storage, &usage, applied).await;
         }
         if snapshots {
             self.raft.trigger().snapshot().await?;
@@ -118,12 +116,12 @@ impl Policy {
             // Transfer only to a node that has written what this one could not, and only after peers have had time to
             // report a full disk: once a transfer has begun, the leader stops serving reads too.
             Some((since, last))
-                if now - since >= shared.options.election_max && self.can_others_commit(last) =>
+                if now - since >= storage.options.election_max && self.can_others_commit(last) =>
             {
-                transfer_to_best_voter(&self.raft, &shared, last).await;
+                self.raft.transfer_to_best_voter(last).await;
             }
-            None if is_tick && !votes => {
-                transfer_to_best_voter(&self.raft, &shared, 0).await;
+            None if is_tick && !is_voter => {
+                self.raft.transfer_to_best_voter(0).await;
             }
             _ => {}
         }
@@ -136,9 +134,9 @@ impl Policy {
     /// Whether a quorum of other voters has free space and the entry at `index`. Without one a successor could not commit
     /// its first entry, and so could not serve reads.
     fn can_others_commit(&self, index: u64) -> bool {
-        let metrics = observe::current_metrics(&self.raft, &self.shared);
+        let metrics = self.raft.current_metrics();
         let can_write = |node: &NodeId| {
-            let matched = metrics.replication.get(node).copied().flatten();
+            let matched = metrics.matched(*node);
             *node != metrics.node
                 && !metrics.full_peers.contains(node)
                 && matched.is_some_and(|id| id.index >= index)
@@ -151,7 +149,7 @@ impl Policy {
     fn is_purge_stranded(&self, log: &LogState, now: Instant) -> bool {
         let is_open = |(upto, requested): (u64, Instant)| {
             log.purged.is_none_or(|purged| purged.index < upto)
-                && now - requested >= self.shared.options.election_max
+                && now - requested >= self.raft.options.election_max
         };
         self.purge_requested.is_some_and(is_open) && !self.raft.metrics().borrow_watched().state.is_leader()
     }
@@ -162,8 +160,11 @@ impl Policy {
             (usage.writable_bytes.max(usage.low_water_bytes) / MEASUREMENTS_MIN).min(UNMEASURED_BYTES_MAX);
         // What an empty log could store. An entry needs its size twice: in the log, and in the snapshot that purges it.
         let capacity = usage.writable_bytes.saturating_add(2 * usage.log_bytes + usage.older_snapshot_bytes);
-        self.shared.space.measured(is_full, unmeasured_max, capacity / 2);
-        self.shared.space.set_paused(usage.is_waiting && !is_full && log.unsynced_bytes > WAITING_BYTES_MAX);
+        self.raft.storage.space.measured(is_full, unmeasured_max, capacity / 2);
+        self.raft
+            .storage
+            .space
+            .set_paused(usage.is_waiting && !is_full && log.unsynced_bytes > WAITING_BYTES_MAX);
         let Usage { free_bytes, reserved_bytes, log_bytes, .. } = *usage;
         if is_full && self.full.is_none() {
             tracing::warn!(
@@ -188,13 +189,13 @@ impl Policy {
         covered: u64,
         now: Instant,
     ) -> Result<(), Fatal<TypeConfig>> {
-        let shared = &self.shared;
-        let mut upto = shared.log.index_before(shared.options.keep_log_bytes).map(|index| index.min(covered));
+        let storage = &self.raft.storage;
+        let mut upto =
+            storage.log.index_before(storage.options.keep_log_bytes).map(|index| index.min(covered));
         let mut abandoned = Vec::new();
         if usage.is_short() {
             let waited = usage.is_exhausted().then(|| self.reclaimer.waited(now));
-            let plan =
-                self.followers.plan(&observe::current_metrics(&self.raft, shared), covered, waited, now);
+            let plan = self.followers.plan(&self.raft.current_metrics(), covered, waited, now);
             (upto, abandoned) = (upto.max(Some(plan.upto)), plan.abandoned);
         }
         let Some(upto) = upto.filter(|upto| log.purged.is_none_or(|purged| purged.index < *upto)) else {
@@ -206,29 +207,29 @@ impl Policy {
         }
         // openraft has postponed the purge.
         for follower in abandoned {
-            shared.space.close_stream(follower);
+            storage.space.close_stream(follower);
         }
         Ok(())
     }
 }
 
 /// Sets the log's reserve, and measures.
-fn measure(shared: &Shared, log: &LogState, applied: Option<u64>) -> Usage {
+fn measure(storage: &Storage, log: &LogState, applied: Option<u64>) -> Usage {
     // Before the list: a snapshot that finishes in between must not be missed by both.
-    let figures = *shared.snapshot_stats.lock();
-    let snapshots = shared.snapshots.list();
+    let stats = *storage.snapshot_stats.lock();
+    let snapshots = storage.snapshots.list();
     let newest = snapshots.first().and_then(|info| info.manifest.last_log_id).map(|id| id.index);
     let mut usage = Usage {
         free_bytes: u64::MAX,
         writable_bytes: u64::MAX,
         log_bytes: log.bytes,
-        uncovered_bytes: shared.log.bytes_after(newest).saturating_sub(log.unsynced_bytes),
+        uncovered_bytes: storage.log.bytes_after(newest).saturating_sub(log.unsynced_bytes),
         older_snapshot_bytes: snapshots.iter().skip(1).map(|info| info.file_bytes).sum(),
-        failed_writes: shared.log.metrics().disk_full.load(Relaxed),
+        failed_writes: storage.log.metrics().disk_full.load(Relaxed),
         has_new_state: applied > newest,
-        is_snapshot_running: figures.is_running,
-        snapshots_written: figures.written,
-        snapshots_failed: shared.snapshot_failed.borrow().0,
+        is_snapshot_running: stats.is_running,
+        snapshots_written: stats.written,
+        snapshots_failed: storage.snapshot_failed.borrow().0,
         ..Usage::default()
     };
     if Mutation::FreeSpaceIgnored.is_on() {
@@ -236,14 +237,14 @@ fn measure(shared: &Shared, log: &LogState, applied: Option<u64>) -> Usage {
     }
     usage.is_waiting = log.disk_full;
     // A purge beyond the durable entries stays pending while the log waits, though its space is free already.
-    let is_purging = shared.space.pending_purges.load(Relaxed) > 0 && !log.disk_full;
+    let is_purging = storage.space.pending_purges.load(Relaxed) > 0 && !log.disk_full;
     usage.is_freeing = is_purging || newest > log.purged.map(|id| id.index) || snapshots.len() > 1;
     // The data has grown by at most the log since the last snapshot, commands such as `SETBIT` aside.
     let next_snapshot = newest_bytes(&snapshots) + usage.uncovered_bytes;
     usage.reserved_bytes = next_snapshot
-        .saturating_sub(shared.snapshots.unfinished_bytes())
-        .max(shared.space.inbound.missing_bytes(applied));
-    match shared.log.reserve(usage.reserved_bytes) {
+        .saturating_sub(storage.snapshots.unfinished_bytes())
+        .max(storage.space.inbound.missing_bytes(applied));
+    match storage.log.reserve(usage.reserved_bytes) {
         Ok(space) => {
             (usage.free_bytes, usage.writable_bytes) = (space.free_bytes, space.writable_bytes);
             usage.low_water_bytes = space.low_water_bytes;
@@ -258,29 +259,29 @@ fn newest_bytes(snapshots: &[SnapshotInfo]) -> u64 {
     snapshots.first().map_or(0, |info| info.file_bytes)
 }
 
-fn is_snapshot_due(shared: &Shared, usage: &Usage) -> bool {
-    let options = &shared.options;
-    let share = newest_bytes(&shared.snapshots.list()).saturating_mul(options.snapshot_log_percent) / 100;
-    shared.replay.lock().is_long(options.snapshot_replay_max)
+fn is_snapshot_due(storage: &Storage, usage: &Usage) -> bool {
+    let options = &storage.options;
+    let share = newest_bytes(&storage.snapshots.list()).saturating_mul(options.snapshot_log_percent) / 100;
+    storage.replay.lock().is_long(options.snapshot_replay_max)
         || usage.uncovered_bytes > options.snapshot_log_bytes.max(share)
 }
 
 /// Deletes all snapshots but the newest, and what an abandoned transfer left behind.
-async fn delete_unneeded_snapshots(shared: &Shared, usage: &Usage, applied: Option<u64>) {
+async fn delete_unneeded_snapshots(storage: &Storage, usage: &Usage, applied: Option<u64>) {
     // A running one opens its file after it has published it, and may be older than a received one.
     let has_older = usage.older_snapshot_bytes > 0 && !usage.is_snapshot_running;
-    let has_partial = shared.space.inbound.abandon(applied);
+    let has_partial = storage.space.inbound.abandon(applied);
     if !has_older && !has_partial {
         return;
     }
-    let store = shared.snapshots.clone();
+    let store = storage.snapshots.clone();
     let delete = move || {
         if has_partial {
             store.delete_partial(None)?;
         }
         if has_older { store.delete_older(1).map(drop) } else { Ok(()) }
     };
-    if let Err(error) = blocking(shared.executor, delete).await {
+    if let Err(error) = blocking(storage.executor, delete).await {
         tracing::warn!(%error, "cannot remove old snapshots");
     }
 }

@@ -51,8 +51,8 @@ impl Followers {
             let since =
                 before.get(node).filter(|(known, _)| *known == matched).map_or(now, |(_, since)| *since);
             self.behind.insert(*node, (matched, since));
-            let answered = metrics.since_response.get(node).copied().flatten();
-            let is_responsive = answered.is_some_and(|ago| ago < silence_max);
+            let since_response = metrics.responded(*node);
+            let is_responsive = since_response.is_some_and(|ago| ago < silence_max);
             let is_too_slow = waited.is_some_and(|waited| waited.max(now - since) >= FOLLOWER_TIMEOUT);
             if is_responsive && !is_too_slow && !metrics.full_peers.contains(node) {
                 upto = upto.min(matched);
@@ -71,12 +71,12 @@ mod tests {
 
     const SLOW: NodeId = NodeId(3);
 
-    fn leader(matched: u64, answered: Duration) -> Metrics {
+    fn leader(matched: u64, since_response: Duration) -> Metrics {
         let at = |index| Some(LogId::new(1, 1, index));
         Metrics {
             node: NodeId(1),
             replication: [(NodeId(1), at(5)), (NodeId(2), at(120)), (SLOW, at(matched))].into(),
-            since_response: [(NodeId(2), Some(Duration::ZERO)), (SLOW, Some(answered))].into(),
+            since_response: [(NodeId(2), Some(Duration::ZERO)), (SLOW, Some(since_response))].into(),
             ..Metrics::default()
         }
     }

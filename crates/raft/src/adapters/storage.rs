@@ -1,0 +1,68 @@
+//! The log and the snapshots of this node, with their free space, statistics and first fault.
+
+use std::{fmt::Display, io};
+
+use parking_lot::Mutex;
+use quorate_storage::{Executor, Log, LogId, SnapshotStore};
+use tokio::sync::{Notify, watch};
+
+use super::{replay::ReplayTime, space::Space};
+use crate::{Fault, RaftOptions, SnapshotStats};
+
+pub(crate) struct Storage {
+    pub(crate) options: RaftOptions,
+    pub(crate) log: Log,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) executor: Executor,
+    pub(crate) space: Space,
+    /// Notified when entries or a vote have become durable.
+    pub(crate) written: Notify,
+    /// The number of snapshots that found no disk space, and the last error.
+    pub(crate) snapshot_failed: watch::Sender<(u64, String)>,
+    /// Snapshot statistics, except `newest_ms`, which comes from the store.
+    pub(super) snapshot_stats: Mutex<SnapshotStats>,
+    pub(super) replay: Mutex<ReplayTime>,
+    /// The last applied entry; openraft may learn of it later.
+    pub(super) applied: Mutex<Option<LogId>>,
+    /// The first fault of the log or the state machine; later ones follow from it.
+    pub(super) fault: Mutex<Option<Fault>>,
+}
+
+impl Storage {
+    pub(crate) fn new(options: RaftOptions, log: Log, snapshots: SnapshotStore, executor: Executor) -> Self {
+        Self {
+            options,
+            log,
+            snapshots,
+            executor,
+            space: Space::default(),
+            written: Notify::new(),
+            snapshot_failed: watch::Sender::default(),
+            snapshot_stats: Mutex::default(),
+            replay: Mutex::default(),
+            applied: Mutex::default(),
+            fault: Mutex::default(),
+        }
+    }
+
+    /// Records a fault for the metrics, and wraps it for openraft.
+    pub(super) fn fail(&self, fault: Fault) -> io::Error {
+        self.fault.lock().get_or_insert_with(|| fault.clone());
+        io::Error::other(fault)
+    }
+
+    /// Returns the fault behind an error of openraft, which keeps only the text.
+    pub(crate) fn cause_of(&self, error: &impl Display) -> Fault {
+        self.fault.lock().clone().unwrap_or_else(|| Fault::new(error.to_string()))
+    }
+
+    pub(super) fn snapshot_stats(&self) -> SnapshotStats {
+        let newest_ms = self.snapshots.list().first().map_or(0, |newest| newest.manifest.created_ms);
+        SnapshotStats { newest_ms, ..*self.snapshot_stats.lock() }
+    }
+
+    /// Returns whether the log has this entry, or had it before it was purged.
+    pub(super) fn has_entry(&self, id: LogId) -> bool {
+        self.log.log_id_at(id.index) == Some(id) || self.log.state().purged.is_some_and(|purged| purged >= id)
+    }
+}
