@@ -43,30 +43,30 @@ macro_rules! mutations {
 mutations! {
     // Reads.
     StaleRead "stale-read" "a leader answers reads without asking a quorum"
-    ReadAhead "read-ahead" "a read does not wait until its node has applied what its barrier says"
-    JoinedBarrier "joined-barrier" "a read takes the answer to a barrier that began before it"
-    EarlierTerm "earlier-term" "a new leader answers reads by what earlier leaders had told it of"
-    ConfirmedAnybody "confirmed-anybody" "a follower confirms every node that says that it leads"
-    LateAnswer "late-answer" "a leader takes an answer that was long on its way for a sign that it still leads"
+    ReadAhead "read-ahead" "a read does not wait until its node has applied the read index"
+    JoinedBarrier "joined-barrier" "a read uses a read index that was requested before it began"
+    EarlierTerm "earlier-term" "a new leader serves reads from a commit index of an earlier term"
+    ConfirmedAnybody "confirmed-anybody" "a follower confirms any node that claims to be the leader"
+    LateAnswer "late-answer" "a leader takes a delayed response as proof that it still leads"
 
-    PromiseBroken "promise-broken" "a node elects another leader although it has promised the last one not to"
-    ReaderOverlooked "reader-overlooked" "a write is acknowledged that a node which reads alone has not received"
+    PromiseBroken "promise-broken" "a node votes for a candidate during the vote embargo"
+    ReaderOverlooked "reader-overlooked" "a write is acknowledged before a lease holder has received it"
 
     // Votes and the log.
-    VoteUnsaved "vote-unsaved" "a vote is given before it is on the disk, and does not get there"
-    VoteNotNoted "vote-not-noted" "a node votes for whoever asks, and goes on following its leader"
+    VoteUnsaved "vote-unsaved" "a vote is granted without being written to disk"
+    VoteNotNoted "vote-not-noted" "a node grants every vote request, and keeps following its leader"
     ShorterLog "shorter-log" "a candidate wins whose log is shorter than those of its voters"
-    Unsynced "unsynced" "entries are confirmed that are written and not synced"
-    ConfirmedEarly "confirmed-early" "entries are confirmed before they are written"
+    Unsynced "unsynced" "entries are acknowledged without an fsync"
+    ConfirmedEarly "confirmed-early" "entries are acknowledged before they are written"
     ConflictKept "conflict-kept" "a follower keeps entries that its leader replaces"
-    LogCut "log-cut" "a start cuts the log after the last entry that it knows to be committed"
-    TornRecord "torn-record" "a start takes a torn record for a whole one"
+    LogCut "log-cut" "a restart truncates the log after the stored commit index"
+    TornRecord "torn-record" "recovery accepts a torn record"
 
-    OldDisk "old-disk" "a node goes on with the disk of an earlier day"
+    OldDisk "old-disk" "a node keeps running on a disk that was rolled back"
     RememberedIgnored "remembered-ignored" "a node whose log has lost committed entries elects a leader without them"
 
     // Snapshots.
-    SnapshotAhead "snapshot-ahead" "a snapshot says that it includes entries that came after its state"
+    SnapshotAhead "snapshot-ahead" "a snapshot claims entries that were applied after its capture"
     OldSnapshot "old-snapshot" "the oldest snapshot is taken for the newest"
     SnapshotWithoutOrigins "snapshot-without-origins" "a snapshot forgets which batches have been applied"
 
@@ -74,23 +74,23 @@ mutations! {
     BatchTwice "batch-twice" "a batch that was sent again is applied again"
     BatchSkipped "batch-skipped" "a batch is applied although an earlier one of its node is missing"
     MembersForgotten "members-forgotten" "a change of membership forgets which batches have been applied"
-    StartOverlooked "start-overlooked" "the first batches after a start are taken for those of before"
+    StartOverlooked "start-overlooked" "the first batches after a restart are taken for duplicates"
     RepliesSwapped "replies-swapped" "clients whose requests share a batch get each other's replies"
-    FalseRefusal "false-refusal" "a request is refused although it may take effect"
+    FalseRefusal "false-refusal" "a request is rejected although it may take effect"
 
     // Transactions.
     WatchBlind "watch-blind" "a transaction runs although a watched key has changed"
-    WriteDropped "write-dropped" "some transactions are answered, and their writes not done"
+    WriteDropped "write-dropped" "some transactions get a reply, but their writes are dropped"
 
     // Time.
-    EarlyExpiry "early-expiry" "reads are told a time that has not come"
+    EarlyExpiry "early-expiry" "reads use a cluster time in the future"
     LocalExpiry "local-expiry" "a node that is busy leaves expired keys for later, and others do not"
-    TimeLost "time-lost" "the agreed time leaves out half of each pause between two stamps"
-    TimeBackwards "time-backwards" "reads go by their nodes' clocks, so that a key which was gone is there again"
+    TimeLost "time-lost" "cluster time skips half of each gap between two timestamps"
+    TimeBackwards "time-backwards" "reads use their node's clock, so that an expired key can reappear"
 
     // Blocked clients and Pub/Sub.
-    ServedTwice "served-twice" "an element that a client has got goes back to its list"
-    HandOverKept "hand-over-kept" "an element that nobody was there to get does not go back"
+    ServedTwice "served-twice" "an element that was delivered returns to its list"
+    HandOverKept "hand-over-kept" "an element that could not be delivered does not return to its list"
     MessageTwice "message-twice" "a message reaches its subscribers twice"
     MessagesReversed "messages-reversed" "messages of one entry arrive in the wrong order"
 
