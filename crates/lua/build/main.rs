@@ -1,61 +1,78 @@
-//! Compiles Lua as a library that `mlua` finds: the sources as their package has them, with our changes.
+//! Compiles Lua as a library that `mlua` links: the sources of `lua-src`, with `lua-5.1.5.patch` and the files in `c/`.
 
-mod changes;
 mod sources;
-mod v2;
 
-use std::{env, fs, path::Path, path::PathBuf};
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+const PATCH: &str = "lua-5.1.5.patch";
 
 fn main() {
-    println!("cargo::rerun-if-changed=build");
-    println!("cargo::rerun-if-changed=c");
-    let out = PathBuf::from(env::var_os("OUT_DIR").expect("Cargo sets it"));
-    let changed = out.join("lua-5.1.5");
-    fs::create_dir_all(&changed).expect("a folder that can be written");
-    write_changed(&sources::folder(&out), &changed);
+    for input in ["build", "c", PATCH] {
+        println!("cargo::rerun-if-changed={input}");
+    }
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("Cargo sets OUT_DIR"));
+    let patched = out.join("lua-5.1.5");
+    copy_files(&sources::dir(&out), &patched);
+    apply_patch(&patched);
+
+    let files = [sorted_files(&patched), sorted_files(Path::new("c"))].concat();
     let mut build = cc::Build::new();
     build
-        .files(
-            [files(&changed), files(Path::new("c"))]
-                .concat()
-                .into_iter()
-                .filter(|path| path.extension().is_some_and(|ending| ending == "c")),
-        )
+        .files(files.iter().filter(|path| path.extension().is_some_and(|extension| extension == "c")))
         .include(".")
-        .include(&changed)
+        .include(&patched)
         .warnings(false)
-        // A multiplication and an addition are two roundings, on processors that could do with one as well.
+        // A fused multiply-add rounds once instead of twice, so results would differ between CPUs.
         .flag_if_supported("-ffp-contract=off")
         // Indexes near the limits of `int` overflow in `unpack` and `luaH_getnum` (CVE-2025-46817).
         .flag("-fwrapv")
-        // Tests count in millions of instructions.
+        // In every profile, because tests run millions of Lua instructions.
         .opt_level(2)
         .cargo_metadata(false);
     if env::var_os("CARGO_CFG_UNIX").is_some() {
         build.define("LUA_USE_POSIX", None);
     }
     build.compile("lua5.1");
-    // Whole, as it may be linked before what calls it.
+    // The whole archive, because the linker may see it before the code that calls it.
     println!("cargo::rustc-link-search=native={}", out.display());
     println!("cargo::rustc-link-lib=static:+whole-archive=lua5.1");
 }
 
-fn write_changed(sources: &Path, changed: &Path) {
-    let mut done = 0;
-    for path in files(sources) {
-        let name = path.file_name().and_then(|name| name.to_str()).expect("names of letters");
-        let text = fs::read_to_string(&path).expect("sources are text");
-        let (text, count) = changes::apply(name, text);
-        done += count;
-        fs::write(changed.join(name), text).expect("a folder that can be written");
+/// Copies contents only: `fs::copy` would keep the permissions of read-only sources.
+fn copy_files(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("OUT_DIR is writable");
+    for path in sorted_files(from) {
+        let contents = fs::read(&path).expect("Lua's sources are readable");
+        fs::write(to.join(path.file_name().expect("a file has a name")), contents)
+            .expect("OUT_DIR is writable");
     }
-    assert_eq!(done, changes::count(), "each change is to a file that is there");
 }
 
-/// In order, so that the library is the same each time.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder that can be read");
-    let mut paths: Vec<_> = entries.map(|entry| entry.expect("a folder that can be read").path()).collect();
+/// Patches the files in `dir`. The build fails if a hunk does not apply.
+fn apply_patch(dir: &Path) {
+    let text = fs::read_to_string(PATCH).expect("the patch is readable");
+    // `diffy` parses the diff of one file at a time. The text before the first one is the patch's introduction.
+    let starts: Vec<usize> =
+        text.match_indices("\ndiff --git ").map(|(at, _)| at + 1).chain([text.len()]).collect();
+    assert!(starts.len() > 1, "{PATCH} has no `diff --git` line");
+    for bounds in starts.windows(2) {
+        let patch = diffy::Patch::from_str(&text[bounds[0]..bounds[1]])
+            .unwrap_or_else(|error| panic!("{PATCH} is malformed: {error}"));
+        let name =
+            patch.modified().and_then(|name| name.strip_prefix("b/")).expect("a diff has `+++ b/FILE`");
+        let original =
+            fs::read_to_string(dir.join(name)).unwrap_or_else(|error| panic!("cannot read {name}: {error}"));
+        let patched = diffy::apply(&original, &patch)
+            .unwrap_or_else(|error| panic!("{PATCH} does not apply to {name}: {error}"));
+        fs::write(dir.join(name), patched).expect("OUT_DIR is writable");
+    }
+}
+
+/// Lists a directory in a fixed order, so that the build is reproducible.
+fn sorted_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("the directory is readable");
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("the directory is readable").path()).collect();
     paths.sort();
     paths
 }

@@ -1,46 +1,39 @@
-//! Where the package `lua-src` is: in the registry's folder, or wherever Cargo is told to take packages from.
+//! Locates Lua's sources in the package `lua-src`, whether it comes from a registry or a vendor directory.
 //!
-//! That package compiles Lua, and does not say where the sources are. So Cargo is asked, about a package that needs
-//! nothing else: whatever Cargo has for this build is there, and no network is needed.
+//! That package can compile Lua, but does not expose the sources' path, so this runs `cargo metadata`. It does so on a
+//! probe package that depends only on `lua-src`. That works offline, whereas our own manifest would also need the
+//! workspace's dev-dependencies, which a plain build does not download.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, process::Command};
 
-const PACKAGE: &str = "lua-src";
-const FOLDER: &str = "lua-5.1.5";
+use serde_json::Value;
 
-/// The folder of Lua's sources. `out` is a folder to write to.
-pub(crate) fn folder(out: &Path) -> PathBuf {
-    let question = out.join("question");
-    fs::create_dir_all(&question).expect("a folder that can be written");
-    let manifest = question.join("Cargo.toml");
-    let text = format!(
-        "[package]\nname = \"question\"\n[lib]\npath = \"none.rs\"\n[workspace]\n\
-         [dependencies]\n{PACKAGE} = \"{}\"\n",
-        version()
+/// The requirement on `lua-src`, as in `Cargo.toml`.
+const VERSION: &str = "=551.1.1";
+
+/// Returns the directory of Lua's sources. The probe package is created below `out`.
+pub(crate) fn dir(out: &Path) -> PathBuf {
+    assert!(include_str!("../Cargo.toml").contains(VERSION), "Cargo.toml must require lua-src {VERSION}");
+    let probe = out.join("probe");
+    fs::create_dir_all(&probe).expect("OUT_DIR is writable");
+    let manifest = format!(
+        "[package]\nname = 'probe'\n[lib]\npath = 'none.rs'\n[workspace]\n[dependencies]\nlua-src = '{VERSION}'\n"
     );
-    fs::write(&manifest, text).expect("a folder that can be written");
-    // An answer of another day may name packages that are gone.
-    let _ = fs::remove_file(question.join("Cargo.lock"));
-    // From this folder, as Cargo's settings are looked for from there.
-    let answer = Command::new(env::var_os("CARGO").expect("Cargo sets it"))
+    fs::write(probe.join("Cargo.toml"), manifest).expect("OUT_DIR is writable");
+    // The lock file of an earlier build may name packages that are no longer available.
+    let _ = fs::remove_file(probe.join("Cargo.lock"));
+    // Keep the working directory: Cargo searches for its configuration, such as source replacement, from there.
+    let output = Command::new(env::var_os("CARGO").expect("Cargo sets CARGO"))
         .args(["metadata", "--format-version=1", "--offline", "--manifest-path"])
-        .arg(&manifest)
+        .arg(probe.join("Cargo.toml"))
         .output()
-        .expect("Cargo runs this");
-    let said = String::from_utf8_lossy(&answer.stderr);
-    assert!(answer.status.success(), "cargo metadata does not find {PACKAGE}: {said}");
-    let packages = String::from_utf8(answer.stdout).expect("JSON is text");
-    let manifests = packages.split("\"manifest_path\":\"").skip(1).filter_map(|rest| rest.split('"').next());
-    manifests
-        .filter_map(|manifest| Some(Path::new(manifest).parent()?.join(FOLDER)))
-        .find(|folder| folder.is_dir())
-        .unwrap_or_else(|| panic!("no package of {packages} has a folder {FOLDER}"))
-}
-
-/// The version that this package asks for. A registry's copy of the manifest has another layout, and the same order.
-fn version() -> String {
-    let manifest = fs::read_to_string("Cargo.toml").expect("it is beside this program");
-    let after = manifest.split_once("lua-src").expect("it is a dependency").1;
-    after.split('"').nth(1).expect("it has a version").to_owned()
+        .expect("Cargo can be run");
+    assert!(output.status.success(), "cargo metadata failed: {}", String::from_utf8_lossy(&output.stderr));
+    let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo metadata prints JSON");
+    let mut packages = metadata["packages"].as_array().into_iter().flatten();
+    let manifest = packages
+        .find(|package| package["name"] == "lua-src")
+        .and_then(|package| package["manifest_path"].as_str());
+    Path::new(manifest.expect("cargo metadata lists lua-src")).with_file_name("lua-5.1.5")
 }

@@ -153,7 +153,7 @@ int quorate_set (lua_State *L, Table *t, const TValue *key, const TValue *value)
   return 1;
 }
 
-/* Finds the first entry at or after `position'. Returns the position behind it, or 0 at the end. */
+/* Finds the first entry at or after `position'. Returns the position after it, or 0 at the end. */
 size_t quorate_entry (lua_State *L, Table *t, size_t position, TValue *key, TValue *value) {
   size_t elements = t->sizearray;
   size_t slots = elements + sizenode(t);

@@ -1,8 +1,8 @@
 /*
-** Joins two lists of jumps with one destination. For: lcode.c.
+** Concatenation of two jump lists with the same target. Included by lcode.c.
 */
 
-/* Follows both until the shorter one ends: a line of code may add to a list as often as it has words. */
+/* Appends to the shorter list. Lua always walks the first one, which is quadratic for `a or a or ...'. */
 void luaK_concat (FuncState *fs, int *l1, int l2) {
   int end1 = *l1;
   int end2 = l2;

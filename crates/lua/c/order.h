@@ -1,8 +1,8 @@
 /*
-** The order of strings: by their bytes, as the locale is the process's. For: lvm.c.
+** Bytewise string comparison. Lua's strcoll depends on the process's locale. Included by lvm.c.
 */
 
-/* In parts, so that only what is looked at counts. */
+/* Compares in chunks, so that only the bytes actually compared are charged. */
 static int l_strcmp (lua_State *L, const TString *ls, const TString *rs) {
   const char *l = getstr(ls);
   const char *r = getstr(rs);

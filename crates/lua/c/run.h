@@ -16,7 +16,7 @@
 /* Mirrored by `Limit' in src/state.rs. */
 enum { ABORT_STEPS = 1, ABORT_MEMORY, ABORT_DEPTH, ABORT_REQUESTED };
 
-/* The value of a limit outside a run. It leaves room for additions. */
+/* The value of a limit outside a run. Adding to it cannot overflow. */
 #define UNLIMITED	(PTRDIFF_MAX / 4)
 
 typedef int (*Dispatch) (void *context, lua_State *L, unsigned int id, unsigned int instance);

@@ -1,29 +1,29 @@
 /*
-** What a state has beyond Lua's own. For: lstate.h, in whose global_State it is.
+** The fields that both runtimes add to global_State: the step count and the hash state. Included by lstate.h.
 */
 
 typedef struct Counts {
-  /* Instructions until the hook looks at the budget, of all threads together. */
+  /* Steps until the next budget check, shared by all threads. */
   ptrdiff_t left;
-  /* Objects that were made since the budget was set. */
+  /* Objects created since the budget was set. */
   unsigned int objects;
-  /* Decides which list of strings a string is in. */
+  /* The SipHash key of the string table. */
   unsigned long long secret[2];
 } Counts;
 
 void luaS_newsecret (Counts *counts);
 
 /*
-** Work beyond that of one instruction, as the number of instructions that would take as long. The hook catches up at
-** the next instruction.
+** Charges for work beyond one instruction, as the number of instructions that would take as long. The budget is
+** checked at the next instruction.
 */
 #define countwork(L,n)	(G(L)->counts.left -= cast(ptrdiff_t, (n)))
 
-/* The golden ratio, with which numbers in a row lie far from each other. */
+/* 2^64 divided by the golden ratio: Fibonacci hashing spreads consecutive numbers evenly. */
 #define SPREADING	0x9e3779b97f4a7c15ULL
 
 /*
-** Where an object lies in a table whose key it is: it follows from how many were made before it. An address would do,
-** but is another one on every machine, and with it how long a search takes.
+** The hash of a new object as a table key, derived from the number of objects created before it. Lua hashes the
+** address, which differs between nodes, and so would the cost of a lookup.
 */
 #define nextspread(g)	cast(unsigned int, ((g)->counts.objects++ * SPREADING) >> 32)

@@ -1,5 +1,5 @@
 /*
-** Where strings lie: in tables by their bytes, in the lists of all strings by a secret. For: lstring.c.
+** String hashes: a deterministic one for table keys, and a secret one for interning. Included by lstring.c.
 */
 
 #include <time.h>
@@ -8,16 +8,16 @@
 #endif
 
 /*
-** A new string is compared with all of its list, which could be made as long as there is memory by whoever knows how
-** strings are spread. The comparisons cannot be counted, as a list also holds what ran before. So nobody knows, and
-** nothing else follows from the secret.
+** Interning compares a new string with its whole hash chain, and a script that knew the hash could make that chain
+** arbitrarily long. The comparisons cannot be charged, because the chain also holds strings of earlier runs. The hash
+** therefore has a random key, on which nothing else depends.
 */
 void luaS_newsecret (Counts *counts) {
   unsigned long long *secret = counts->secret;
   secret[0] = cast(size_t, counts) ^ (cast(unsigned long long, time(NULL)) << 32);
   secret[1] = cast(size_t, &luaS_newsecret) ^ cast(unsigned long long, clock());
 #if defined(__linux__)
-  if (getentropy(secret, sizeof(counts->secret)) != 0) return;  /* what there is must do */
+  if (getentropy(secret, sizeof(counts->secret)) != 0) return;  /* fall back to the values above */
 #endif
 }
 
@@ -54,7 +54,7 @@ static unsigned int secretlist (const global_State *g, const char *str, size_t l
 }
 
 
-/* Of all bytes: strings that differ only where nobody looks would lie in one place. */
+/* Hashes every byte. Lua samples long strings, so those that differ only in skipped bytes collide. */
 static unsigned int spreadstring (const char *str, size_t l) {
   unsigned long long h = l;
   while (l > 0) {

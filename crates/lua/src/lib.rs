@@ -7,8 +7,8 @@
 //! Invariants: all threads of a state share one budget. In V2, the step count, the heap size, the timing of collections
 //! and the order of `next` depend only on the script and its inputs.
 //!
-//! The sources are those of the package `lua-src`. The build applies our changes to a copy: `build/changes.rs` and
-//! `build/v2.rs` list them with their reasons, and `c/` has the longer ones.
+//! The build patches a copy of the sources in the package `lua-src`. `lua-5.1.5.patch` has our changes with their
+//! reasons, and starts with instructions for editing it. Longer additions are in `c/`.
 
 #![expect(
     unsafe_code,
