@@ -31,10 +31,10 @@ mod shebang;
 mod v1;
 mod v2;
 
+pub use self::sha1::sha1_hex;
 pub use abort::Abort;
 pub use engine::{Call, call_function, check_script, eval, load_library};
 pub use host::{Host, LogLevel};
 pub use library::{Function, Library};
 pub use limits::{Limits, Runtime};
-pub use sha1::sha1_hex;
 pub use shebang::{Flag, Flags, script_flags};
