@@ -3,7 +3,7 @@
 use quorate_resp::Reply;
 
 use crate::library::{self, Library};
-use crate::{Abort, Host, Limits, Runtime, v1, v2};
+use crate::{Abort, CompileError, Host, Limits, LoadError, Runtime, v1, v2};
 
 /// The arguments of a run.
 #[derive(Debug, Clone, Copy)]
@@ -21,10 +21,7 @@ pub struct Call<'a> {
 }
 
 /// Checks that a script compiles, and caches it for its first run.
-///
-/// # Errors
-/// The compiler's message.
-pub fn check_script(runtime: Runtime, sha: &str, code: &[u8]) -> Result<(), String> {
+pub fn check_script(runtime: Runtime, sha: &str, code: &[u8]) -> Result<(), CompileError> {
     match runtime {
         Runtime::V1 => v1::check_script(sha, code),
         Runtime::V2 { redis_version } => v2::check_script(redis_version, sha, code),
@@ -60,17 +57,14 @@ fn run(call: Call<'_>, function: Option<&str>, host: &mut dyn Host, reply: &mut 
 }
 
 /// Runs the code of a library, which registers its functions.
-///
-/// # Errors
-/// The text of the error reply, without its code.
-pub fn load_library(runtime: Runtime, code: &[u8]) -> Result<Library, String> {
+pub fn load_library(runtime: Runtime, code: &[u8]) -> Result<Library, LoadError> {
     let name = library::name_of(code)?;
     let mut functions = match runtime {
         Runtime::V1 => v1::registered_functions(code)?,
         Runtime::V2 { redis_version } => v2::registered_functions(redis_version, code)?,
     };
     if functions.is_empty() {
-        return Err("No functions registered".into());
+        return Err(LoadError::NoFunctions);
     }
     functions.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(Library { name, code: code.to_vec(), functions, runtime })

@@ -20,6 +20,7 @@
 mod abort;
 mod codec;
 mod engine;
+mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod host;
@@ -34,6 +35,7 @@ mod v2;
 pub use self::sha1::sha1_hex;
 pub use abort::Abort;
 pub use engine::{Call, call_function, check_script, eval, load_library};
+pub use error::{CompileError, LoadError};
 pub use host::{Host, LogLevel};
 pub use library::{Function, Library};
 pub use limits::{Limits, Runtime};

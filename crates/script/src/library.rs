@@ -2,8 +2,8 @@
 //!
 //! `quorate-commands` stores the libraries and keeps their names unique; `v1` and `v2` run the code.
 
-use crate::Runtime;
 use crate::shebang::{self, Flags};
+use crate::{LoadError, Runtime};
 
 /// A library that was loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,28 +32,28 @@ pub struct Function {
 pub(crate) const BAD_NAME: &str = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
 
 /// The name of a library, from its code's first line.
-pub(crate) fn name_of(code: &[u8]) -> Result<String, String> {
+pub(crate) fn name_of(code: &[u8]) -> Result<String, LoadError> {
     let Some((line, _)) = shebang::split(code) else {
         let has_line = code.starts_with(b"#!");
-        return Err(if has_line { "Invalid library metadata" } else { "Missing library metadata" }.into());
+        return Err(if has_line { LoadError::InvalidMetadata } else { LoadError::MissingMetadata });
     };
-    let words = shebang::quoted_words(line).ok_or("Invalid library metadata")?;
-    let (engine, words) = words.split_first().ok_or("Invalid library metadata")?;
+    let words = shebang::quoted_words(line).ok_or(LoadError::InvalidMetadata)?;
+    let (engine, words) = words.split_first().ok_or(LoadError::InvalidMetadata)?;
     let mut name = None;
     for word in words {
         let is_name = word.get(..5).is_some_and(|start| start.eq_ignore_ascii_case(b"name="));
         if !is_name {
-            return Err(format!("Invalid metadata value given: {}", String::from_utf8_lossy(word)));
+            return Err(LoadError::InvalidMetadataValue(String::from_utf8_lossy(word).into_owned()));
         }
         if name.replace(&word[5..]).is_some() {
-            return Err("Invalid metadata value, name argument was given multiple times".into());
+            return Err(LoadError::RepeatedName);
         }
     }
-    let name = name.ok_or("Library name was not given")?;
-    let name = valid_name(name).ok_or(BAD_NAME)?;
+    let name = name.ok_or(LoadError::MissingName)?;
+    let name = valid_name(name).ok_or(LoadError::InvalidName)?;
     if !engine.eq_ignore_ascii_case(b"#!lua") {
         let engine = String::from_utf8_lossy(engine.strip_prefix(b"#!").unwrap_or(engine)).into_owned();
-        return Err(format!("Engine '{engine}' not found"));
+        return Err(LoadError::EngineNotFound(engine));
     }
     Ok(name)
 }

@@ -1,5 +1,7 @@
 //! The first line of a script or library: `#!lua name=… flags=…`.
 
+use crate::LoadError;
+
 /// A flag that a script or function declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant is Redis' flag of that name")]
@@ -54,31 +56,21 @@ impl Flags {
 }
 
 /// Parses a script's flags. Returns `None` if it has no shebang, like scripts before Redis 7.
-///
-/// # Errors
-/// The shebang is invalid.
-pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, String> {
+pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, LoadError> {
     let Some((line, _)) = split(body) else {
-        return if body.starts_with(b"#!") { Err("Invalid script shebang".into()) } else { Ok(None) };
+        return if body.starts_with(b"#!") { Err(LoadError::InvalidShebang) } else { Ok(None) };
     };
-    let mut words = words(line);
-    match words.next() {
-        Some(b"#!lua") => {}
-        Some(other) => {
-            return Err(format!("Unexpected engine in script shebang: {}", String::from_utf8_lossy(other)));
-        }
-        None => return Err("Invalid engine in script shebang".into()),
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    let engine = words.next().unwrap_or_default();
+    if engine != b"#!lua" {
+        return Err(LoadError::UnexpectedEngine(text(engine)));
     }
     let mut flags = Flags::default();
     for word in words {
-        let Some(list) = word.strip_prefix(b"flags=") else {
-            return Err(format!("Unknown lua shebang option: {}", String::from_utf8_lossy(word)));
-        };
+        let list = word.strip_prefix(b"flags=").ok_or_else(|| LoadError::UnknownOption(text(word)))?;
         for name in list.split(|byte| *byte == b',').filter(|_| !list.is_empty()) {
-            let flag = Flag::named(name).ok_or_else(|| {
-                format!("Unexpected flag in script shebang: {}", String::from_utf8_lossy(name))
-            })?;
-            flags = flags.with(flag);
+            flags = flags.with(Flag::named(name).ok_or_else(|| LoadError::UnknownFlag(text(name)))?);
         }
     }
     Ok(Some(flags))
@@ -117,10 +109,6 @@ pub(crate) fn quoted_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     }
 }
 
-pub(crate) fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
-    line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,7 +138,7 @@ mod tests {
             (b"#!lua badger=data\n", "Unknown lua shebang option: badger=data"),
             (b"#!lua flags=allow-what\n", "Unexpected flag in script shebang: allow-what"),
         ] {
-            assert_eq!(script_flags(body), Err(error.to_owned()));
+            assert_eq!(script_flags(body).expect_err(error).to_string(), error);
         }
     }
 }

@@ -43,7 +43,8 @@ fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
     if code.len() > SCRIPT_BYTES_MAX {
         return Err(failed(format!("Library is longer than {SCRIPT_BYTES_MAX} bytes")));
     }
-    quorate_script::load_library(super::runtime(state.feature_level), code).map_err(failed)
+    quorate_script::load_library(super::runtime(state.feature_level), code)
+        .map_err(|error| failed(error.to_string()))
 }
 
 /// Adds a library. After an error, `scripts` must be discarded.

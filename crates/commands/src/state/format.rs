@@ -370,7 +370,8 @@ impl StateDecoder {
         let code = std::mem::take(&mut self.code);
         match *kind {
             SCRIPT => {
-                let flags = quorate_script::script_flags(&code).map_err(DecodeError::Script)?;
+                let flags = quorate_script::script_flags(&code)
+                    .map_err(|error| DecodeError::Script(error.to_string()))?;
                 let sha = quorate_script::sha1_hex(&code);
                 if self.scripts.script(&sha).is_none() {
                     self.scripts.cache(&sha, Arc::new(Script { code: code.into(), flags }));
@@ -379,7 +380,8 @@ impl StateDecoder {
             LIBRARY_V1 | LIBRARY_V2 => {
                 let runtime =
                     if *kind == LIBRARY_V1 { Runtime::V1 } else { runtime(State::SCRIPT_RUNTIME_V2) };
-                let library = quorate_script::load_library(runtime, &code).map_err(DecodeError::Script)?;
+                let library = quorate_script::load_library(runtime, &code)
+                    .map_err(|error| DecodeError::Script(error.to_string()))?;
                 let taken = library
                     .functions
                     .iter()

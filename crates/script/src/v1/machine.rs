@@ -11,7 +11,6 @@ use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, VmState};
 
 use crate::random::Rand48;
-use crate::shebang;
 use crate::v1::api::SharedProtocol;
 use crate::v1::json::SharedJsonOptions;
 use crate::v1::library::SharedRegistered;
@@ -19,6 +18,7 @@ use crate::v1::meter::{Meter, SharedMeter};
 use crate::v1::raise;
 use crate::v1::raise::CommandErrors;
 use crate::v1::sandbox::{self, Sandbox, compile_error};
+use crate::{CompileError, shebang};
 
 /// The instructions between two checks of the budget.
 const STEPS_PER_CHECK: u32 = 1000;
@@ -95,10 +95,7 @@ impl Machine {
     }
 
     /// Compiles code, or returns the cached function.
-    ///
-    /// # Errors
-    /// The compiler's message.
-    pub(crate) fn function(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<Function, String> {
+    pub(crate) fn function(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<Function, CompileError> {
         let name = match kind {
             Kind::Script => format!("s{sha}"),
             Kind::Library => format!("l{sha}"),
@@ -109,14 +106,16 @@ impl Machine {
         };
         if let Some(function) = self.functions.get(&name) {
             // An earlier run may have changed its environment.
-            function.set_environment(environment.clone()).map_err(|error| compile_error(&error))?;
+            function
+                .set_environment(environment.clone())
+                .map_err(|error| CompileError(compile_error(&error)))?;
             return Ok(function.clone());
         }
         // The line end of the first line stays, so that lines keep their numbers.
         let text = shebang::split(code).map_or(code, |(_, rest)| rest);
         let chunk = self.lua.load(text).set_name(chunk_name).set_mode(ChunkMode::Text);
         let function = chunk.set_environment(environment.clone()).into_function();
-        let function = function.map_err(|error| compile_error(&error))?;
+        let function = function.map_err(|error| CompileError(compile_error(&error)))?;
         if self.functions.len() >= FUNCTIONS_MAX || self.code_bytes + code.len() > CODE_BYTES_MAX {
             self.functions.clear();
             self.code_bytes = 0;

@@ -29,12 +29,10 @@ use std::cell::RefCell;
 
 use quorate_resp::Reply;
 
-use crate::Abort;
-use crate::Limits;
 use crate::v1::heap::History;
 use crate::v1::machine::{Kind, Machine};
 use crate::v1::run::{Job, Transcript};
-use crate::{Call, Function, Host, sha1_hex};
+use crate::{Abort, Call, CompileError, Function, Host, Limits, LoadError, sha1_hex};
 
 thread_local! {
     static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
@@ -45,10 +43,7 @@ fn with_machine<R>(work: impl FnOnce(&mut Machine) -> R) -> R {
 }
 
 /// Checks that a script compiles, and caches it for its first run.
-///
-/// # Errors
-/// The compiler's message.
-pub(crate) fn check_script(sha: &str, code: &[u8]) -> Result<(), String> {
+pub(crate) fn check_script(sha: &str, code: &[u8]) -> Result<(), CompileError> {
     with_machine(|machine| machine.function(Kind::Script, sha, code).map(drop))
 }
 
@@ -85,15 +80,11 @@ fn run_with_retry(
 }
 
 /// Runs the code of a library, which registers its functions.
-///
-/// # Errors
-/// The text of the error reply, without its code.
-pub(crate) fn registered_functions(code: &[u8]) -> Result<Vec<Function>, String> {
+pub(crate) fn registered_functions(code: &[u8]) -> Result<Vec<Function>, LoadError> {
     let sha = sha1_hex(code);
     with_machine(|machine| register(machine, &sha, code, History::Used)).unwrap_or_else(|_| {
         MACHINE.set(None);
-        let verdict = register(&mut Machine::new(), &sha, code, History::Fresh);
-        verdict.map_err(|_| "Error registering functions: FUNCTION LOAD timeout".to_owned())?
+        register(&mut Machine::new(), &sha, code, History::Fresh).unwrap_or(Err(LoadError::Timeout))
     })
 }
 
@@ -102,10 +93,10 @@ fn register(
     sha: &str,
     code: &[u8],
     history: History,
-) -> Result<Result<Vec<Function>, String>, Abort> {
+) -> Result<Result<Vec<Function>, LoadError>, Abort> {
     let function = match machine.function(Kind::Library, sha, code) {
         Ok(function) => function,
-        Err(why) => return Ok(Err(format!("Error compiling function: {why}"))),
+        Err(error) => return Ok(Err(error.into())),
     };
     run::begin(machine, 0, Limits::LOAD, history);
     let result = run::registered(machine, &function);

@@ -15,14 +15,13 @@ use std::cell::{Cell, RefCell};
 use mlua::{Function, Table, Value};
 use quorate_resp::{Reply, Value as Answer};
 
-use crate::Abort;
-use crate::Limits;
 use crate::host::{Host, LogLevel};
 use crate::v1::arguments::Arguments;
 use crate::v1::convert::{command_arguments, counted_bytes, to_lua, to_reply};
 use crate::v1::heap::{Heap, History};
 use crate::v1::machine::{Kind, Machine, Shared};
 use crate::v1::raise;
+use crate::{Abort, Limits, LoadError};
 
 /// The script or function to run.
 #[derive(Debug, Clone, Copy)]
@@ -193,12 +192,9 @@ fn call(
 }
 
 /// Runs a library's code for the functions that it registers.
-///
-/// # Errors
-/// The text of the error reply, without its code.
-pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate::Function>, String> {
+pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate::Function>, LoadError> {
     let Machine { lua, shared, sandbox: world, .. } = machine;
-    let fail = |what: &str| format!("Error registering functions: {what}");
+    let fail = |what: &str| LoadError::Registration(what.to_owned());
     let run = || {
         world.reset.call::<()>(())?;
         world.loading.raw_set("log", lua.create_function(|_, _: Arguments| Ok(()))?)?;

@@ -11,7 +11,7 @@ use quorate_resp::Reply;
 use super::convert;
 use super::globals::{self, Slot};
 use super::run::Run;
-use crate::{Abort, shebang};
+use crate::{Abort, CompileError, shebang};
 
 /// The cache is emptied when it would exceed this many chunks, or this much source code.
 const CHUNKS_MAX: usize = 2000;
@@ -54,10 +54,7 @@ impl Machine {
     }
 
     /// Puts the compiled code on the stack.
-    ///
-    /// # Errors
-    /// The compiler's message.
-    pub(super) fn load(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<(), String> {
+    pub(super) fn load(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<(), CompileError> {
         let key = [kind.chunk_name().to_bytes(), sha.as_bytes()].concat();
         let cached = self.state.with(|frame| {
             frame.push(Slot::ErrorHandler.get(frame))?;
@@ -70,10 +67,10 @@ impl Machine {
         // The line end of the shebang stays, so that lines keep their numbers.
         let text = shebang::split(code).map_or(code, |(_, rest)| rest);
         if !self.state.compile(text, kind.chunk_name()) {
-            return Err(self.state.with(|frame| match top(frame) {
+            return Err(CompileError(self.state.with(|frame| match top(frame) {
                 Value::String(message) => String::from_utf8_lossy(message.bytes()).into_owned(),
                 other => other.type_name().to_owned(),
-            }));
+            })));
         }
         let is_full = self.chunks >= CHUNKS_MAX || self.code_bytes + code.len() > CODE_BYTES_MAX;
         if is_full {

@@ -31,7 +31,7 @@ use quorate_resp::Reply;
 
 use self::machine::{Kind, Machine};
 use self::run::Run;
-use crate::{Abort, Call, Function, Host, Limits, sha1_hex};
+use crate::{Abort, Call, CompileError, Function, Host, Limits, LoadError, sha1_hex};
 
 thread_local! {
     static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
@@ -50,7 +50,7 @@ fn with_machine<R>(
     Ok(result)
 }
 
-pub(crate) fn check_script(redis_version: &'static str, sha: &str, code: &[u8]) -> Result<(), String> {
+pub(crate) fn check_script(redis_version: &'static str, sha: &str, code: &[u8]) -> Result<(), CompileError> {
     with_machine(redis_version, |machine| Ok(machine.load(Kind::Script, sha, code)))
         .expect("compiling has no limits")
 }
@@ -93,12 +93,12 @@ pub(crate) fn call(
 pub(crate) fn registered_functions(
     redis_version: &'static str,
     code: &[u8],
-) -> Result<Vec<Function>, String> {
-    let failed = |why: &str| format!("Error registering functions: {why}");
+) -> Result<Vec<Function>, LoadError> {
+    let failed = |why: &str| LoadError::Registration(why.to_owned());
     let mut run = Run::new(Limits::LOAD, None);
     let result = with_machine(redis_version, |machine| {
-        if let Err(why) = machine.load(Kind::Library, &sha1_hex(code), code) {
-            return Ok(Err(format!("Error compiling function: {why}")));
+        if let Err(error) = machine.load(Kind::Library, &sha1_hex(code), code) {
+            return Ok(Err(error.into()));
         }
         if machine.run_library(&mut run, None)? {
             return Ok(Ok(std::mem::take(&mut run.registration.functions).into_values().collect()));
@@ -113,7 +113,7 @@ pub(crate) fn registered_functions(
                 Limits::LOAD.memory_bytes_max >> 20
             )),
             Abort::Depth => failed("a pattern is too complex"),
-            _ => failed("FUNCTION LOAD timeout"),
+            _ => LoadError::Timeout,
         })
     })
 }

@@ -1,7 +1,7 @@
 //! Libraries of functions.
 
 use quorate_resp::{Protocol, Reply};
-use quorate_script::{Call, Flag, Library, Limits, call_function, load_library, sha1_hex};
+use quorate_script::{Call, Flag, Library, Limits, LoadError, call_function, load_library, sha1_hex};
 
 use super::{Echo, LIMITS, RUNTIMES, reply_text};
 
@@ -18,7 +18,7 @@ fn call(code: &str, function: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
     v2
 }
 
-fn load(code: &str) -> Result<Library, String> {
+fn load(code: &str) -> Result<Library, LoadError> {
     let [v1, v2] = RUNTIMES.map(|runtime| load_library(runtime, code.as_bytes()));
     assert_eq!(v1.as_ref().map(|library| &library.functions), v2.as_ref().map(|library| &library.functions));
     v2
@@ -87,7 +87,7 @@ fn invalid_libraries_are_rejected() {
         ),
         ("#!lua name=a\nwhile true do end", "Error registering functions: FUNCTION LOAD timeout"),
     ] {
-        let told = load(code).expect_err(code);
+        let told = load(code).expect_err(code).to_string();
         assert!(told.replace("ERR ", "") == error, "{code}: {told}");
     }
 }
