@@ -108,20 +108,11 @@ impl Db {
         version: Version,
     ) -> Option<EntryMut<'a>> {
         self.awaited_keys.mark_changed(key);
-        self.entry_mut(key, scope, now, version)
+        self.get_mut_without_wakeup(key, scope, now, version)
     }
 
-    /// Like [`Db::get_mut`], for a change that cannot unblock a client.
+    /// Like [`Db::get_mut_within`], for a change that cannot unblock a client.
     pub fn get_mut_without_wakeup<'a>(
-        &'a mut self,
-        key: &'a [u8],
-        now: Millis,
-        version: Version,
-    ) -> Option<EntryMut<'a>> {
-        self.entry_mut(key, Scope::Value, now, version)
-    }
-
-    fn entry_mut<'a>(
         &'a mut self,
         key: &'a [u8],
         scope: Scope<'_, '_>,
@@ -236,15 +227,6 @@ impl Db {
     /// call this before their change.
     pub fn remove_expired(&mut self, key: &[u8], now: Millis) -> bool {
         self.remove_if_expired(self.map.seed().hash(key), key, now)
-    }
-
-    /// Moves a key's value and expiry to another name, replacing what was there. False where the
-    /// key does not exist. Moving a key to itself changes its version only.
-    pub fn rename(&mut self, from: &[u8], to: &[u8], now: Millis, version: Version) -> bool {
-        let Some(entry) = self.take(from, now, version) else { return false };
-        let expires = entry.expires();
-        self.set(to, entry.into_value(), expires, version);
-        true
     }
 
     /// Returns a key's expiry. The outer `None` means that the key does not exist at `now`.

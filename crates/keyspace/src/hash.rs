@@ -245,7 +245,7 @@ impl HashValue {
     }
 
     /// How many stored fields have expired.
-    pub fn expired_len(&self, now: Millis) -> usize {
+    pub(crate) fn expired_len(&self, now: Millis) -> usize {
         match &self.repr {
             Repr::Small(_) => 0,
             Repr::Shared(shared) => match &**shared {

@@ -101,7 +101,7 @@ impl Packed {
 }
 
 /// Longest length prefix.
-const LENGTH_BYTES_MAX: usize = 5;
+pub(crate) const LENGTH_BYTES_MAX: usize = 5;
 
 /// Iterates over the pairs. It accepts untrusted bytes, and ends at the first invalid length.
 #[derive(Clone, Debug)]
@@ -134,13 +134,17 @@ impl<'a> Iterator for PackedIter<'a> {
 /// # Panics
 /// If there are 4 GiB or more; requests are limited far below.
 pub(crate) fn push(out: &mut Vec<u8>, bytes: &[u8]) {
-    let mut len = u32::try_from(bytes.len()).expect("an argument is shorter than 4 GiB");
-    while len >= 0x80 {
-        out.push(len as u8 | 0x80);
-        len >>= 7;
-    }
-    out.push(len as u8);
+    push_varint(out, u32::try_from(bytes.len()).expect("an argument is shorter than 4 GiB").into());
     out.extend_from_slice(bytes);
+}
+
+/// Appends a number as LEB128.
+pub(crate) fn push_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
 }
 
 /// How many bytes `push` appends for bytes of this length.

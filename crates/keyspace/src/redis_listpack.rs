@@ -19,12 +19,12 @@ const UNCOUNTED: u16 = u16::MAX;
 const END: u8 = 0xff;
 
 /// An empty listpack.
-pub fn new() -> Vec<u8> {
+pub(crate) fn new() -> Vec<u8> {
     vec![HEADER_BYTES as u8 + 1, 0, 0, 0, 0, 0, END]
 }
 
 /// Adds a number at the end.
-pub fn push_integer(pack: &mut Vec<u8>, number: i64) {
+pub(crate) fn push_integer(pack: &mut Vec<u8>, number: i64) {
     append(pack, |pack| entry::push_number(pack, number));
 }
 
@@ -32,7 +32,7 @@ pub fn push_integer(pack: &mut Vec<u8>, number: i64) {
 ///
 /// # Panics
 /// If there are 4 GiB or more; requests are limited far below.
-pub fn push_bytes(pack: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn push_bytes(pack: &mut Vec<u8>, bytes: &[u8]) {
     append(pack, |pack| entry::push(pack, bytes));
 }
 

@@ -36,6 +36,21 @@ pub(crate) fn shrink_excess(data: &mut Vec<u8>) {
     }
 }
 
+/// Reserves one more item in a node of a map or tree, growing at most to the next size class.
+pub(crate) fn grow_node<T>(items: &mut Vec<T>) {
+    let len = items.len();
+    if len == items.capacity() {
+        items.reserve_exact(capacity_for(len + 1, size_of::<T>()) - len);
+    }
+}
+
+/// Releases the spare capacity of a node that is well under half full.
+pub(crate) fn shrink_node<T>(items: &mut Vec<T>) {
+    if items.capacity() > 2 * items.len() + 4 {
+        items.shrink_to_fit();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -89,20 +89,9 @@ impl Decoder {
         Self { limits, position: 0, scanned: 0, args: ArgRanges::new(), args_left: 0, bulk: None }
     }
 
-    /// The limits in force.
-    pub fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
     /// Changes the limits, for instance after authentication. They apply from the next header on.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
-    }
-
-    /// Returns how many bytes of the current argument have yet to arrive, as a hint for the next read's size.
-    pub fn bytes_missing(&self, buf: &BytesMut) -> usize {
-        let end = self.bulk.map_or(0, |length| self.position.saturating_add(length).saturating_add(2));
-        end.saturating_sub(buf.len())
     }
 
     /// Removes the next complete request from `buf`. Returns `None` if more bytes are needed.

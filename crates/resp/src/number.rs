@@ -50,11 +50,7 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     }
     let mut value = 0_u64;
     for &byte in digits {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
-        }
-        value = value * 10 + u64::from(digit);
+        value = value * 10 + u64::from(decimal_digit(byte)?);
     }
     if negative { 0_i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }
@@ -62,21 +58,13 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
 /// Parses a cursor or stream id as Redis does, like C's `strtoull`: a sign and leading zeros are accepted, and `-1`
 /// wraps to `u64::MAX`. Spaces, empty input and overflow are rejected.
 pub fn parse_u64(text: &[u8]) -> Option<u64> {
-    let (negative, digits) = match text {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
+    let (negative, digits) = split_sign(text);
     if digits.is_empty() {
         return None;
     }
     let mut value = 0_u64;
     for &byte in digits {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
-        }
-        value = value.checked_mul(10)?.checked_add(u64::from(digit))?;
+        value = value.checked_mul(10)?.checked_add(u64::from(decimal_digit(byte)?))?;
     }
     Some(if negative { value.wrapping_neg() } else { value })
 }
@@ -84,11 +72,7 @@ pub fn parse_u64(text: &[u8]) -> Option<u64> {
 /// Parses a score or increment as Redis does, like C's `strtod` over the whole text: `inf`, `+inf`, `infinity` in any
 /// case and hexadecimal are accepted. Spaces, `nan`, overflow and underflow to zero are rejected.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
-    let (negative, magnitude) = match text {
-        [b'-', tail @ ..] => (true, tail),
-        [b'+', tail @ ..] => (false, tail),
-        tail => (false, tail),
-    };
+    let (negative, magnitude) = split_sign(text);
     // The standard library's parser would accept a second sign.
     if matches!(magnitude.first(), Some(b'-' | b'+')) {
         return None;
@@ -98,6 +82,19 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
         _ => parse_decimal(magnitude)?,
     };
     Some(if negative { -value } else { value })
+}
+
+/// Strips one leading sign, and returns whether it was a minus.
+fn split_sign(text: &[u8]) -> (bool, &[u8]) {
+    match text {
+        [b'-', rest @ ..] => (true, rest),
+        [b'+', rest @ ..] => (false, rest),
+        rest => (false, rest),
+    }
+}
+
+fn decimal_digit(byte: u8) -> Option<u8> {
+    byte.is_ascii_digit().then(|| byte - b'0')
 }
 
 fn parse_decimal(text: &[u8]) -> Option<f64> {
@@ -139,21 +136,13 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
 /// A decimal exponent, clamped far outside of what a double can hold.
 fn parse_exponent(text: &[u8]) -> Option<i64> {
     const CLAMP: i64 = 1 << 40;
-    let (negative, digits) = match text {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
+    let (negative, digits) = split_sign(text);
     if digits.is_empty() {
         return None;
     }
     let mut value = 0_i64;
     for &byte in digits {
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return None;
-        }
-        value = CLAMP.min(value * 10 + i64::from(digit));
+        value = CLAMP.min(value * 10 + i64::from(decimal_digit(byte)?));
     }
     Some(if negative { -value } else { value })
 }

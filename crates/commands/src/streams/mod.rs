@@ -16,7 +16,7 @@ pub(crate) mod references;
 pub(crate) mod removal;
 
 use quorate_keyspace::{
-    Consumer, Entry, Group, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamValue, Value,
+    Consumer, Entry, Group, Scope, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamValue, Value,
 };
 use quorate_resp::Reply;
 
@@ -61,8 +61,10 @@ impl Write<'_> {
     /// neither aborts a `WATCH` nor wakes blocked clients.
     fn edit_stream_metadata<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
         let (now, version) = (self.now, self.get(key).expect("the stream was found").version());
-        let mut entry =
-            self.db_mut().get_mut_without_wakeup(key, now, version).expect("the stream was found");
+        let mut entry = self
+            .db_mut()
+            .get_mut_without_wakeup(key, Scope::Value, now, version)
+            .expect("the stream was found");
         edit(entry.value_mut().as_stream_mut().expect("the type was checked"))
     }
 

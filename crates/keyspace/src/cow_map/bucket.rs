@@ -77,18 +77,13 @@ impl<V> Bucket<V> {
     }
 
     pub(super) fn insert_at(&mut self, index: usize, hash: u64, key: Blob, value: V) {
-        if self.records.len() == self.records.capacity() {
-            let len = self.records.len();
-            self.records.reserve_exact(size_class::capacity_for(len + 1, size_of::<Record<V>>()) - len);
-        }
+        size_class::grow_node(&mut self.records);
         self.records.insert(index, Record { hash, key, value });
     }
 
     pub(super) fn remove_at(&mut self, index: usize) -> V {
         let record = self.records.remove(index);
-        if self.records.capacity() > 2 * self.records.len() + 4 {
-            self.records.shrink_to_fit();
-        }
+        size_class::shrink_node(&mut self.records);
         record.value
     }
 

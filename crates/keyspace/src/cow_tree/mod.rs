@@ -112,11 +112,6 @@ impl<T: TreeItem> CowTree<T> {
         }
     }
 
-    /// Adds an item before the first.
-    pub fn push_front(&mut self, item: T) {
-        self.insert(0, item);
-    }
-
     /// Adds an item after the last.
     pub fn push_back(&mut self, item: T) {
         self.insert(self.len(), item);
@@ -135,11 +130,6 @@ impl<T: TreeItem> CowTree<T> {
     /// Removes the first item.
     pub fn pop_front(&mut self) -> Option<T> {
         self.remove(0)
-    }
-
-    /// Removes the last item.
-    pub fn pop_back(&mut self) -> Option<T> {
-        self.remove(self.len().checked_sub(1)?)
     }
 
     /// Splits off and returns the items from `at` on, in logarithmic time.
@@ -181,11 +171,6 @@ impl<T: TreeItem> CowTree<T> {
         taken
     }
 
-    /// Removes and returns the items from `len` on, if any.
-    pub fn truncate(&mut self, len: usize) -> CowTree<T> {
-        self.split_off(len.min(self.len()))
-    }
-
     /// Returns the number of leading items that satisfy the predicate, by which the items must be partitioned.
     pub fn partition_point(&self, predicate: impl FnMut(&T) -> bool) -> usize {
         self.root.as_ref().map_or(0, |root| root.partition_point(predicate))
@@ -196,14 +181,6 @@ impl<T: TreeItem> CowTree<T> {
     pub fn find_weight(&self, unit: usize) -> Option<(usize, usize)> {
         let root = self.root.as_ref()?;
         (unit < root.weight()).then(|| root.find_weight(unit))
-    }
-
-    /// Returns the total weight of the items before this index.
-    pub fn weight_before(&self, index: usize) -> usize {
-        match &self.root {
-            Some(root) if index < root.len() => root.weight_before(index),
-            _ => self.weight(),
-        }
     }
 
     /// Every item in order, from either end.

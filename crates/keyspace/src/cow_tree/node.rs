@@ -140,21 +140,6 @@ impl<T: TreeItem> Child<T> {
         }
     }
 
-    /// Returns the total weight of the items before a valid index.
-    pub(super) fn weight_before(&self, mut index: usize) -> usize {
-        let (mut child, mut before) = (self, 0);
-        loop {
-            match &*child.node {
-                Node::Leaf(items) => return before + items[..index].iter().map(T::weight).sum::<usize>(),
-                Node::Inner(children) => {
-                    let (at, rest) = locate(children, index, |child| child.len);
-                    before += children[..at].iter().map(|child| child.weight).sum::<usize>();
-                    (child, index) = (&children[at], rest);
-                }
-            }
-        }
-    }
-
     pub(super) fn get_mut(&mut self, mut index: usize) -> &mut T {
         let mut child = self;
         loop {
@@ -227,7 +212,7 @@ impl<T: TreeItem> Child<T> {
         let item = match Arc::make_mut(&mut self.node) {
             Node::Leaf(items) => {
                 let item = items.remove(index);
-                shrink_excess(items);
+                size_class::shrink_node(items);
                 item
             }
             Node::Inner(children) => {
@@ -266,7 +251,7 @@ impl<T: TreeItem> Child<T> {
 pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     if children[at].len == 0 {
         children.remove(at);
-        shrink_excess(children);
+        size_class::shrink_node(children);
         return;
     }
     if children[at].node.slots() > SMALL_SLOTS_MAX {
@@ -280,17 +265,14 @@ pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     if fits(lower) {
         let upper = children.remove(lower + 1);
         children[lower].absorb(upper);
-        shrink_excess(children);
+        size_class::shrink_node(children);
     }
 }
 
 /// Inserts into a node's slots. If they overflow, splits them and returns the upper part.
 pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
     if slots.len() < SLOTS_MAX {
-        if slots.len() == slots.capacity() {
-            let len = slots.len();
-            slots.reserve_exact(size_class::capacity_for(len + 1, size_of::<E>()) - len);
-        }
+        size_class::grow_node(slots);
         slots.insert(at, entry);
         return None;
     }
@@ -310,13 +292,6 @@ pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Opt
     half.reserve_exact(size_class::capacity_for(half.len() + 1, size_of::<E>()) - half.len());
     half.insert(at, entry);
     Some(upper)
-}
-
-/// Releases excess capacity.
-pub(super) fn shrink_excess<E>(slots: &mut Vec<E>) {
-    if slots.capacity() > 2 * slots.len() + 4 {
-        slots.shrink_to_fit();
-    }
 }
 
 /// Returns the slot that contains an offset, and the offset within it. `size` gives the extent of each slot.

@@ -30,14 +30,13 @@ fn check_equal(tree: &Tree, model: &[Weighted]) {
     for (index, item) in model.iter().enumerate() {
         if index % (1 + model.len() / 50) == 0 {
             assert_eq!(tree.get(index), Some(item));
-            assert_eq!(tree.weight_before(index), before);
             for unit in 0..item.weight() {
                 assert_eq!(tree.find_weight(before + unit), Some((index, unit)));
             }
         }
         before += item.weight();
     }
-    assert_eq!((tree.weight(), tree.weight_before(model.len())), (before, before));
+    assert_eq!(tree.weight(), before);
     assert_eq!(tree.find_weight(before), None);
     if let Some(root) = &tree.root {
         assert!(root.only_child().is_none(), "a root above one child");
@@ -135,7 +134,7 @@ fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Weighted>, next: &mut usi
             for _ in 0..300 {
                 let item = new();
                 if front {
-                    tree.push_front(item.clone());
+                    tree.insert(0, item.clone());
                     model.insert(0, item);
                 } else {
                     tree.push_back(item.clone());
@@ -154,7 +153,7 @@ fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Weighted>, next: &mut usi
             }
             if !model.is_empty() {
                 assert_eq!(tree.pop_front(), Some(model.remove(0)));
-                assert_eq!(tree.pop_back(), model.pop());
+                assert_eq!(tree.remove(tree.len().saturating_sub(1)), model.pop());
             }
         }
         Step::Change(at) => {
@@ -183,7 +182,7 @@ fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Weighted>, next: &mut usi
         Step::Repeat(at) => {
             let at = at % (len.min(1000) + 1);
             let mut front = tree.clone();
-            drop(front.truncate(at));
+            drop(front.split_off(at));
             tree.append(front);
             model.extend_from_within(..at);
         }
@@ -287,6 +286,6 @@ fn shrinking_releases_memory() {
         tree.remove(tree.len() / 2);
     }
     assert_eq!(height(&tree), 1);
-    while tree.pop_back().is_some() {}
+    while tree.remove(tree.len().saturating_sub(1)).is_some() {}
     assert!(tree.root.is_none());
 }

@@ -5,12 +5,22 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use crate::{
-    CursorFormat, Db, DbIndex, ExpiredFields, Garbage, HashLimits, HashValue, Keyspace, Millis, Rng, Seed,
-    Value, Version,
+    CursorFormat, Db, DbIndex, ExpiredFields, Garbage, HashLimits, HashValue, Keyspace, Millis, Rng, Scope,
+    Seed, Value, Version,
 };
 
 const SEED: Seed = Seed([3; 16]);
 const DB: DbIndex = DbIndex::ZERO;
+
+impl Db {
+    /// Moves a key as `RENAME` does, and returns whether it existed.
+    pub(crate) fn rename(&mut self, from: &[u8], to: &[u8], now: Millis, version: Version) -> bool {
+        let Some(entry) = self.take(from, now, version) else { return false };
+        let expires = entry.expires();
+        self.set(to, entry.into_value(), expires, version);
+        true
+    }
+}
 
 fn keyspace() -> Keyspace {
     Keyspace::new(SEED)
@@ -451,7 +461,7 @@ proptest! {
                     if !db.contains(&name, at) {
                         db.set(&name, Value::hash(HashValue::new()), None, version);
                     }
-                    let mut entry = db.get_mut_without_wakeup(&name, at, version);
+                    let mut entry = db.get_mut_without_wakeup(&name, Scope::Value, at, version);
                     let hash = entry.as_mut().and_then(|entry| entry.value_mut().as_hash_mut()).expect("a hash");
                     hash.insert(&field, b"v", HashLimits::default(), SEED);
                     hash.set_expires(&field, expires.map(Millis));

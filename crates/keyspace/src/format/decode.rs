@@ -28,15 +28,6 @@ pub struct Decoder {
     ended: bool,
 }
 
-impl Keyspace {
-    /// The keyspace that these blocks encode.
-    pub fn decode<B: AsRef<[u8]>>(blocks: impl IntoIterator<Item = B>) -> Result<Keyspace, Error> {
-        let mut decoder = Decoder::new();
-        blocks.into_iter().try_for_each(|block| decoder.push(block.as_ref()))?;
-        decoder.finish()
-    }
-}
-
 impl Decoder {
     /// A decoder at the first block.
     pub fn new() -> Decoder {

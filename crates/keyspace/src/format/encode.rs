@@ -6,8 +6,9 @@
 use super::{
     ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE,
     RECORD_BYTES_MIN, REMOVALS, SWAPPED, VERSION, VERSION_WITH_DEFAULT_DATABASES,
-    VERSION_WITHOUT_TIMED_HASHES, WalkPosition, push_varint,
+    VERSION_WITHOUT_TIMED_HASHES, WalkPosition,
 };
+use crate::packed::push_varint;
 use crate::{Blob, DATABASES, Entry, Snapshot, Value};
 
 /// Writes a [`Snapshot`] as blocks, into the caller's buffer or as an iterator.

@@ -98,11 +98,3 @@ const EXPIRES: u8 = 0x80;
 const ACCESSED: u8 = 0x40;
 
 const VARINT_BYTES_MAX: usize = 10;
-
-fn push_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}

@@ -14,6 +14,14 @@ mod kept;
 
 const NOW: Millis = Millis(1_000);
 
+impl Keyspace {
+    pub(crate) fn decode<B: AsRef<[u8]>>(blocks: impl IntoIterator<Item = B>) -> Result<Keyspace, Error> {
+        let mut decoder = Decoder::new();
+        blocks.into_iter().try_for_each(|block| decoder.push(block.as_ref()))?;
+        decoder.finish()
+    }
+}
+
 /// A keyspace with every type, length class and oddity; `scale` in thousands of bytes.
 fn sample(seed: u64, keys: usize, scale: usize) -> Keyspace {
     let mut rng = Rng::from_u64(seed);

@@ -126,7 +126,7 @@ impl Listpack {
         let offsets = self.offset(start)..self.offset(end);
         self.data.drain(offsets);
         self.len -= (end - start) as u32;
-        self.shrink_excess();
+        size_class::shrink_excess(&mut self.data);
     }
 
     /// Keeps the elements for which this is true.
@@ -143,7 +143,7 @@ impl Listpack {
             }
         }
         *self = Listpack { data: kept, len };
-        self.shrink_excess();
+        size_class::shrink_excess(&mut self.data);
     }
 
     /// Splits off the elements from this index on.
@@ -190,7 +190,7 @@ impl Listpack {
         entry::push(&mut encoded, text);
         self.reserve(encoded.len());
         self.data.splice(start..end, encoded);
-        self.shrink_excess();
+        size_class::shrink_excess(&mut self.data);
     }
 
     /// Grows only to the next size class, because small lists are numerous.
@@ -198,10 +198,6 @@ impl Listpack {
         if self.data.capacity() - self.data.len() < bytes {
             self.data.reserve_exact(size_class::round_up(self.data.len() + bytes) - self.data.len());
         }
-    }
-
-    fn shrink_excess(&mut self) {
-        size_class::shrink_excess(&mut self.data);
     }
 }
 

@@ -92,7 +92,7 @@ impl PackedScores {
             }
             at = self.data.len() - members.rest.len();
         }
-        let mut scored = Vec::with_capacity(SCORE_BYTES_MAX + LENGTH_BYTES_MAX + member.len());
+        let mut scored = Vec::with_capacity(SCORE_BYTES_MAX + packed::LENGTH_BYTES_MAX + member.len());
         push_scored(&mut scored, member, score);
         size_class::reserve(&mut self.data, scored.len());
         self.data.splice(at..at, scored);
@@ -128,8 +128,6 @@ impl PackedScores {
 
 /// Longest score: its count and all bytes.
 const SCORE_BYTES_MAX: usize = 9;
-/// Longest length prefix.
-const LENGTH_BYTES_MAX: usize = 5;
 
 /// Iterates over the scored members. It accepts untrusted bytes, and ends at the first malformed member.
 #[derive(Clone, Debug)]

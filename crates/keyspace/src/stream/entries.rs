@@ -149,7 +149,7 @@ impl StreamEntries {
     }
 
     /// Whether an entry at or after `start` may have been deleted explicitly.
-    pub fn has_deleted_from(&self, start: StreamId) -> bool {
+    pub(super) fn has_deleted_from(&self, start: StreamId) -> bool {
         !self.is_empty()
             && self.max_deleted_id != StreamId::MIN
             && self.first_id <= self.max_deleted_id

@@ -185,7 +185,7 @@ fn limits_change_between_requests() {
     let mut buf = BytesMut::from("*1\r\n$4\r\nAUTH\r\n*11\r\n");
     let mut decoder = Decoder::new(Limits { unauthenticated: true, ..Limits::default() });
     assert_eq!(decoder.decode(&mut buf).unwrap().unwrap().arg(0), b"AUTH");
-    decoder.set_limits(Limits { unauthenticated: false, ..*decoder.limits() });
+    decoder.set_limits(Limits::default());
     assert_eq!(decoder.decode(&mut buf), Ok(None), "allowed by now");
 }
 
@@ -208,7 +208,6 @@ fn big_arguments_are_not_allocated_on_announcement() {
     let mut buf = BytesMut::from("*1\r\n$536870912\r\n");
     assert_eq!(decoder.decode(&mut buf), Ok(None));
     assert!(buf.capacity() <= 2 * 1024 * 1024, "reserved {} bytes", buf.capacity());
-    assert_eq!(decoder.bytes_missing(&buf), 536_870_914);
 
     let chunk = [b'x'; 64 * 1024];
     let mut moved = 0;

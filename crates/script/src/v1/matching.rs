@@ -56,7 +56,7 @@ fn find(lua: &Lua, meter: &Meter, args: &Arguments, is_find: bool) -> Result<Mul
             None => [Value::Nil].into_iter().collect(),
         });
     }
-    let Some((at, end, captures)) = first_match(lua, meter, subject, pattern, start)? else {
+    let Some((at, end, captures)) = first_match(lua, meter, subject, pattern, start, true)? else {
         return Ok([Value::Nil].into_iter().collect());
     };
     let mut results = Vec::with_capacity(captures.len() + 2);
@@ -112,8 +112,9 @@ fn first_match(
     subject: &[u8],
     pattern: &[u8],
     start: usize,
+    anchors: bool,
 ) -> Result<Option<Match>> {
-    let anchored = pattern.first() == Some(&b'^');
+    let anchored = anchors && pattern.first() == Some(&b'^');
     let mut matcher = Matcher::new(subject, pattern, meter);
     for at in start..=subject.len() {
         let found = matcher.at(at, usize::from(anchored)).map_err(|error| to_lua_error(lua, error))?;
@@ -140,12 +141,8 @@ fn seek(
     if from > subject.len() + 1 {
         return Ok(MultiValue::new());
     }
-    let found = if anchors {
-        first_match(lua, meter, subject, pattern, from - 1)?
-    } else {
-        // In gmatch a '^' is a character like any other.
-        unanchored(lua, meter, subject, pattern, from - 1)?
-    };
+    // For gmatch, `anchors` is false: there '^' is an ordinary character.
+    let found = first_match(lua, meter, subject, pattern, from - 1, anchors)?;
     let Some((at, end, captures)) = found else { return Ok(MultiValue::new()) };
     let captures = if captures.is_empty() { vec![Capture::Span(at, end)] } else { captures };
     let mut results = vec![number(at + 1), number(end)];
@@ -153,23 +150,6 @@ fn seek(
         results.push(capture_value(lua, subject, capture)?);
     }
     Ok(results.into_iter().collect())
-}
-
-fn unanchored(
-    lua: &Lua,
-    meter: &Meter,
-    subject: &[u8],
-    pattern: &[u8],
-    start: usize,
-) -> Result<Option<Match>> {
-    let mut matcher = Matcher::new(subject, pattern, meter);
-    for at in start..=subject.len() {
-        if let Some(end) = matcher.at(at, 0).map_err(|error| to_lua_error(lua, error))? {
-            let captures = matcher.captures(at, end).map_err(|error| to_lua_error(lua, error))?;
-            return Ok(Some((at, end, captures)));
-        }
-    }
-    Ok(None)
 }
 
 /// `replace(subject, pattern, replacement, most)`: `gsub` with a string.
