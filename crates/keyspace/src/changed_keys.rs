@@ -98,13 +98,13 @@ impl ChangedKeys {
 
     /// Puts earlier records in front of the current ones.
     pub(crate) fn prepend(&mut self, earlier: SavedChanges) {
-        let SavedChanges { tracked: changes, feed: mut followed } = self.save();
+        let SavedChanges { tracked, mut feed } = self.save();
         self.restore(earlier);
-        self.tracked.merge(changes);
-        if self.feed.all || followed.all {
+        self.tracked.merge(tracked);
+        if self.feed.all || feed.all {
             self.feed = Changes { all: true, keys: Vec::new() };
         } else {
-            self.feed.keys.append(&mut followed.keys);
+            self.feed.keys.append(&mut feed.keys);
         }
     }
 
@@ -130,9 +130,9 @@ mod tests {
         keyspace.db_mut(db).set(b"a", Value::integer(1), None, version);
         keyspace.db_mut(other).set(b"b", Value::integer(1), None, version);
         assert!(keyspace.take_changes().is_empty());
-        let followed = keyspace.take_feed_changes();
-        assert_eq!(followed.iter().map(|(db, _)| *db).collect::<Vec<_>>(), [db, other]);
-        assert_eq!(followed[1].1.keys, [b"b"[..].into()]);
+        let feed = keyspace.take_feed_changes();
+        assert_eq!(feed.iter().map(|(db, _)| *db).collect::<Vec<_>>(), [db, other]);
+        assert_eq!(feed[1].1.keys, [b"b"[..].into()]);
         assert!(keyspace.take_feed_changes().is_empty());
         keyspace.db_mut(other).flush(now, version);
         assert!(keyspace.take_feed_changes().iter().all(|(db, changes)| *db == other && changes.all));

@@ -120,9 +120,9 @@ impl Producer {
     }
 
     /// Drops the expired messages, and returns their number.
-    fn remove_expired(&mut self, memory: ProducerRetention, now: Millis) -> usize {
+    fn remove_expired(&mut self, retention: ProducerRetention, now: Millis) -> usize {
         let before = self.by_entry.len();
-        while self.by_entry.first().is_some_and(|message| memory.is_expired(message.entry, now)) {
+        while self.by_entry.first().is_some_and(|message| retention.is_expired(message.entry, now)) {
             self.remove_oldest();
         }
         before - self.by_entry.len()
@@ -143,14 +143,8 @@ impl Default for Producers {
 
 impl Producers {
     /// Creates a state without producers, with the given counters.
-    pub fn new(memory: ProducerRetention, added: u64, duplicates: u64) -> Producers {
-        Producers(Arc::new(State {
-            retention: memory,
-            added,
-            duplicates,
-            retained: 0,
-            producers: CowTree::new(),
-        }))
+    pub fn new(retention: ProducerRetention, added: u64, duplicates: u64) -> Producers {
+        Producers(Arc::new(State { retention, added, duplicates, retained: 0, producers: CowTree::new() }))
     }
 
     /// Returns the retention limits.
@@ -199,10 +193,10 @@ impl Producers {
 
     /// Records a message whose entry is now the last in the stream, and drops messages beyond the retention limits.
     pub fn record(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
-        let memory = self.0.retention;
+        let retention = self.0.retention;
         self.change(producer, |producer| {
-            producer.remove_expired(memory, now);
-            while producer.by_entry.len() as u64 >= memory.messages_max {
+            producer.remove_expired(retention, now);
+            while producer.by_entry.len() as u64 >= retention.messages_max {
                 producer.remove_oldest();
             }
             producer.push(ProducerMessage { id: Blob::shared(id), entry });
@@ -214,7 +208,9 @@ impl Producers {
             let at = (state.added.wrapping_mul(2) + step) as usize % state.producers.len();
             let (forgotten, is_idle) = state
                 .producers
-                .update(at, |producer| (producer.remove_expired(memory, now), producer.by_entry.is_empty()))
+                .update(at, |producer| {
+                    (producer.remove_expired(retention, now), producer.by_entry.is_empty())
+                })
                 .unwrap_or_default();
             state.retained -= forgotten;
             if is_idle {
@@ -224,9 +220,9 @@ impl Producers {
     }
 
     /// Sets the retention limits. A change drops all retained messages.
-    pub fn set_retention(&mut self, memory: ProducerRetention) {
-        if memory != self.0.retention {
-            *self = Producers::new(memory, self.0.added, self.0.duplicates);
+    pub fn set_retention(&mut self, retention: ProducerRetention) {
+        if retention != self.0.retention {
+            *self = Producers::new(retention, self.0.added, self.0.duplicates);
         }
     }
 

@@ -5,7 +5,7 @@
 use std::vec::IntoIter;
 
 use mlua::{Lua, Table};
-use quorate_resp::{Reply, Value as Answer, format_double};
+use quorate_resp::{Reply, Value as Resp, format_double};
 
 use crate::codec::number::truncated;
 use crate::v1::arguments::{coerced_bytes, number_of};
@@ -21,7 +21,7 @@ const VALUE_STEPS: usize = 20;
 const TABLE_STEPS: usize = 200;
 
 /// Converts a command's reply to a Lua value.
-pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> mlua::Result<mlua::Value> {
+pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Resp, resp3: bool) -> mlua::Result<mlua::Value> {
     raise::charge(meter, VALUE_STEPS)?;
     let single = |name: &str, value: mlua::Value| {
         let table = lua.create_table()?;
@@ -33,24 +33,24 @@ pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> m
         Ok::<_, mlua::Error>(mlua::Value::String(lua.create_string(bytes)?))
     };
     Ok(match reply {
-        Answer::Simple(text) => single("ok", string(text)?)?,
-        Answer::Error(text) => {
+        Resp::Simple(text) => single("ok", string(text)?)?,
+        Resp::Error(text) => {
             let table = raise::error_table(lua, text)?;
             table.raw_set("ignore_error_stats_update", true)?;
             mlua::Value::Table(table)
         }
-        Answer::Integer(number) => mlua::Value::Number(*number as f64),
-        Answer::Bulk(bytes) => string(bytes)?,
-        Answer::Null if resp3 => mlua::Value::Nil,
-        Answer::Null => mlua::Value::Boolean(false),
-        Answer::Array(items) | Answer::Push(items) => {
+        Resp::Integer(number) => mlua::Value::Number(*number as f64),
+        Resp::Bulk(bytes) => string(bytes)?,
+        Resp::Null if resp3 => mlua::Value::Nil,
+        Resp::Null => mlua::Value::Boolean(false),
+        Resp::Array(items) | Resp::Push(items) => {
             let table = lua.create_table_with_capacity(items.len(), 0)?;
             for (i, item) in items.iter().enumerate() {
                 table.raw_set(i + 1, to_lua(lua, meter, item, resp3)?)?;
             }
             mlua::Value::Table(table)
         }
-        Answer::Map(pairs) => {
+        Resp::Map(pairs) => {
             let map = lua.create_table()?;
             for (key, value) in pairs {
                 let key = to_lua(lua, meter, key, resp3)?;
@@ -60,7 +60,7 @@ pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> m
             }
             single("map", mlua::Value::Table(map))?
         }
-        Answer::Set(items) => {
+        Resp::Set(items) => {
             let set = lua.create_table()?;
             for item in items {
                 let item = to_lua(lua, meter, item, resp3)?;
@@ -70,16 +70,16 @@ pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> m
             }
             single("set", mlua::Value::Table(set))?
         }
-        Answer::Double(number) => single("double", mlua::Value::Number(*number))?,
-        Answer::Boolean(truth) => mlua::Value::Boolean(*truth),
-        Answer::BigNumber(digits) => single("big_number", string(digits)?)?,
-        Answer::Verbatim { format, text } => {
+        Resp::Double(number) => single("double", mlua::Value::Number(*number))?,
+        Resp::Boolean(truth) => mlua::Value::Boolean(*truth),
+        Resp::BigNumber(digits) => single("big_number", string(digits)?)?,
+        Resp::Verbatim { format, text } => {
             let verbatim = lua.create_table()?;
             verbatim.raw_set("string", string(text)?)?;
             verbatim.raw_set("format", string(format)?)?;
             single("verbatim_string", mlua::Value::Table(verbatim))?
         }
-        Answer::Attributed { value, .. } => to_lua(lua, meter, value, resp3)?,
+        Resp::Attributed { value, .. } => to_lua(lua, meter, value, resp3)?,
         _ => mlua::Value::Nil,
     })
 }

@@ -20,15 +20,15 @@ const NEW_STEPS: usize = 2000;
 pub(crate) type SharedJsonOptions = Rc<Cell<JsonOptions>>;
 
 /// Makes the library.
-pub(crate) fn library(lua: &Lua, meter: &SharedMeter, switches: &SharedJsonOptions) -> Result<Table> {
+pub(crate) fn library(lua: &Lua, meter: &SharedMeter, options: &SharedJsonOptions) -> Result<Table> {
     let library = lua.create_table()?;
     library.raw_set("_NAME", "cjson")?;
     library.raw_set("_VERSION", "2.1.0")?;
     library.raw_set("null", Value::NULL)?;
-    let (shared, cell) = (meter.clone(), switches.clone());
+    let (shared, cell) = (meter.clone(), options.clone());
     let encode = move |lua: &Lua, args: Arguments| encode(lua, &shared, cell.get(), &args);
     library.raw_set("encode", lua.create_function(encode)?)?;
-    let (shared, cell) = (meter.clone(), switches.clone());
+    let (shared, cell) = (meter.clone(), options.clone());
     let decode = move |lua: &Lua, args: Arguments| decode::decode(lua, &shared, cell.get(), &args);
     library.raw_set("decode", lua.create_function(decode)?)?;
     let shared = meter.clone();
@@ -37,77 +37,77 @@ pub(crate) fn library(lua: &Lua, meter: &SharedMeter, switches: &SharedJsonOptio
         self::library(lua, &shared, &SharedJsonOptions::default())
     };
     library.raw_set("new", lua.create_function(new)?)?;
-    install_options(lua, &library, switches)?;
+    install_options(lua, &library, options)?;
     Ok(library)
 }
 
-fn install_options(lua: &Lua, library: &Table, switches: &SharedJsonOptions) -> Result<()> {
+fn install_options(lua: &Lua, library: &Table, options: &SharedJsonOptions) -> Result<()> {
     type Field = fn(&mut JsonOptions) -> &mut i64;
     let numbers: [(&'static str, i64, Field); 3] = [
-        ("encode_max_depth", i64::from(i32::MAX), |switches| &mut switches.encode_depth_max),
-        ("decode_max_depth", 1000, |switches| &mut switches.decode_depth_max),
-        ("encode_number_precision", 14, |switches| &mut switches.number_digits),
+        ("encode_max_depth", i64::from(i32::MAX), |options| &mut options.encode_depth_max),
+        ("decode_max_depth", 1000, |options| &mut options.decode_depth_max),
+        ("encode_number_precision", 14, |options| &mut options.number_digits),
     ];
     for (name, most, field) in numbers {
-        let cell = switches.clone();
+        let cell = options.clone();
         let set = move |lua: &Lua, args: Arguments| {
-            let mut switches = cell.get();
-            set_number(lua, &args, name, 1, 1..=most, field(&mut switches))?;
-            cell.set(switches);
-            Ok(*field(&mut switches))
+            let mut options = cell.get();
+            set_number(lua, &args, name, 1, 1..=most, field(&mut options))?;
+            cell.set(options);
+            Ok(*field(&mut options))
         };
         library.raw_set(name, lua.create_function(set)?)?;
     }
-    let cell = switches.clone();
+    let cell = options.clone();
     let sparse = move |lua: &Lua, args: Arguments| {
-        let mut switches = cell.get();
+        let mut options = cell.get();
         if let Some(convert) = boolean_option(lua, &args, "encode_sparse_array")? {
-            switches.sparse_convert = convert;
+            options.sparse_convert = convert;
         }
         let range = 0..=i64::from(i32::MAX);
-        set_number(lua, &args, "encode_sparse_array", 2, range.clone(), &mut switches.sparse_ratio)?;
-        set_number(lua, &args, "encode_sparse_array", 3, range, &mut switches.sparse_safe)?;
-        cell.set(switches);
-        Ok((switches.sparse_convert, switches.sparse_ratio, switches.sparse_safe))
+        set_number(lua, &args, "encode_sparse_array", 2, range.clone(), &mut options.sparse_ratio)?;
+        set_number(lua, &args, "encode_sparse_array", 3, range, &mut options.sparse_safe)?;
+        cell.set(options);
+        Ok((options.sparse_convert, options.sparse_ratio, options.sparse_safe))
     };
     library.raw_set("encode_sparse_array", lua.create_function(sparse)?)?;
-    let cell = switches.clone();
+    let cell = options.clone();
     let keep = move |lua: &Lua, args: Arguments| {
-        let mut switches = cell.get();
+        let mut options = cell.get();
         if let Some(keep) = boolean_option(lua, &args, "encode_keep_buffer")? {
-            switches.keep_buffer = keep;
+            options.keep_buffer = keep;
         }
-        cell.set(switches);
-        Ok(switches.keep_buffer)
+        cell.set(options);
+        Ok(options.keep_buffer)
     };
     library.raw_set("encode_keep_buffer", lua.create_function(keep)?)?;
-    let cell = switches.clone();
+    let cell = options.clone();
     let encode_invalid = move |lua: &Lua, args: Arguments| {
-        let mut switches = cell.get();
+        let mut options = cell.get();
         if let Some(Value::String(word)) = args.get(1) {
             if word.as_bytes() != b"null" {
                 let what = format!("invalid option '{}'", word.to_string_lossy());
                 return Err(Arguments::bad_argument(lua, "encode_invalid_numbers", 1, &what));
             }
-            switches.encode_invalid = NonFinite::Null;
+            options.encode_invalid = NonFinite::Null;
         } else if let Some(written) = boolean_option(lua, &args, "encode_invalid_numbers")? {
-            switches.encode_invalid = if written { NonFinite::Written } else { NonFinite::Rejected };
+            options.encode_invalid = if written { NonFinite::Written } else { NonFinite::Rejected };
         }
-        cell.set(switches);
-        Ok(match switches.encode_invalid {
+        cell.set(options);
+        Ok(match options.encode_invalid {
             NonFinite::Null => Value::String(lua.create_string("null")?),
             other => Value::Boolean(other == NonFinite::Written),
         })
     };
     library.raw_set("encode_invalid_numbers", lua.create_function(encode_invalid)?)?;
-    let cell = switches.clone();
+    let cell = options.clone();
     let decode_invalid = move |lua: &Lua, args: Arguments| {
-        let mut switches = cell.get();
+        let mut options = cell.get();
         if let Some(read) = boolean_option(lua, &args, "decode_invalid_numbers")? {
-            switches.decode_invalid = read;
+            options.decode_invalid = read;
         }
-        cell.set(switches);
-        Ok(switches.decode_invalid)
+        cell.set(options);
+        Ok(options.decode_invalid)
     };
     library.raw_set("decode_invalid_numbers", lua.create_function(decode_invalid)?)
 }
@@ -144,12 +144,12 @@ fn boolean_option(lua: &Lua, args: &Arguments, name: &str) -> Result<Option<bool
     }
 }
 
-fn encode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arguments) -> Result<LuaString> {
+fn encode(lua: &Lua, meter: &Meter, options: JsonOptions, args: &Arguments) -> Result<LuaString> {
     if args.len() != 1 {
         return Err(Arguments::bad_argument(lua, "encode", 1, "expected 1 argument"));
     }
     meter.begin_copies();
-    let mut writer = Writer { lua, meter, switches, out: Vec::new() };
+    let mut writer = Writer { lua, meter, options, out: Vec::new() };
     writer.value(&args.values()[0])?;
     lua.create_string(writer.out)
 }
@@ -167,7 +167,7 @@ fn table_end(open: Option<&Open>) -> u8 {
 struct Writer<'a> {
     lua: &'a Lua,
     meter: &'a Meter,
-    switches: JsonOptions,
+    options: JsonOptions,
     out: Vec<u8>,
 }
 
@@ -228,7 +228,7 @@ impl Writer<'_> {
             Value::LightUserData(pointer) if pointer.0.is_null() => self.out.extend_from_slice(b"null"),
             Value::Table(table) => {
                 let depth = open.len() as i64 + 1;
-                if depth > self.switches.encode_depth_max {
+                if depth > self.options.encode_depth_max {
                     return Err(raise::text(
                         self.lua,
                         format!("Cannot serialise, excessive nesting ({depth})"),
@@ -277,19 +277,19 @@ impl Writer<'_> {
         if keys.is_empty() {
             return Ok(None);
         }
-        let sparse = self.switches.sparse_ratio > 0
-            && most > keys.len() as f64 * self.switches.sparse_ratio as f64
-            && most > self.switches.sparse_safe as f64;
+        let sparse = self.options.sparse_ratio > 0
+            && most > keys.len() as f64 * self.options.sparse_ratio as f64
+            && most > self.options.sparse_safe as f64;
         match sparse {
             false => Ok(Some(most as usize)),
-            true if self.switches.sparse_convert => Ok(None),
+            true if self.options.sparse_convert => Ok(None),
             true => self.cannot_serialise(&Value::Table(table.clone()), "excessively sparse array"),
         }
     }
 
     fn number(&mut self, number: f64, value: &Value) -> Result<()> {
         if !number.is_finite() {
-            match self.switches.encode_invalid {
+            match self.options.encode_invalid {
                 NonFinite::Rejected => return self.cannot_serialise(value, "must not be NaN or Inf"),
                 NonFinite::Null => {
                     self.out.extend_from_slice(b"null");
@@ -302,7 +302,7 @@ impl Writer<'_> {
                 NonFinite::Written => {}
             }
         }
-        let text = format_g(number, self.switches.number_digits as usize);
+        let text = format_g(number, self.options.number_digits as usize);
         self.out.extend_from_slice(text.as_bytes());
         Ok(())
     }

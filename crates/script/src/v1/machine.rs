@@ -73,10 +73,10 @@ impl Machine {
         });
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::new()).expect("these libraries are safe");
-        let world =
+        let sandbox =
             sandbox::build(&lua, &shared).expect("the prelude is tested, and memory is not limited yet");
         let mut machine =
-            Machine { lua, shared, sandbox: world, functions: HashMap::new(), code_bytes: 0, clean_bytes: 0 };
+            Machine { lua, shared, sandbox, functions: HashMap::new(), code_bytes: 0, clean_bytes: 0 };
         machine.collect();
         machine
     }

@@ -101,8 +101,8 @@ fn register(
     run::begin(machine, 0, Limits::LOAD, history);
     let result = run::registered(machine, &function);
     let _ = machine.lua.set_memory_limit(0);
-    if let Some(ended) = machine.shared.meter.aborted() {
-        return Err(ended);
+    if let Some(abort) = machine.shared.meter.aborted() {
+        return Err(abort);
     }
     machine.collect_if_needed();
     Ok(result)

@@ -1,7 +1,7 @@
--- The world of scripts, made once per machine. What is given: functions of Rust. What comes back: what Rust needs of it.
+-- The sandbox of runtime V1, built once per machine. It receives Rust's functions, and returns what Rust needs.
 --
--- A table that scripts share is seen through a proxy, which reads from it and refuses to change. Globals are such a
--- table, and reading one that is not there is an error.
+-- Scripts see each shared table through a read-only proxy. The globals are such a table, and reading a missing global
+-- is an error.
 local native = ...
 local error, type, rawget, rawset, select, unpack = error, type, rawget, rawset, select, unpack
 local getmetatable, setmetatable, tostring, tonumber = getmetatable, setmetatable, tostring, tonumber
@@ -42,7 +42,7 @@ local function check_table(name, t)
   return originals[t] or t
 end
 
--- Walking in an order that is the same everywhere.
+-- Iteration in an order that is the same on every node.
 function visible.pairs(t)
   t = check_table("pairs", t)
   local order, i = keys(t), 0
@@ -89,8 +89,8 @@ function visible.next(t, key)
   return key, value
 end
 
--- Lua's own counts the results in a C int. That overflows for borders that are far apart, and what it does then is up to
--- the compiler: optimised, it writes past the end of the stack. What fits is as it was: 8000, with what it is given.
+-- Lua's own `unpack` counts its results in a C int, which overflows for a huge range. An optimised build then writes
+-- past the end of the stack. The limit is Lua's: 8000 values, including the arguments.
 local UNPACK_MAX = 8000
 function visible.unpack(t, i, j)
   t = check_table("unpack", t)
@@ -132,7 +132,7 @@ function tables.maxn(t)
   return real_maxn(t)
 end
 
--- No address reaches a script: objects are numbered as they are asked for.
+-- Scripts never see addresses: objects are numbered on first use.
 local numbers, count
 function visible.tostring(...)
   if select("#", ...) == 0 then
@@ -157,7 +157,7 @@ function visible.tostring(...)
   return format("%s: 0x%012x", kind, numbers[value] * 32)
 end
 
--- Catching: what Rust raised becomes what Redis raises, and the end of a run is not to be caught.
+-- Catching errors: Rust's errors become those that Redis raises, and an abort cannot be caught.
 local function caught(ok, ...)
   if ok then
     return true, ...
@@ -183,8 +183,8 @@ function visible.pcall(...)
   return caught_text(real_pcall(...))
 end
 
--- A handler that fails is asked once more, about its own failure. Lua itself would ask it two hundred times over, with
--- the failed calls still on the stack: those of C functions with their buffers, more than the stack of a thread holds.
+-- A failing handler is called once more, for its own error. Lua would call it 200 times on top of the failed frames,
+-- and the buffers of the C functions among them would overflow the thread's stack.
 local ASKED_MAX = 2
 function visible.xpcall(f, handler)
   local asked = 0
@@ -214,7 +214,7 @@ visible.coroutine = protect({
   running = coroutines.running,
 })
 
--- What is shared stays as it is.
+-- Shared tables are read-only.
 function visible.setmetatable(t, meta)
   if originals[t] ~= nil then
     error(READONLY, 2)
@@ -241,7 +241,7 @@ function visible.rawget(t, key)
   return rawget(originals[t] or t, key)
 end
 
--- What a function sees as its globals. Ours, and those of C, see what scripts must not.
+-- Function environments. Those of the prelude and of C functions hold values that scripts must not see.
 local getfenv, setfenv, everything = getfenv, setfenv, _G
 local globals
 function visible.getfenv(f)
@@ -262,7 +262,7 @@ function visible.setfenv(f, environment)
   return changed
 end
 
--- Code is text, and sees what all scripts see.
+-- Loaded code must be source text, and gets the scripts' globals.
 function visible.loadstring(code, name)
   return native.compile(code, name)
 end
@@ -289,7 +289,7 @@ function visible.gcinfo()
   return 0, 0
 end
 
--- Loops that call functions of the script, around our own matcher.
+-- Loops around our own matcher that call the script's functions.
 local function check_text(name, number, value)
   local kind = type(value)
   if kind == "number" then
@@ -376,7 +376,7 @@ visible.os = protect({ clock = native.clock })
 visible.redis = protect(native.redis)
 originals[string_meta].__index = visible.string
 
--- While a library is loaded it sees less: it may register functions and write to the log.
+-- While a library loads, it can only register functions and write to the log.
 local loading = {}
 for name, value in real_next, visible do
   loading[name] = value
@@ -397,12 +397,12 @@ return {
   visible = visible,
   globals = globals,
   library_globals = library_globals,
-  -- Whether libraries see what they see while they are loaded, or what functions see.
+  -- Switches libraries between the globals for loading and those for function calls.
   load_phase = function(is_loading)
     library_meta.__index = is_loading and loading or visible
     originals[library_globals] = library_meta.__index
   end,
-  -- Forgets what the last run left.
+  -- Clears the state of the last run.
   reset = function()
     numbers, count = {}, 0
     walked, order, at = nil, nil, nil
@@ -412,7 +412,7 @@ return {
   end,
   run_function = function(f, handler, key_names, arguments)
     return real_xpcall(function()
-      -- Not a tail call, as which it would count as the function's caller no more.
+      -- Not a tail call, so that this frame stays the function's caller.
       local result = f(key_names, arguments)
       return result
     end, handler)

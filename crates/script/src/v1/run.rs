@@ -13,7 +13,7 @@
 use std::cell::{Cell, RefCell};
 
 use mlua::{Function, Table, Value};
-use quorate_resp::{Reply, Value as Answer};
+use quorate_resp::{Reply, Value as Resp};
 
 use crate::host::{Host, LogLevel};
 use crate::v1::arguments::Arguments;
@@ -46,7 +46,7 @@ pub(crate) struct Transcript<'h> {
 
 /// A command that has run.
 struct RecordedCall {
-    reply: Answer,
+    reply: Resp,
     /// The command's own cost in steps.
     steps: usize,
     /// [`Host::retained_bytes`] after it.
@@ -106,12 +106,12 @@ pub(crate) fn run(
     {
         shared.meter.abort(Abort::Memory);
     }
-    if let Some(ended) = shared.meter.aborted() {
+    if let Some(abort) = shared.meter.aborted() {
         reply.truncate(start);
-        return Err(if ended == Abort::Memory {
+        return Err(if abort == Abort::Memory {
             heap.abort_reason(progress.retained_bytes.get())
         } else {
-            ended
+            abort
         });
     }
     if let Err(error) = result {
@@ -148,31 +148,31 @@ fn call(
     progress: &Progress,
     reply: &mut Reply,
 ) -> mlua::Result<()> {
-    let Machine { lua, shared, sandbox: world, .. } = machine;
-    world.reset.call::<()>(())?;
+    let Machine { lua, shared, sandbox, .. } = machine;
+    sandbox.reset.call::<()>(())?;
     lua.scope(|scope| {
         let make_call = |raises: bool| {
             move |lua: &mlua::Lua, args: Arguments| command(lua, shared, transcript, progress, &args, raises)
         };
-        world.redis.raw_set("call", scope.create_function(make_call(true))?)?;
-        world.redis.raw_set("pcall", scope.create_function(make_call(false))?)?;
+        sandbox.redis.raw_set("call", scope.create_function(make_call(true))?)?;
+        sandbox.redis.raw_set("pcall", scope.create_function(make_call(false))?)?;
         let log = |_: &mlua::Lua, args: Arguments| log(shared, transcript, progress, &args);
-        world.redis.raw_set("log", scope.create_function(log)?)?;
+        sandbox.redis.raw_set("log", scope.create_function(log)?)?;
         let check = |_: &mlua::Lua, args: Arguments| may_call(shared, transcript, &args);
-        world.redis.raw_set("acl_check_cmd", scope.create_function(check)?)?;
+        sandbox.redis.raw_set("acl_check_cmd", scope.create_function(check)?)?;
         let keys = strings(lua, job.keys)?;
         let args = strings(lua, job.args)?;
         let (finished, value): (bool, Value) = match job.kind {
             Kind::Script => {
-                world.visible.raw_set("KEYS", keys)?;
-                world.visible.raw_set("ARGV", args)?;
-                world.run.call((function, &world.handler))?
+                sandbox.visible.raw_set("KEYS", keys)?;
+                sandbox.visible.raw_set("ARGV", args)?;
+                sandbox.run.call((function, &sandbox.handler))?
             }
             Kind::Library => {
-                world.visible.raw_set("KEYS", Value::Nil)?;
-                world.visible.raw_set("ARGV", Value::Nil)?;
+                sandbox.visible.raw_set("KEYS", Value::Nil)?;
+                sandbox.visible.raw_set("ARGV", Value::Nil)?;
                 match callback(machine, function, job.name)? {
-                    Ok(callback) => world.run_function.call((callback, &world.handler, keys, args))?,
+                    Ok(callback) => sandbox.run_function.call((callback, &sandbox.handler, keys, args))?,
                     Err(described) => (false, described),
                 }
             }
@@ -193,15 +193,15 @@ fn call(
 
 /// Runs a library's code for the functions that it registers.
 pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate::Function>, LoadError> {
-    let Machine { lua, shared, sandbox: world, .. } = machine;
+    let Machine { lua, shared, sandbox, .. } = machine;
     let fail = |what: &str| LoadError::Registration(what.to_owned());
     let run = || {
-        world.reset.call::<()>(())?;
-        world.loading.raw_set("log", lua.create_function(|_, _: Arguments| Ok(()))?)?;
+        sandbox.reset.call::<()>(())?;
+        sandbox.loading.raw_set("log", lua.create_function(|_, _: Arguments| Ok(()))?)?;
         shared.registered.replace(Some(Vec::new()));
-        world.load_phase.call::<()>(true)?;
-        let result: mlua::Result<(bool, Value)> = world.run.call((code, &world.handler));
-        world.load_phase.call::<()>(false)?;
+        sandbox.load_phase.call::<()>(true)?;
+        let result: mlua::Result<(bool, Value)> = sandbox.run.call((code, &sandbox.handler));
+        sandbox.load_phase.call::<()>(false)?;
         result
     };
     let result = run();
@@ -223,11 +223,11 @@ pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate
 
 /// Runs a library's code afresh, so that no state of its own outlives a call, and picks the function.
 fn callback(machine: &Machine, code: &Function, name: &str) -> mlua::Result<Result<Function, Value>> {
-    let Machine { shared, sandbox: world, .. } = machine;
+    let Machine { shared, sandbox, .. } = machine;
     shared.registered.replace(Some(Vec::new()));
-    world.load_phase.call::<()>(true)?;
-    let result: mlua::Result<(bool, Value)> = world.run.call((code, &world.handler));
-    world.load_phase.call::<()>(false)?;
+    sandbox.load_phase.call::<()>(true)?;
+    let result: mlua::Result<(bool, Value)> = sandbox.run.call((code, &sandbox.handler));
+    sandbox.load_phase.call::<()>(false)?;
     let registered = shared.registered.take().unwrap_or_default();
     let (finished, value) = result?;
     if !finished {
@@ -291,9 +291,9 @@ fn command(
         return fail("ERR Lua redis lib command arguments must be strings or integers");
     };
     let index = progress.replies.replace(progress.replies.get() + 1);
-    let mut answers = transcript.replies.borrow_mut();
-    if let Some(kept) = answers.get(index) {
-        raise::charge(&shared.meter, kept.steps)?;
+    let mut replies = transcript.replies.borrow_mut();
+    if let Some(recorded) = replies.get(index) {
+        raise::charge(&shared.meter, recorded.steps)?;
     } else {
         let mut host = transcript.host.borrow_mut();
         // A command that exceeds the budget is not started.
@@ -302,32 +302,32 @@ fn command(
         let before_bytes = host.stored_bytes();
         // The command may store its arguments, which copies them once more.
         host.set_heap_bytes(progress.heap.counted_bytes(lua) + 2 * shared.meter.copied_bytes());
-        let answer = host.call(&arguments, shared.resp3.get());
+        let reply = host.call(&arguments, shared.resp3.get());
         let added_steps = host.stored_bytes().saturating_sub(before_bytes) / ADDED_BYTES_PER_STEP;
         let added_steps = added_steps.saturating_add(host.steps_done());
         if host.is_aborted() {
             shared.meter.abort(Abort::Host);
         }
-        answers.push(RecordedCall {
-            reply: answer,
+        replies.push(RecordedCall {
+            reply,
             steps: steps.saturating_add(added_steps),
             retained_bytes: host.retained_bytes(),
         });
         raise::charge(&shared.meter, added_steps)?;
     }
     drop(arguments);
-    let RecordedCall { reply: answer, retained_bytes, .. } = &answers[index];
+    let RecordedCall { reply, retained_bytes, .. } = &replies[index];
     progress.retained_bytes.set(*retained_bytes);
     shared.meter.limit_copies(progress.heap.free_bytes(*retained_bytes));
     if !progress.heap.limit(lua, *retained_bytes) {
         shared.meter.abort(Abort::Memory);
         return Err(raise::aborted());
     }
-    match answer {
-        Answer::Error(text) if raises => Err(raise::command_error(text.to_vec())),
-        answer => {
-            let value = to_lua(lua, &shared.meter, answer, shared.resp3.get())?;
-            if let (Answer::Error(_), Value::Table(table)) = (answer, &value) {
+    match reply {
+        Resp::Error(text) if raises => Err(raise::command_error(text.to_vec())),
+        reply => {
+            let value = to_lua(lua, &shared.meter, reply, shared.resp3.get())?;
+            if let (Resp::Error(_), Value::Table(table)) = (reply, &value) {
                 shared.command_errors.insert(table);
             }
             Ok(value)

@@ -8,7 +8,7 @@ use crate::v1::arguments::Arguments;
 use crate::v1::meter::Meter;
 use crate::v1::raise;
 
-pub(super) fn decode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arguments) -> Result<Value> {
+pub(super) fn decode(lua: &Lua, meter: &Meter, options: JsonOptions, args: &Arguments) -> Result<Value> {
     if args.len() != 1 {
         return Err(Arguments::bad_argument(lua, "decode", 1, "expected 1 argument"));
     }
@@ -18,7 +18,7 @@ pub(super) fn decode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arg
     if bytes.len() >= 2 && (bytes[0] == 0 || bytes[1] == 0) {
         return Err(raise::text(lua, "JSON parser does not support UTF-16 or UTF-32"));
     }
-    let mut reader = Reader { lua, meter, switches, lexer: Lexer::new(bytes, switches.decode_invalid) };
+    let mut reader = Reader { lua, meter, options, lexer: Lexer::new(bytes, options.decode_invalid) };
     let first = reader.lexer.next();
     let value = reader.value(first)?;
     match reader.lexer.next() {
@@ -51,7 +51,7 @@ impl Open {
 struct Reader<'a> {
     lua: &'a Lua,
     meter: &'a Meter,
-    switches: JsonOptions,
+    options: JsonOptions,
     lexer: Lexer<'a>,
 }
 
@@ -119,7 +119,7 @@ impl<'a> Reader<'a> {
     }
 
     fn descend(&self, depth: usize) -> Result<()> {
-        if depth as i64 > self.switches.decode_depth_max {
+        if depth as i64 > self.options.decode_depth_max {
             return Err(raise::text(self.lua, self.lexer.too_deep(depth)));
         }
         Ok(())
