@@ -46,7 +46,7 @@ impl Defect {
         } else if certificate.is_ca() {
             Some(Defect::Authority)
         } else {
-            (!certificate.has_alternative_names()).then_some(Defect::NoNames)
+            certificate.lacks_alternative_names().then_some(Defect::NoNames)
         }
     }
 

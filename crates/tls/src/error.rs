@@ -32,9 +32,13 @@ pub enum Error {
     Together(String),
 }
 
+fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
 /// Explains a connection error for a log line, falling back to rustls' message.
 pub fn explain(error: &io::Error) -> String {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+    match tls_error(error) {
         Some(error) => explain_tls(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             "the peer closed the connection during the TLS handshake".to_owned()
@@ -45,15 +49,12 @@ pub fn explain(error: &io::Error) -> String {
 
 /// Returns whether either side rejected the handshake, in which case a retry cannot help.
 pub fn is_rejection(error: &io::Error) -> bool {
-    matches!(
-        error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()),
-        Some(rustls::Error::AlertReceived(_) | rustls::Error::InvalidCertificate(_))
-    )
+    matches!(tls_error(error), Some(rustls::Error::AlertReceived(_) | rustls::Error::InvalidCertificate(_)))
 }
 
 /// Returns whether the peer does not speak TLS: it sent other data or closed the connection.
 pub(crate) fn is_plaintext_peer(error: &io::Error) -> bool {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+    match tls_error(error) {
         Some(error) => matches!(error, rustls::Error::InvalidMessage(_)),
         None => matches!(
             error.kind(),
@@ -64,10 +65,7 @@ pub(crate) fn is_plaintext_peer(error: &io::Error) -> bool {
 
 /// Whether the server's certificate was rejected for a defect that pinning ignores.
 pub(crate) fn pin_would_help(error: &io::Error) -> bool {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidCertificate(error)) => defect(error).is_some(),
-        _ => false,
-    }
+    matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(error)) if defect(error).is_some())
 }
 
 /// Why rustls cannot load our own certificate.

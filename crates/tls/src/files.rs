@@ -13,7 +13,6 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::advice::{self, Defect, NEW_KEY, SUPPORTED_KEYS};
 use crate::pem::{self, Section};
-use crate::validity::{Validity, earliest_expiry};
 use crate::x509::{self, Certificate};
 use crate::{Error, provider};
 
@@ -32,6 +31,15 @@ pub struct Files {
     pub key: PathBuf,
     /// The CAs whose certificates are trusted.
     pub ca: Option<PathBuf>,
+}
+
+/// The earliest expiry of the certificates in use, in seconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Validity {
+    /// Among the node's own certificate chain.
+    pub own: Option<i64>,
+    /// Among the trusted CAs.
+    pub ca: Option<i64>,
 }
 
 /// The loaded contents of the files.
@@ -92,6 +100,10 @@ impl Files {
         let paths = [Some(&self.cert), Some(&self.key), self.ca.as_ref()];
         paths.into_iter().flatten().map(|path| stamp(path)).collect()
     }
+}
+
+fn earliest_expiry(certs: &[CertificateDer<'_>]) -> Option<i64> {
+    certs.iter().filter_map(|cert| Certificate::parse(cert)?.expiry()).min()
 }
 
 fn stamp(path: &Path) -> Option<(u64, u64, i64, i64)> {

@@ -21,7 +21,6 @@ mod pem;
 mod pin;
 mod rejections;
 mod server;
-mod validity;
 mod watch;
 mod x509;
 
@@ -31,11 +30,10 @@ use rustls::crypto::CryptoProvider;
 
 pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
 pub use self::error::{Error, explain, is_rejection};
-pub use self::files::{Files, read_text};
-pub use self::peers::{PeerCertificate, PeerFailure, PeerMode, Peers, PeersOptions};
+pub use self::files::{Files, Validity, read_text};
+pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
 pub use self::pin::Pin;
-pub use self::server::{ClientCertificates, Protocols, Server, ServerOptions};
-pub use self::validity::Validity;
+pub use self::server::{ClientCertificates, Protocols, ProtocolsError, Server, ServerOptions};
 pub use self::watch::{POLL_INTERVAL, Reload, watch};
 
 /// A connection's encrypted stream; either end.

@@ -29,18 +29,6 @@ use crate::{Error, Files, Reload, Stream, Validity, explain, provider};
 /// The peer port's name in the rejection counts.
 const PORT: &str = "peers";
 
-/// How nodes speak to each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum PeerMode {
-    /// Plainly; the shared secret alone keeps strangers out.
-    #[default]
-    No,
-    /// With TLS where both ends can, else plainly: for the time of a move, and no longer.
-    Both,
-    /// With TLS, or not at all.
-    Yes,
-}
-
 /// The TLS options between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeersOptions {

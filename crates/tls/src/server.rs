@@ -35,6 +35,17 @@ pub struct Protocols {
     pub v13: bool,
 }
 
+/// An invalid name of a TLS version.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ProtocolsError {
+    /// A version before TLS 1.2.
+    #[error("{0} is insecure and not supported; use TLSv1.2 or TLSv1.3")]
+    Insecure(String),
+    /// Not a TLS version.
+    #[error("invalid TLS version {0:?}: expected TLSv1.2 or TLSv1.3")]
+    Unknown(String),
+}
+
 impl Default for Protocols {
     fn default() -> Protocols {
         Protocols { v12: true, v13: true }
@@ -46,29 +57,17 @@ impl Protocols {
     ///
     /// # Errors
     /// A version is unknown or unsupported.
-    pub fn parse(text: &str) -> Result<Protocols, String> {
+    pub fn parse(text: &str) -> Result<Protocols, ProtocolsError> {
         let mut found = Protocols { v12: false, v13: false };
         for name in text.split([' ', ',']).filter(|name| !name.is_empty()) {
             match name.to_ascii_lowercase().as_str() {
                 "tlsv1.2" => found.v12 = true,
                 "tlsv1.3" => found.v13 = true,
-                "tlsv1" | "tlsv1.0" | "tlsv1.1" => {
-                    return Err(format!("{name} is insecure and not supported; use TLSv1.2 or TLSv1.3"));
-                }
-                _ => return Err(format!("invalid TLS version {name:?}: expected TLSv1.2 or TLSv1.3")),
+                "tlsv1" | "tlsv1.0" | "tlsv1.1" => return Err(ProtocolsError::Insecure(name.into())),
+                _ => return Err(ProtocolsError::Unknown(name.into())),
             }
         }
         Ok(if found.v12 || found.v13 { found } else { Protocols::default() })
-    }
-
-    /// The names as Redis has them.
-    #[must_use]
-    pub fn names(self) -> &'static str {
-        match (self.v12, self.v13) {
-            (true, false) => "TLSv1.2",
-            (false, true) => "TLSv1.3",
-            _ => "TLSv1.2 TLSv1.3",
-        }
     }
 
     fn versions(self) -> Vec<&'static rustls::SupportedProtocolVersion> {

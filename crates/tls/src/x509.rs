@@ -1,110 +1,121 @@
-//! The few fields of an X.509 certificate (RFC 5280, section 4.1) that rustls does not expose, also of version 1.
+//! The fields of an X.509 certificate (RFC 5280, section 4.1) that rustls does not expose, also for version 1.
 //!
-//! They serve to match a key, to pin a certificate and to explain an error. Chain validation is rustls' alone.
-//! Invariant: no input causes a panic.
+//! They serve to match a key, pin a certificate, report its expiry and explain errors. Only rustls validates chains.
+//!
+//! `x509-parser` decodes each field on demand. Its parser for whole certificates fails on one malformed date, which
+//! must reject neither a CA bundle nor a pinned certificate.
+
+use x509_parser::asn1_rs::{Any, FromBer, FromDer};
+use x509_parser::certificate::{Validity, X509Certificate};
+use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
+use x509_parser::public_key::PublicKey;
+use x509_parser::x509::SubjectPublicKeyInfo;
 
 pub(crate) const SEQUENCE: u8 = 0x30;
-const BOOLEAN: u8 = 0x01;
 const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
-const OCTET_STRING: u8 = 0x04;
 const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
 
-/// Object identifiers, with their tag and length.
-const BASIC_CONSTRAINTS: &[u8] = b"\x06\x03\x55\x1d\x13";
-const SUBJECT_ALT_NAME: &[u8] = b"\x06\x03\x55\x1d\x11";
-const RSA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
-
-/// The fields of a certificate, as DER.
+/// A certificate whose fields have been located.
 pub(crate) struct Certificate<'a> {
+    der: &'a [u8],
     pub(crate) is_version_1: bool,
-    /// The contents of `validity`.
-    pub(crate) validity: &'a [u8],
+    /// The fields from `validity` on.
+    validity: &'a [u8],
     /// All of `subjectPublicKeyInfo`.
     pub(crate) public_key_info: &'a [u8],
-    /// The optional fields after it.
-    optional: &'a [u8],
 }
 
 impl<'a> Certificate<'a> {
     pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
-        let (certificate, _) = element(der, SEQUENCE)?;
-        let (fields, _) = element(certificate, SEQUENCE)?;
+        let (fields, _) = element(element(der, SEQUENCE)?.0, SEQUENCE)?;
         let version = element(fields, VERSION);
         let (_serial, rest) = element(version.map_or(fields, |(_, rest)| rest), INTEGER)?;
         let (_signature, rest) = element(rest, SEQUENCE)?;
-        let (_issuer, rest) = element(rest, SEQUENCE)?;
-        let (validity, rest) = element(rest, SEQUENCE)?;
-        let (_subject, rest) = element(rest, SEQUENCE)?;
-        let (public_key_info, optional) = split_first(rest)?;
-        Some(Self { is_version_1: version.is_none(), validity, public_key_info, optional })
+        let (_issuer, validity) = element(rest, SEQUENCE)?;
+        let (_subject, rest) = element(element(validity, SEQUENCE)?.1, SEQUENCE)?;
+        let public_key_info = rest.strip_suffix(element(rest, SEQUENCE)?.1)?;
+        Some(Self { der, is_version_1: version.is_none(), validity, public_key_info })
     }
 
-    /// The contents of the key's algorithm identifier, and the key.
+    /// Returns `notAfter` in seconds since the Unix epoch.
+    pub(crate) fn expiry(&self) -> Option<i64> {
+        Some(Validity::from_der(self.validity).ok()?.1.not_after.timestamp())
+    }
+
+    /// Returns the raw contents of the key's algorithm identifier, which rustls compares bytewise, and the key.
     pub(crate) fn public_key(&self) -> Option<(&'a [u8], &'a [u8])> {
         let (algorithm, rest) = element(element(self.public_key_info, SEQUENCE)?.0, SEQUENCE)?;
         Some((algorithm, element(rest, BIT_STRING)?.0.strip_prefix(&[0])?))
     }
 
-    /// The size of the modulus, if the key is an RSA key.
+    /// Returns the size of the modulus, if the key is an RSA key.
     pub(crate) fn rsa_bits(&self) -> Option<usize> {
-        let (_, key) = self.public_key().filter(|(algorithm, _)| algorithm.starts_with(RSA))?;
-        let (modulus, _) = element(element(key, SEQUENCE)?.0, INTEGER)?;
-        Some(modulus.strip_prefix(&[0]).unwrap_or(modulus).len() * 8)
+        let (_, info) = SubjectPublicKeyInfo::from_der(self.public_key_info).ok()?;
+        let PublicKey::RSA(key) = info.parsed().ok()? else { return None };
+        Some(key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus).len() * 8)
     }
 
-    /// Whether it has `basicConstraints` with `CA:TRUE`.
+    /// Returns whether it has `basicConstraints` with `CA:TRUE`.
     pub(crate) fn is_ca(&self) -> bool {
-        let flag = || element(element(self.extension(BASIC_CONSTRAINTS)?, SEQUENCE)?.0, BOOLEAN);
-        matches!(flag(), Some(([0xff], _)))
+        X509Certificate::from_der(self.der).is_ok_and(|(_, certificate)| certificate.is_ca())
     }
 
-    pub(crate) fn has_alternative_names(&self) -> bool {
-        self.extension(SUBJECT_ALT_NAME).is_some()
-    }
-
-    fn extension(&self, oid: &[u8]) -> Option<&'a [u8]> {
-        let mut rest = self.optional;
-        while *rest.first()? != EXTENSIONS {
-            rest = any(rest)?.2;
-        }
-        let (mut list, _) = element(any(rest)?.1, SEQUENCE)?;
-        loop {
-            let (extension, rest) = element(list, SEQUENCE)?;
-            if let Some(value) = extension.strip_prefix(oid) {
-                let value = element(value, BOOLEAN).map_or(value, |(_critical, rest)| rest);
-                return Some(element(value, OCTET_STRING)?.0);
-            }
-            list = rest;
-        }
+    pub(crate) fn lacks_alternative_names(&self) -> bool {
+        X509Certificate::from_der(self.der).is_ok_and(|(_, certificate)| {
+            certificate.iter_extensions().all(|extension| extension.oid != OID_X509_EXT_SUBJECT_ALT_NAME)
+        })
     }
 }
 
-/// The first element with its header, and what follows.
-pub(crate) fn split_first(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    Some(bytes.split_at(bytes.len() - any(bytes)?.2.len()))
-}
-
-/// The first element's contents and what follows, if it has this tag.
+/// Returns the contents of the first element and the bytes after it, if it has this tag.
 pub(crate) fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (found, contents, rest) = any(bytes)?;
-    (found == tag).then_some((contents, rest))
+    let (rest, element) = bytes.starts_with(&[tag]).then(|| Any::from_ber(bytes))?.ok()?;
+    Some((element.data, rest))
 }
 
-/// The first element's tag and contents, and what follows.
-pub(crate) fn any(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&[tag, first], rest) = bytes.split_first_chunk()?;
-    let (length, rest) = if first < 0x80 {
-        (usize::from(first), rest)
-    } else {
-        // Long form: the low bits count the bytes of the length.
-        let (length, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-        if length.len() > 4 {
-            return None;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UTC_TIME: u8 = 0x17;
+    const GENERALIZED_TIME: u8 = 0x18;
+
+    /// A skeleton of a version 1 certificate with this `notAfter`.
+    fn certificate(tag: u8, not_after: &str) -> Vec<u8> {
+        let wrap = |tag, inner: &[u8]| [&[tag, u8::try_from(inner.len()).expect("short")], inner].concat();
+        let dates = [wrap(UTC_TIME, b"700101000000Z"), wrap(tag, not_after.as_bytes())].concat();
+        let empty = [SEQUENCE, 0, SEQUENCE, 0];
+        let fields = [&[INTEGER, 1, 7][..], &empty, &wrap(SEQUENCE, &dates), &empty].concat();
+        wrap(SEQUENCE, &wrap(SEQUENCE, &fields))
+    }
+
+    #[test]
+    fn a_certificate_with_a_malformed_date_is_usable_but_has_no_expiry() {
+        for (tag, text, expected) in [
+            (UTC_TIME, "700101000000Z", Some(0)),
+            (UTC_TIME, "491231235959Z", Some(2_524_607_999)),
+            (UTC_TIME, "500101000000Z", Some(-631_152_000)),
+            (GENERALIZED_TIME, "20240229120000Z", Some(1_709_208_000)),
+            (GENERALIZED_TIME, "99991231235959Z", Some(253_402_300_799)),
+            (GENERALIZED_TIME, "20241301000000Z", None),
+            (GENERALIZED_TIME, "2024030100000+Z", None),
+            (GENERALIZED_TIME, "20240301000000", None),
+            (UTC_TIME, "20240301000000Z", None),
+            (0x04, "700101000000Z", None),
+        ] {
+            assert_eq!(Certificate::parse(&certificate(tag, text)).expect(text).expiry(), expected, "{text}");
         }
-        (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), rest)
-    };
-    let (contents, rest) = rest.split_at_checked(length)?;
-    Some((tag, contents, rest))
+    }
+
+    #[test]
+    fn a_corrupt_certificate_causes_no_panic() {
+        let whole = certificate(UTC_TIME, "700102000000Z");
+        for at in 0..whole.len() {
+            assert!(Certificate::parse(&whole[..at]).is_none(), "{at} bytes");
+            let mut corrupt = whole.clone();
+            corrupt[at] ^= 0xff;
+            let _any = Certificate::parse(&corrupt).map(|certificate| certificate.expiry());
+        }
+    }
 }

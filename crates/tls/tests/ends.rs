@@ -18,7 +18,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let ca = Authority::new("ours");
         ca.write(dir.path(), "ca");
         ca.issue(dir.path(), "server", &["localhost", "127.0.0.1"], Valid::Now);
@@ -258,16 +258,15 @@ async fn a_plaintext_peer_is_distinguished_from_a_rejection() {
 
 #[test]
 fn versions_have_redis_names() {
-    let parse = |text: &str| Protocols::parse(text).map(Protocols::names);
-    for (text, names) in [
-        ("", "TLSv1.2 TLSv1.3"),
-        ("TLSv1.3", "TLSv1.3"),
-        ("tlsv1.2", "TLSv1.2"),
-        ("TLSv1.3 TLSv1.2", "TLSv1.2 TLSv1.3"),
+    for (text, v12, v13) in [
+        ("", true, true),
+        ("TLSv1.3", false, true),
+        ("tlsv1.2", true, false),
+        ("TLSv1.3 TLSv1.2", true, true),
     ] {
-        assert_eq!(parse(text), Ok(names), "{text}");
+        assert_eq!(Protocols::parse(text), Ok(Protocols { v12, v13 }), "{text}");
     }
     for wrong in ["TLSv1.1", "SSLv3", "TLSv1.1 TLSv1.2"] {
-        assert!(parse(wrong).is_err(), "{wrong}");
+        assert!(Protocols::parse(wrong).is_err(), "{wrong}");
     }
 }
