@@ -11,7 +11,7 @@ pub trait Choice: Copy + PartialEq + 'static {
 
     /// Returns the value with this name.
     #[must_use]
-    fn from_name(name: &str) -> Option<Self> {
+    fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
     }
 
@@ -36,7 +36,7 @@ impl Choice for bool {
         ("0", false),
     ];
 
-    fn from_name(name: &str) -> Option<bool> {
+    fn named(name: &str) -> Option<bool> {
         Self::ALL.iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, value)| *value)
     }
 }

@@ -18,7 +18,7 @@ pub use self::address::{AddressError, HostPort};
 pub use self::choices::{
     Choice, DebugAccess, LogEngine, LogFormat, PeerTls, ReadMode, Roles, TlsAuthClients,
 };
-pub use self::number::{Bounds, Number, OutOfBounds, Unit};
+pub use self::number::{Bounds, InvalidNumber, Number, OutOfBounds, Unit};
 pub use self::printable::printable;
 pub use self::table::*;
 

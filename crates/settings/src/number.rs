@@ -39,7 +39,7 @@ impl Unit {
     ///
     /// # Errors
     /// The text is malformed, or the number overflows.
-    pub fn parse(self, text: &str) -> Result<u64, String> {
+    pub fn parse(self, text: &str) -> Result<u64, InvalidNumber> {
         let number = match self {
             Self::Count => text.trim().parse().ok(),
             Self::Millis => scaled(text, |unit| scale(&TIMES, unit)),
@@ -48,15 +48,7 @@ impl Unit {
                 unit => scale(&SIZES, unit),
             }),
         };
-        number.ok_or_else(|| match self {
-            Self::Count => format!("invalid number {text:?}: expected a non-negative integer"),
-            Self::Millis => {
-                format!("invalid duration {text:?}: expected a value such as 250ms, 10s, 5m or 1h")
-            }
-            Self::Bytes => {
-                format!("invalid size {text:?}: expected a value such as 65536, 64kb, 64mb or 1gb")
-            }
-        })
+        number.ok_or_else(|| InvalidNumber { unit: self, text: text.to_owned() })
     }
 
     /// Formats a number with the largest suffix that divides it.
@@ -80,6 +72,30 @@ impl Unit {
         Bounds { unit: self, min, max: u64::MAX }
     }
 }
+
+/// Text that is not a number of the expected unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InvalidNumber {
+    unit: Unit,
+    text: String,
+}
+
+impl fmt::Display for InvalidNumber {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = &self.text;
+        match self.unit {
+            Unit::Count => write!(f, "invalid number {text:?}: expected a non-negative integer"),
+            Unit::Millis => {
+                write!(f, "invalid duration {text:?}: expected a value such as 250ms, 10s, 5m or 1h")
+            }
+            Unit::Bytes => {
+                write!(f, "invalid size {text:?}: expected a value such as 65536, 64kb, 64mb or 1gb")
+            }
+        }
+    }
+}
+
+impl std::error::Error for InvalidNumber {}
 
 fn scale(units: &[(&str, u64)], unit: &str) -> Option<u64> {
     units.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale)

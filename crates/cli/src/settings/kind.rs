@@ -38,7 +38,7 @@ impl Kind for Number {
         Some(self.allowed)
     }
     fn parse_trimmed(&self, text: &str) -> Result<u64, String> {
-        self.allowed.unit.parse(text)
+        self.allowed.unit.parse(text).map_err(|error| error.to_string())
     }
     fn show(&self, value: &u64) -> Option<String> {
         Some(self.allowed.unit.format(*value))
@@ -51,7 +51,7 @@ impl<C: Choice> Kind for Setting<C> {
         C::NAMES
     }
     fn parse_trimmed(&self, text: &str) -> Result<C, String> {
-        C::from_name(text)
+        C::named(text)
             .ok_or_else(|| format!("invalid value {text:?}: expected one of {}", C::NAMES.replace('|', ", ")))
     }
     fn show(&self, value: &C) -> Option<String> {

@@ -87,7 +87,7 @@ pub(crate) fn environment() -> std::collections::BTreeMap<String, String> {
 
 /// Parses a positive duration, for the flags of other commands.
 pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
-    match Unit::Millis.parse(text)? {
+    match Unit::Millis.parse(text).map_err(|error| error.to_string())? {
         0 => Err("expected a duration greater than zero".into()),
         millis => Ok(std::time::Duration::from_millis(millis)),
     }
