@@ -60,7 +60,6 @@ pub(crate) fn encode<T: Encode>(kind: Kind, value: &T) -> Result<Vec<u8>, Error>
 /// Decodes a frame that fills `bytes`. `file` is for error messages.
 pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Result<T, Error> {
     let corrupt = |reason: &str| Error::corrupt(file, 0, reason);
-    let field = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     let (Some(head), Some(body)) = (bytes.get(..16), bytes.get(HEADER_BYTES..)) else {
         return Err(corrupt("the structure is truncated"));
     };
@@ -70,13 +69,13 @@ pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Res
     let mut crc = Crc::new();
     crc.update(head);
     crc.update(body);
-    if field(16) != Some(crc.finish()) {
+    if u32_at(bytes, 16) != Some(crc.finish()) {
         return Err(corrupt("the structure has a wrong checksum"));
     }
-    if field(12) != u32::try_from(body.len()).ok() {
+    if u32_at(bytes, 12) != u32::try_from(body.len()).ok() {
         return Err(corrupt("the structure has a wrong length"));
     }
-    let version = field(8).unwrap_or(0);
+    let version = u32_at(bytes, 8).unwrap_or(0);
     if version != kind.version {
         return Err(Error::Version { file: file.into(), found: version, supported: kind.version });
     }
@@ -84,6 +83,20 @@ pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Res
         Ok((value, used)) if used == body.len() => Ok(value),
         _ => Err(corrupt("the structure has a valid checksum but is malformed")),
     }
+}
+
+/// Reads a little-endian integer, if `bytes` is long enough.
+pub(crate) fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
+    Some(u32::from_le_bytes(*bytes.get(offset..)?.first_chunk()?))
+}
+
+pub(crate) fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
+    Some(u64::from_le_bytes(*bytes.get(offset..)?.first_chunk()?))
+}
+
+/// Reads the fixed layout of a log id in both log engines: term, node, index.
+pub(crate) fn log_id_at(bytes: &[u8], offset: usize) -> Option<LogId> {
+    Some(LogId::new(u64_at(bytes, offset)?, u64_at(bytes, offset + 8)?, u64_at(bytes, offset + 16)?))
 }
 
 /// A log id as it is stored in cold structures: term, node, index.

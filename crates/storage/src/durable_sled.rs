@@ -38,10 +38,6 @@ pub(crate) enum Opened {
     Existing,
 }
 
-/// A key and its value.
-#[cfg(test)]
-pub(crate) type Pair = (Vec<u8>, Vec<u8>);
-
 /// An open database. Every commit is durable when it returns.
 #[derive(Debug)]
 pub(crate) struct DurableSled {
@@ -187,12 +183,6 @@ impl DurableSled {
         Ok(guard(|| self.db.get(key))?.map(|value| value.to_vec()))
     }
 
-    /// All pairs whose key begins with `prefix`, in order.
-    #[cfg(test)]
-    pub(crate) fn scan(&self, prefix: &[u8]) -> Result<Vec<Pair>, Error> {
-        self.collect(self.db.scan_prefix(prefix))
-    }
-
     /// Calls `take` for each pair in `start..end`, in order, until it returns false.
     pub(crate) fn for_each(
         &self,
@@ -209,22 +199,6 @@ impl DurableSled {
             }
             Ok(())
         })
-    }
-
-    /// A value that was set with [`Changes::set_split`].
-    #[cfg(test)]
-    pub(crate) fn get_split(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        let pieces = self.scan(key)?;
-        if pieces.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(pieces.into_iter().flat_map(|(_, piece)| piece).collect()))
-    }
-
-    /// How often this database was synced.
-    #[cfg(test)]
-    pub(crate) fn syncs(&self) -> u64 {
-        self.syncs.load(Relaxed)
     }
 
     /// Bytes of the database's file, which never shrinks by itself.
@@ -253,11 +227,6 @@ impl DurableSled {
 
     fn is_empty(&self) -> Result<bool, Error> {
         guard(|| Ok(self.db.is_empty()))
-    }
-
-    #[cfg(test)]
-    fn collect(&self, pairs: sled::Iter) -> Result<Vec<Pair>, Error> {
-        guard(|| pairs.map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec()))).collect())
     }
 }
 
@@ -331,23 +300,32 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("db");
         let (store, found) = DurableSled::open(&path).unwrap();
-        assert_eq!((found, store.syncs()), (Opened::New, 1));
+        assert_eq!((found, store.syncs.load(Relaxed)), (Opened::New, 1));
         for number in 0..20_u8 {
             let mut changes = Changes::new();
             changes.set_split(&[b'x', number], &vec![number; 150_000]);
             changes.set_split(&[b'y', number], b"");
             store.commit(changes).unwrap();
         }
-        assert_eq!(store.syncs(), 21);
+        assert_eq!(store.syncs.load(Relaxed), 21);
         store.commit(Changes::new()).unwrap();
-        assert_eq!(store.syncs(), 21, "nothing to commit, nothing to sync");
+        assert_eq!(store.syncs.load(Relaxed), 21, "nothing to commit, nothing to sync");
         drop(store);
         assert_eq!(fs::read_dir(path.join("blobs")).unwrap().count(), 0);
         let (store, found) = DurableSled::open(&path).unwrap();
         assert_eq!(found, Opened::Existing);
-        assert_eq!(store.get_split(b"x\x07").unwrap().unwrap(), vec![7; 150_000]);
-        assert_eq!(store.get_split(b"y\x07").unwrap().unwrap(), b"");
-        assert_eq!(store.get_split(b"z").unwrap(), None);
+        let chunks = |start: &[u8], end: &[u8]| {
+            let mut chunks = Vec::new();
+            store
+                .for_each(start, end, |_, chunk| {
+                    chunks.push(chunk.to_vec());
+                    true
+                })
+                .unwrap();
+            chunks
+        };
+        assert_eq!(chunks(b"x\x07", b"x\x08").concat(), vec![7; 150_000]);
+        assert_eq!(chunks(b"y\x07", b"y\x08"), [b""]);
     }
 
     #[test]

@@ -61,7 +61,7 @@ pub fn sealed_segment(bytes: &[u8]) -> bool {
     let salt = bytes[12..16].to_vec();
     let mut at = SEGMENT_HEADER_BYTES;
     while let Some(header) = bytes.get(at..at + RECORD_HEADER_BYTES) {
-        let body = u32_at(header, 4) as usize;
+        let body = codec::u32_at(header, 4).unwrap_or(0) as usize;
         let end = at + RECORD_HEADER_BYTES + body;
         if header[8..12] == salt && end <= bytes.len() {
             seal(&mut bytes, at + 4..end, at);
@@ -80,7 +80,7 @@ pub fn snapshot(bytes: &[u8]) -> bool {
     let file = disk.open("any").expect("it is there");
     let Ok(info) = verify(file.as_ref(), "any") else { return false };
     disk.put(&format!("snapshots/{}.snap", info.id), bytes);
-    let store = SnapshotStore::open(Arc::new(disk)).expect("a folder with a snapshot");
+    let store = SnapshotStore::open(Arc::new(disk)).expect("a directory with a snapshot");
     assert_eq!(store.list(), std::slice::from_ref(&info));
     let mut reader = store.latest().expect("it can be opened").expect("it is listed");
     let mut blocks = 0;
@@ -100,7 +100,7 @@ pub fn sealed_snapshot(bytes: &[u8]) -> bool {
     seal(&mut bytes, 0..28, 28);
     let mut at = 32;
     while let Some(header) = bytes.get(at..at + 8) {
-        let length = u32_at(header, 0) as usize;
+        let length = codec::u32_at(header, 0).unwrap_or(0) as usize;
         let Some(data) = bytes.get(at + 8..at + 8 + length) else { break };
         let crc = crc32c(&[&header[..4], data].concat());
         bytes[at + 4..at + 8].copy_from_slice(&crc.to_le_bytes());
@@ -152,10 +152,6 @@ fn sealed(frame: &[u8]) -> Vec<u8> {
 fn seal(bytes: &mut [u8], part: std::ops::Range<usize>, at: usize) {
     let crc = crc32c(&bytes[part]);
     bytes[at..at + 4].copy_from_slice(&crc.to_le_bytes());
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    bytes[at..].first_chunk().map_or(0, |word| u32::from_le_bytes(*word))
 }
 
 #[cfg(test)]

@@ -108,4 +108,4 @@ impl Entry {
 }
 
 /// Size of the record header and entry header that precede a payload.
-pub const ENTRY_OVERHEAD_BYTES: usize = 56;
+pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 56;

@@ -51,20 +51,26 @@ impl Identity {
         })
     }
 
-    /// Loads or creates the identity for `node_id`, and increments the incarnation. A node that has no cluster yet has
-    /// made no Raft promises, so its id may still change.
-    pub(crate) fn open(disk: &dyn Disk, node_id: NodeId) -> Result<Self, Error> {
-        let mut identity = match disk.open(IDENTITY_PATH) {
+    /// Reads the identity of a data directory without opening it.
+    ///
+    /// # Errors
+    /// The file is unreadable or corrupt.
+    pub fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
+        match disk.open(IDENTITY_PATH) {
             Ok(file) => {
                 let bytes =
                     disk::read_all(file.as_ref()).map_err(|error| Error::io("read", IDENTITY_PATH, error))?;
-                Self::decode(&bytes, IDENTITY_PATH)?
+                Self::decode(&bytes, IDENTITY_PATH).map(Some)
             }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                Self { cluster_id: None, node_id, incarnation: 0 }
-            }
-            Err(error) => return Err(Error::io("open", IDENTITY_PATH, error)),
-        };
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::io("open", IDENTITY_PATH, error)),
+        }
+    }
+
+    /// Loads or creates the identity for `node_id`, and increments the incarnation. A node that has no cluster yet has
+    /// made no Raft promises, so its id may still change.
+    pub(crate) fn open(disk: &dyn Disk, node_id: NodeId) -> Result<Self, Error> {
+        let mut identity = Self::load(disk)?.unwrap_or(Self { cluster_id: None, node_id, incarnation: 0 });
         if identity.cluster_id.is_some() && identity.node_id != node_id {
             let expected = format!("node {node_id}");
             return Err(Error::Identity { expected, found: format!("node {}", identity.node_id) });

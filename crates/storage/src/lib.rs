@@ -39,7 +39,7 @@ pub use crc::{Crc, crc32c};
 pub use data_dir::{DataDir, DataDirOptions};
 pub use disk::{Disk, File, RealDisk};
 pub use error::{Error, ErrorKind};
-pub use id::{ENTRY_OVERHEAD_BYTES, Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
+pub use id::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 pub use identity::Identity;
 pub use ledger::{Ledger, LedgerCheck};
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;

@@ -185,12 +185,6 @@ pub struct LogState {
 pub struct Recovered {
     /// The log as recovered.
     pub state: LogState,
-    /// Entries in it.
-    pub entries: u64,
-    /// Bytes of an incomplete last commit group that were discarded; see [`crate::CorruptTail`] for a corrupt one.
-    pub torn_bytes: u64,
-    /// Files read.
-    pub segments: u64,
     /// Whether there was no log before.
     pub is_new: bool,
 }

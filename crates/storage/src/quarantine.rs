@@ -7,12 +7,7 @@
 
 use std::{io, io::IoSlice};
 
-use crate::{
-    DataDir, Error, Identity, LedgerCheck,
-    disk::{self, Disk},
-    identity::IDENTITY_PATH,
-    log::SLED_FOLDER,
-};
+use crate::{DataDir, Error, LedgerCheck, disk::Disk, identity::IDENTITY_PATH, log::SLED_FOLDER};
 
 /// Directories whose files are moved one by one, in this order.
 const DIRS: [&str; 2] = ["log", "snapshots"];
@@ -24,24 +19,6 @@ const QUARANTINES_MAX: u32 = 1000;
 const REASON: &str = "reason";
 /// The name of that file until the move is complete.
 const MOVING: &str = "moving";
-
-impl Identity {
-    /// Reads the identity of a data directory without opening it.
-    ///
-    /// # Errors
-    /// The file is unreadable or corrupt.
-    pub fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
-        match disk.open(IDENTITY_PATH) {
-            Ok(file) => {
-                let bytes =
-                    disk::read_all(file.as_ref()).map_err(|error| Error::io("read", IDENTITY_PATH, error))?;
-                Self::decode(&bytes, IDENTITY_PATH).map(Some)
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::io("open", IDENTITY_PATH, error)),
-        }
-    }
-}
 
 impl LedgerCheck {
     /// Returns the reason if the node has lost state and must not vote.
@@ -153,7 +130,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        DataDirOptions,
+        DataDirOptions, Identity,
         LogEngineKind::{Segments, Sled},
         NodeId, RealDisk,
     };

@@ -18,8 +18,13 @@ const VOTE: Vote = Vote { leader: LeaderId { term: 5, node: 2 }, committed: true
 /// Returns all keys and values of a closed database.
 fn pairs(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let (store, _) = DurableSled::open(folder).unwrap();
-    let pairs = store.scan(b"").unwrap();
-    pairs.into_iter().map(|(key, value)| (key.escape_ascii().to_string(), value)).collect()
+    let mut pairs = Vec::new();
+    let collect = |key: &[u8], value: &[u8]| {
+        pairs.push((key.escape_ascii().to_string(), value.to_vec()));
+        true
+    };
+    store.for_each(&[], &[u8::MAX], collect).unwrap();
+    pairs
 }
 
 #[test]

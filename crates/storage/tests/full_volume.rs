@@ -2,18 +2,9 @@
 
 mod support;
 
-use std::{
-    fs,
-    io::{self, Write},
-    path::Path,
-    process::Command,
-    sync::Arc,
-};
+use std::{fs, io::Write, process::Command, sync::Arc};
 
-use quorate_storage::{
-    DataDir, DataDirOptions, Disk, ErrorKind, Executor, File, LogEngineKind, NodeId, RealDisk,
-    disk::LockGuard,
-};
+use quorate_storage::{DataDir, DataDirOptions, ErrorKind, Executor, Log, LogEngineKind, NodeId, RealDisk};
 use support::*;
 
 /// A tmpfs, unmounted at the end.
@@ -53,39 +44,6 @@ impl Drop for Volume {
     }
 }
 
-/// A disk whose limit does not show in its free space, as with a user quota.
-struct HiddenLimit(RealDisk);
-
-impl Disk for HiddenLimit {
-    fn create(&self, path: &str) -> io::Result<Arc<dyn File>> {
-        self.0.create(path)
-    }
-    fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
-        self.0.open(path)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        self.0.remove(path)
-    }
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        self.0.list(folder)
-    }
-    fn sync_dir(&self, folder: &str) -> io::Result<()> {
-        self.0.sync_dir(folder)
-    }
-    fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
-        self.0.lock(path, content)
-    }
-    fn free_bytes(&self) -> io::Result<u64> {
-        Ok(1 << 40)
-    }
-    fn folder(&self) -> Option<&Path> {
-        self.0.folder()
-    }
-}
-
 #[test]
 fn the_ledger_is_written_again_when_space_returns() {
     let Some(volume) = Volume::mount() else { return };
@@ -115,7 +73,8 @@ fn the_ledger_is_written_again_when_space_returns() {
 #[test]
 fn the_sled_log_keeps_what_it_acknowledged_when_a_write_runs_out_of_space() {
     let Some(volume) = Volume::mount() else { return };
-    let open = || open(Arc::new(HiddenLimit(volume.disk())), small(), LogEngineKind::Sled, Executor::Thread);
+    let open =
+        || Log::open(Arc::new(Faulty::new(volume.disk())), small(), LogEngineKind::Sled, Executor::Thread);
     let (log, _) = open().unwrap();
     let mut written = Vec::new();
     for term in 1..=3 {
@@ -141,7 +100,7 @@ fn the_sled_log_keeps_what_it_acknowledged_when_a_write_runs_out_of_space() {
 #[test]
 fn the_sled_log_returns_the_space_of_purged_entries() {
     let Some(volume) = Volume::mount() else { return };
-    let open = || open(Arc::new(volume.disk()), small(), LogEngineKind::Sled, Executor::Thread);
+    let open = || Log::open(Arc::new(volume.disk()), small(), LogEngineKind::Sled, Executor::Thread);
     let (log, _) = open().unwrap();
     save_vote(&log, vote(1)).unwrap();
     let mut next = 0;

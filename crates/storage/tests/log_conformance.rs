@@ -20,7 +20,8 @@ struct Subject {
 
 impl Subject {
     fn open(&self) -> (Log, Recovered) {
-        open(Arc::clone(&self.disk), self.options.clone(), self.engine, self.executor).expect("the log opens")
+        Log::open(Arc::clone(&self.disk), self.options.clone(), self.engine, self.executor)
+            .expect("the log opens")
     }
 
     fn reopen(&self, log: Log) -> (Log, Recovered) {
@@ -60,7 +61,7 @@ fn check_appends_are_readable_at_once_and_after_reopening(subject: &Subject) {
     }
     assert_eq!(log.log_id_at(55), Some(id(1, 55)));
     let (log, recovered) = subject.reopen(log);
-    assert_eq!((recovered.entries, recovered.torn_bytes, recovered.is_new), (100, 0, false));
+    assert_eq!((recovered.state.last, recovered.is_new), (Some(id(1, 99)), false));
     assert_eq!(log.state().last, Some(id(1, 99)));
     assert_eq!(read_all(&log), entries(1, 0..100));
     assert_eq!(log.log_id_at(55), Some(id(1, 55)));
@@ -223,6 +224,6 @@ fn sled_on_a_real_disk() {
         });
     }
     let disk = Arc::new(SimDisk::new(1));
-    let result = open(disk, small(), LogEngineKind::Sled, Executor::Inline);
+    let result = Log::open(disk, small(), LogEngineKind::Sled, Executor::Inline);
     assert!(matches!(result, Err(Error::Unsupported(_))));
 }

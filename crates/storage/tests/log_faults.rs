@@ -4,18 +4,14 @@ mod support;
 
 use std::{
     io,
-    path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use quorate_storage::{
-    Error, ErrorKind, Executor, LogEngineKind, LogOptions, RealDisk, WhenFull,
+    Error, ErrorKind, Executor, Log, LogEngineKind, LogOptions, RealDisk, WhenFull,
     disk::{
-        Disk, File, LockGuard,
+        Disk,
         sim::{Operation, SimDisk},
     },
 };
@@ -41,9 +37,9 @@ fn check_poisons(operation: Operation) {
     drop(log);
     disk.restart();
     let (log, recovered) = open_sim(&disk, small()).unwrap();
-    assert!(recovered.entries >= 3, "what was acknowledged is there");
-    assert_eq!(read_all(&log), entries(1, 0..recovered.entries));
-    append(&log, entries(1, recovered.entries..10)).unwrap();
+    assert!(next_index(&recovered) >= 3, "what was acknowledged is there");
+    assert_eq!(read_all(&log), entries(1, 0..next_index(&recovered)));
+    append(&log, entries(1, next_index(&recovered)..10)).unwrap();
 }
 
 #[test]
@@ -66,13 +62,13 @@ fn recovery_makes_what_it_found_durable() {
         drop(log);
         disk.restart();
         let (log, recovered) = open_sim(&disk, small()).unwrap();
-        assert_eq!(recovered.entries, 3, "seed {seed}");
+        assert_eq!(next_index(&recovered), 3, "seed {seed}");
         disk.fail(Operation::Sync, 0, io::ErrorKind::Other);
         append(&log, entries(1, 3..30)).unwrap_err();
         drop(log);
         disk.restart_process();
         let (log, recovered) = open_sim(&disk, small()).unwrap();
-        assert_eq!(recovered.entries, 30);
+        assert_eq!(next_index(&recovered), 30);
         append(&log, entries(1, 30..31)).unwrap();
         drop(log);
         disk.restart();
@@ -81,46 +77,12 @@ fn recovery_makes_what_it_found_durable() {
     }
 }
 
-/// A disk that panics when a file is created, to simulate a bug.
-struct Panicking(SimDisk, AtomicBool);
-
-impl Disk for Panicking {
-    fn create(&self, path: &str) -> io::Result<Arc<dyn File>> {
-        assert!(!self.1.load(Relaxed), "for the test");
-        self.0.create(path)
-    }
-    fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
-        self.0.open(path)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        self.0.remove(path)
-    }
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        self.0.list(folder)
-    }
-    fn sync_dir(&self, folder: &str) -> io::Result<()> {
-        self.0.sync_dir(folder)
-    }
-    fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
-        self.0.lock(path, content)
-    }
-    fn free_bytes(&self) -> io::Result<u64> {
-        self.0.free_bytes()
-    }
-    fn folder(&self) -> Option<&Path> {
-        self.0.folder()
-    }
-}
-
 #[test]
 fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
-    let disk = Arc::new(Panicking(SimDisk::new(1), AtomicBool::new(false)));
-    let (log, _) = open(disk.clone(), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let disk = Arc::new(Faulty::new(SimDisk::new(1)));
+    let (log, _) = Log::open(disk.clone(), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     append(&log, entries(1, 0..3)).unwrap();
-    disk.1.store(true, Relaxed);
+    disk.panics.store(true, Relaxed);
     let error = (1..1000).find_map(|next| append(&log, entries(1, next * 3..next * 3 + 3)).err());
     let error = error.expect("more segments are needed than there are").to_string();
     assert!(error.contains("panicked: for the test"), "{error}");
@@ -129,7 +91,7 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
 
     // A panic in a completion callback also poisons the log.
     let disk = Arc::new(SimDisk::new(1));
-    let (log, _) = open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) = Log::open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     log.append(entries(1, 0..3), |_| panic!("for the test"));
     // The first vote may share the entries' commit group, and then succeeds.
     let error =
@@ -138,7 +100,7 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
 
     // The other callbacks of the same commit group still run.
     let disk = Arc::new(SimDisk::new(1));
-    let (log, _) = open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) = Log::open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     let (go, wait) = std::sync::mpsc::channel::<()>();
     log.append(entries(1, 0..1), move |_| wait.recv().expect("the others are queued"));
     log.append(entries(1, 1..2), |_| panic!("for the test"));
@@ -151,7 +113,8 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
 #[test]
 fn queued_operations_behind_a_failure_fail_with_it() {
     let disk = SimDisk::new(1);
-    let (log, _) = open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) =
+        Log::open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     append(&log, entries(1, 0..1)).unwrap();
     disk.fail(Operation::Append, 3, io::ErrorKind::Other);
     let mut waits = Vec::new();
@@ -172,7 +135,8 @@ fn a_failed_preallocation_is_retried_on_demand() {
     let disk = SimDisk::new(1);
     // The first segment takes three directory operations. Fail the first one of the second segment.
     disk.fail(Operation::Name, 3, io::ErrorKind::Other);
-    let (log, _) = open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) =
+        Log::open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     for index in 0..100 {
         append(&log, entries(1, index..index + 1)).unwrap();
     }
@@ -180,7 +144,7 @@ fn a_failed_preallocation_is_retried_on_demand() {
 }
 
 /// Fills the disk, and returns how many single entries fitted.
-fn fill(log: &quorate_storage::Log, from: u64) -> u64 {
+fn fill(log: &Log, from: u64) -> u64 {
     for index in from..100_000 {
         if let Err(error) = append(log, entries(1, index..index + 1)) {
             assert_eq!(error.kind(), ErrorKind::DiskFull, "{error}");
@@ -248,7 +212,8 @@ fn a_disk_full_error_within_a_segment_is_recoverable() {
 fn a_full_disk_fails_everything_queued_behind_in_order() {
     let disk = SimDisk::new(1);
     let options = LogOptions { recycled_segments_max: 0, group_bytes_max: 1, ..small() };
-    let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) =
+        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
     append(&log, entries(1, 0..1)).unwrap();
     disk.set_capacity(Some(disk.used_bytes()));
     let mut waits = Vec::new();
@@ -282,7 +247,8 @@ fn a_full_disk_fails_everything_queued_behind_in_order() {
 fn appends_can_wait_for_free_space() {
     let disk = SimDisk::new(1);
     let options = LogOptions { when_full: WhenFull::Wait, ..small() };
-    let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) =
+        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
     append(&log, entries(1, 0..1)).unwrap();
     disk.set_capacity(Some(disk.used_bytes()));
     let (done, wait) = waiter();
@@ -304,7 +270,8 @@ fn appends_can_wait_for_free_space() {
 fn a_purge_frees_space_for_waiting_appends() {
     let disk = SimDisk::new(1);
     let options = LogOptions { when_full: WhenFull::Wait, ..small() };
-    let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) =
+        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
     for start in (0..400).step_by(20) {
         append(&log, entries(1, start..start + 20)).unwrap();
     }
@@ -332,9 +299,10 @@ fn a_purge_frees_space_for_waiting_appends() {
 }
 
 /// A log of 400 entries on a full disk, and the outcome of an append of 120 more that waits for space.
-fn log_that_waits(disk: &SimDisk) -> (quorate_storage::Log, impl FnOnce() -> support::Outcome) {
+fn log_that_waits(disk: &SimDisk) -> (Log, impl FnOnce() -> support::Outcome) {
     let options = LogOptions { when_full: WhenFull::Wait, ..small() };
-    let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) =
+        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
     for start in (0..400).step_by(20) {
         append(&log, entries(1, start..start + 20)).unwrap();
     }
@@ -378,10 +346,12 @@ fn entries_leave_the_reserve_free() {
     let disk = SimDisk::new(1);
     let (log, _) = open_sim(&disk, small()).unwrap();
     disk.set_capacity(Some(100_000));
-    assert!(!log.reserve(60_000).unwrap().is_low());
+    let space = log.reserve(60_000).unwrap();
+    assert!(space.writable_bytes >= space.low_water_bytes, "{space:?}");
     let end = fill(&log, 0);
     let space = log.reserve(60_000).unwrap();
-    assert!(space.is_low() && (60_000..70_000).contains(&space.free_bytes), "{space:?}");
+    assert!(space.writable_bytes < space.low_water_bytes, "{space:?}");
+    assert!((60_000..70_000).contains(&space.free_bytes), "{space:?}");
     // Purged segments are not kept for reuse at the expense of the reserve.
     purge(&log, id(1, end - 1)).unwrap();
     log.reserve(100_000).unwrap();
@@ -510,7 +480,7 @@ fn reading_while_segments_are_recycled() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Arc::new(RealDisk::new(folder.path()).unwrap());
     let options = LogOptions { recent_bytes_max: 0, ..small() };
-    let (log, _) = open(disk, options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    let (log, _) = Log::open(disk, options, LogEngineKind::Segments, Executor::Thread).unwrap();
     let reader = {
         let log = log.clone();
         std::thread::spawn(move || {
@@ -550,6 +520,6 @@ fn one_write_and_one_sync_per_group() {
     assert_eq!(after.file_syncs - before.file_syncs, 10);
     assert_eq!(after.changes - before.changes, 20, "a write and a sync each; committed positions ride along");
     let metrics = log.metrics();
-    assert_eq!(metrics.syncs.load(std::sync::atomic::Ordering::Relaxed), 10);
+    assert_eq!(metrics.syncs.load(Relaxed), 10);
     assert_eq!(metrics.sync_time.count(), 10);
 }

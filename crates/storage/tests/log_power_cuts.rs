@@ -183,7 +183,7 @@ fn durable_operations_survive_power_cuts() {
 fn queued_operations_survive_as_a_prefix() {
     for seed in 0..60 {
         let disk = SimDisk::new(seed);
-        let (log, _) = open(
+        let (log, _) = Log::open(
             std::sync::Arc::new(disk.clone()),
             small(),
             quorate_storage::LogEngineKind::Segments,
@@ -208,7 +208,7 @@ fn queued_operations_survive_as_a_prefix() {
             open_sim(&disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let found = read_all(&log);
         assert!(found.len() as u64 >= acknowledged, "seed {seed}: {} of {acknowledged}", found.len());
-        assert_eq!(found, entries(1, 0..recovered.entries), "seed {seed}");
+        assert_eq!(found, entries(1, 0..next_index(&recovered)), "seed {seed}");
     }
 }
 

@@ -66,7 +66,6 @@ fn an_unfinished_writer_leaves_nothing() {
     let snapshots = store(&disk);
     let mut writer = snapshots.create().unwrap();
     writer.write_block(b"block").unwrap();
-    assert_eq!(writer.bytes(), 5);
     writer.write_block(b"").unwrap();
     let too_large = writer.write_block(&vec![0; BLOCK_BYTES_MAX + 1]);
     assert!(matches!(too_large, Err(Error::TooLarge { .. })));

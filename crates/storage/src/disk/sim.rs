@@ -49,8 +49,6 @@ pub struct Counters {
     pub changes: u64,
     /// Successful syncs of files.
     pub file_syncs: u64,
-    /// Successful fsyncs of directories.
-    pub dir_syncs: u64,
 }
 
 #[derive(Default)]
@@ -441,7 +439,6 @@ impl Disk for SimDisk {
                 inner.name_changes.push(change);
             }
         }
-        inner.counters.dir_syncs += 1;
         Ok(())
     }
 

@@ -59,8 +59,6 @@ pub(crate) struct Recovery {
     pub(crate) view: LogView,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
-    pub(crate) torn_bytes: u64,
-    pub(crate) segments: u64,
     pub(crate) is_new: bool,
 }
 

@@ -15,16 +15,8 @@ pub struct LogMetrics {
     pub syncs: AtomicU64,
     /// Commit groups written.
     pub groups: AtomicU64,
-    /// Operations in these groups.
-    pub operations: AtomicU64,
-    /// Entries in these groups.
-    pub entries: AtomicU64,
-    /// Bytes of these groups.
-    pub bytes: AtomicU64,
     /// Commit groups that failed because the disk was full.
     pub disk_full: AtomicU64,
-    /// Entries that were read from disk instead of memory.
-    pub disk_reads: AtomicU64,
     /// Latency of the write and fsync of each commit group.
     pub sync_time: SyncHistogram,
 }

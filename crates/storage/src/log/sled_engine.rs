@@ -23,11 +23,12 @@ use bytes::Bytes;
 use self::space::{AMPLIFICATION, FreeSpace, SledSpace};
 use super::{LogEngine, LogReader, Record, engine::Recovery, space::Allocator, view::LogView};
 use crate::{
+    codec::{log_id_at, u64_at},
     crc::crc32c,
     disk::Disk,
     durable_sled::{Changes, DurableSled, Opened},
     error::Error,
-    id::{Entry, LeaderId, LogId, Vote},
+    id::{Entry, LogId, Vote},
     sled_store::{OPEN_BYTES, SledStore},
 };
 
@@ -307,7 +308,7 @@ fn index_after(id: Option<LogId>) -> u64 {
 }
 
 fn stored_id(db: &DurableSled, key: &[u8]) -> Result<Option<LogId>, Error> {
-    Ok(db.get(key)?.and_then(|value| decode_log_id(&value)))
+    Ok(db.get(key)?.and_then(|value| log_id_at(&value, 0)))
 }
 
 fn stored_vote(db: &DurableSled) -> Result<Option<Vote>, Error> {
@@ -315,7 +316,7 @@ fn stored_vote(db: &DurableSled) -> Result<Option<Vote>, Error> {
 }
 
 fn recover(db: &DurableSled) -> Result<Recovery, Error> {
-    let mut recovery = Recovery { segments: 1, ..Recovery::default() };
+    let mut recovery = Recovery::default();
     (recovery.committed, recovery.vote) = (stored_id(db, KEY_COMMITTED)?, stored_vote(db)?);
     if let Some(purged) = stored_id(db, KEY_PURGED)? {
         recovery.view.purge(purged);
@@ -404,20 +405,13 @@ fn decode_entry(index: u64, value: Vec<u8>) -> Option<Entry> {
     if u32::from_le_bytes(*crc) != crc32c(rest) {
         return None;
     }
-    let term = u64::from_le_bytes(*rest.first_chunk()?);
-    let node = u64::from_le_bytes(*rest.get(8..)?.first_chunk()?);
-    let kind = *rest.get(16)?;
+    let (term, node, kind) = (u64_at(rest, 0)?, u64_at(rest, 8)?, *rest.get(16)?);
     let payload = Bytes::from(value).slice(ENTRY_HEADER_BYTES..);
-    Some(Entry { id: LogId { leader: LeaderId { term, node }, index }, kind, payload })
+    Some(Entry { id: LogId::new(term, node, index), kind, payload })
 }
 
 fn encode_log_id(id: LogId) -> Vec<u8> {
     [id.leader.term, id.leader.node, id.index].iter().flat_map(|field| field.to_le_bytes()).collect()
-}
-
-fn decode_log_id(value: &[u8]) -> Option<LogId> {
-    let field = |at: usize| Some(u64::from_le_bytes(*value.get(at..)?.first_chunk()?));
-    Some(LogId::new(field(0)?, field(8)?, field(16)?))
 }
 
 #[cfg(test)]
@@ -428,7 +422,7 @@ mod fuzzing {
 
     /// Checks that a value with a corrected checksum round-trips as an entry and as a log id.
     fn value(bytes: &[u8]) -> bool {
-        if let Some(id) = decode_log_id(bytes) {
+        if let Some(id) = log_id_at(bytes, 0) {
             assert!(bytes.starts_with(&encode_log_id(id)));
         }
         let sealed = [&crc32c(bytes).to_le_bytes(), bytes].concat();

@@ -25,12 +25,6 @@ impl LogSpace {
     pub(super) fn new(free_bytes: u64, writable_bytes: u64, segment_bytes: u64) -> Self {
         Self { free_bytes, writable_bytes, low_water_bytes: LOW_WATER_BYTES_MAX.min(segment_bytes / 2) }
     }
-
-    /// Whether the log is below its low-water mark.
-    #[must_use]
-    pub fn is_low(&self) -> bool {
-        self.writable_bytes < self.low_water_bytes
-    }
 }
 
 /// The part of an engine that allocates disk space. Any thread may call it while the engine writes.

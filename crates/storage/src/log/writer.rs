@@ -74,13 +74,7 @@ impl Handle {
             sleeping: !executor.has_threads(),
             engine: None,
         };
-        let recovered = Recovered {
-            state: state.log_state(),
-            entries: state.view.len(),
-            torn_bytes: recovery.torn_bytes,
-            segments: recovery.segments,
-            is_new: recovery.is_new,
-        };
+        let recovered = Recovered { state: state.log_state(), is_new: recovery.is_new };
         let (reader, allocator) = (engine.reader(), engine.allocator());
         let metrics = Arc::new(LogMetrics::default());
         let shared = Shared {
@@ -197,7 +191,6 @@ impl Handle {
             drop(state);
             let stop = range.end.min(tail_start);
             let read = self.shared.reader.read(range.start..stop, bytes_max - bytes.min(bytes_max))?;
-            self.shared.metrics.disk_reads.fetch_add(read.len() as u64, Relaxed);
             let read_bytes: usize = read.iter().map(Entry::bytes).sum();
             bytes += read_bytes;
             if read.is_empty() || (!entries.is_empty() && bytes > bytes_max) {
@@ -363,7 +356,8 @@ impl Shared {
         self.metrics.sync_time.record(started.elapsed());
         match result {
             Ok(()) => {
-                self.record_metrics(&group, &records);
+                self.metrics.syncs.fetch_add(1, Relaxed);
+                self.metrics.groups.fetch_add(1, Relaxed);
                 state.advance_durable(&records);
                 state.evict(self.options.recent_bytes_max);
                 let has_caught_up = self.waits_for_space() && state.queue.is_empty();
@@ -417,7 +411,7 @@ impl Shared {
             return true;
         }
         let failed = state.take_failed_appends(&mut group);
-        self.finish_failed(state, failed, &Arc::new(error));
+        run_callbacks(state, failed, &Err(Arc::new(error)));
         for operation in group.into_iter().rev() {
             state.queue.push_front(operation);
         }
@@ -432,10 +426,6 @@ impl Shared {
         self.finish(state, group, Err(Arc::new(error)));
     }
 
-    fn finish_failed(&self, state: &mut MutexGuard<'_, State>, failed: Vec<Operation>, error: &Arc<Error>) {
-        run_callbacks(state, failed, &Err(Arc::clone(error)));
-    }
-
     fn finish(
         &self,
         state: &mut MutexGuard<'_, State>,
@@ -445,16 +435,6 @@ impl Shared {
         let bytes: usize = group.iter().map(|operation| operation.bytes).sum();
         state.unsynced_bytes = state.unsynced_bytes.saturating_sub(bytes as u64);
         run_callbacks(state, group, &result);
-    }
-
-    fn record_metrics(&self, group: &[Operation], records: &[&Record]) {
-        let entries = records.iter().filter(|record| matches!(record, Record::Entry(_))).count();
-        let bytes: usize = group.iter().map(|operation| operation.bytes).sum();
-        self.metrics.syncs.fetch_add(1, Relaxed);
-        self.metrics.groups.fetch_add(1, Relaxed);
-        self.metrics.operations.fetch_add(group.len() as u64, Relaxed);
-        self.metrics.entries.fetch_add(entries as u64, Relaxed);
-        self.metrics.bytes.fetch_add(bytes as u64, Relaxed);
     }
 }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::{Manifest, SnapshotId};
 use crate::{
-    codec::{self, Kind, LogIdV1},
+    codec::{self, Kind, LogIdV1, u32_at, u64_at},
     crc::{Crc, crc32c},
     error::Error,
 };
@@ -120,7 +120,7 @@ pub(super) fn encode_trailer(manifest_offset: u64, manifest_bytes: u32) -> Vec<u
 /// Offset and length of the manifest.
 pub(super) fn decode_trailer(file: &str, at: u64, bytes: &[u8]) -> Result<(u64, u32), Error> {
     let corrupt = || Error::corrupt(file, at, "the trailer is corrupt");
-    let offset = bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes)).ok_or_else(corrupt)?;
+    let offset = u64_at(bytes, 0).ok_or_else(corrupt)?;
     let length = u32_at(bytes, 8).ok_or_else(corrupt)?;
     let head = bytes.get(..12).ok_or_else(corrupt)?;
     if u32_at(bytes, 12) != Some(crc32c(head)) || bytes.get(16..) != Some(TRAILER_MAGIC) {
@@ -154,8 +154,4 @@ fn block_crc(length: [u8; 4], data: &[u8]) -> u32 {
     crc.update(&length);
     crc.update(data);
     crc.finish()
-}
-
-fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
-    Some(u32::from_le_bytes(*bytes.get(offset..)?.first_chunk()?))
 }

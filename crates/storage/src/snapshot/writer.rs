@@ -68,12 +68,6 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Bytes of the blocks so far.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// Makes the snapshot durable and then visible. When it returns, the log may be purged up to `last_log_id`.
     pub fn finish(
         mut self,

@@ -2,14 +2,20 @@
 #![allow(dead_code, unreachable_pub, reason = "each test binary uses a part")]
 
 use std::{
+    io,
     ops::Range,
-    sync::{Arc, mpsc},
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc,
+    },
 };
 
 use bytes::Bytes;
 use quorate_storage::{
     Entry, EntryKind, Error, Executor, LeaderId, Log, LogEngineKind, LogId, LogOptions, Recovered, Vote,
-    disk::{Disk, sim::SimDisk},
+    disk::{Disk, File, LockGuard, sim::SimDisk},
 };
 
 pub fn id(term: u64, index: u64) -> LogId {
@@ -39,16 +45,11 @@ pub fn small() -> LogOptions {
 }
 
 pub fn open_sim(disk: &SimDisk, options: LogOptions) -> Result<(Log, Recovered), Error> {
-    open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Inline)
+    Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Inline)
 }
 
-pub fn open(
-    disk: Arc<dyn Disk>,
-    options: LogOptions,
-    engine: LogEngineKind,
-    executor: Executor,
-) -> Result<(Log, Recovered), Error> {
-    Log::open(disk, options, engine, executor)
+pub fn next_index(recovered: &Recovered) -> u64 {
+    recovered.state.last.map_or(0, |last| last.index + 1)
 }
 
 /// What an operation reports.
@@ -93,5 +94,48 @@ pub fn read_all(log: &Log) -> Vec<Entry> {
         let Some(last) = read.last() else { return entries };
         next = last.id.index + 1;
         entries.extend(read);
+    }
+}
+
+/// A disk that always reports free space, as under a user quota, and that can panic when a file is created.
+pub struct Faulty<D> {
+    disk: D,
+    pub panics: AtomicBool,
+}
+
+impl<D> Faulty<D> {
+    pub fn new(disk: D) -> Self {
+        Self { disk, panics: AtomicBool::new(false) }
+    }
+}
+
+impl<D: Disk> Disk for Faulty<D> {
+    fn create(&self, path: &str) -> io::Result<Arc<dyn File>> {
+        assert!(!self.panics.load(Relaxed), "for the test");
+        self.disk.create(path)
+    }
+    fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
+        self.disk.open(path)
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.disk.list(folder)
+    }
+    fn sync_dir(&self, folder: &str) -> io::Result<()> {
+        self.disk.sync_dir(folder)
+    }
+    fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
+        self.disk.lock(path, content)
+    }
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(1 << 40)
+    }
+    fn folder(&self) -> Option<&Path> {
+        self.disk.folder()
     }
 }

@@ -39,6 +39,7 @@ use bytes::Bytes;
 use quorate_mutations::Mutation;
 
 use crate::{
+    codec::{log_id_at, u32_at, u64_at},
     crc::{Crc, crc32c},
     error::Error,
     id::{Entry, LogId, Vote},
@@ -330,16 +331,4 @@ fn put_log_id(bytes: &mut Vec<u8>, id: &LogId) {
     for field in [id.leader.term, id.leader.node, id.index] {
         bytes.extend_from_slice(&field.to_le_bytes());
     }
-}
-
-fn log_id_at(bytes: &[u8], offset: usize) -> Option<LogId> {
-    Some(LogId::new(u64_at(bytes, offset)?, u64_at(bytes, offset + 8)?, u64_at(bytes, offset + 16)?))
-}
-
-fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
-    Some(u32::from_le_bytes(*bytes.get(offset..)?.first_chunk()?))
-}
-
-fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
-    Some(u64::from_le_bytes(*bytes.get(offset..)?.first_chunk()?))
 }

@@ -123,10 +123,9 @@ struct Wipe {
 impl Replay {
     fn new(chain: &[u64]) -> Self {
         let group = (chain.first() == Some(&1)).then_some(0);
-        let recovery = Recovery { segments: chain.len() as u64, ..Recovery::default() };
         Self {
             index: Index::default(),
-            recovery,
+            recovery: Recovery::default(),
             group,
             missing_before: 0,
             purge_segment: 0,
@@ -306,7 +305,6 @@ impl Replay {
         for wipe in &self.wipes {
             wipe.run()?;
         }
-        self.recovery.torn_bytes = self.wipes.iter().map(|wipe| wipe.bytes).sum();
         let mut after = self.after.into_iter();
         let ready = after.next();
         // There are two if the crash came just after a segment was taken and the next one preallocated.
