@@ -90,7 +90,7 @@ impl AdminBackend for Fake {
     fn live(&self) -> bool {
         true
     }
-    fn ready(&self) -> Result<(), String> {
+    fn ready(&self) -> Result<(), quorate::NotReady> {
         Ok(())
     }
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {

@@ -19,7 +19,7 @@ const OPEN_FILES_MAX: u64 = 1 << 20;
 
 /// The limit on client connections across all ports.
 #[derive(Debug, Clone)]
-pub struct ConnectionLimit {
+pub(crate) struct ConnectionLimit {
     free: Arc<Semaphore>,
     max: usize,
 }
@@ -37,7 +37,7 @@ impl Default for ConnectionLimit {
 
 impl ConnectionLimit {
     /// Allows `max` connections.
-    pub fn new(max: usize) -> ConnectionLimit {
+    pub(crate) fn new(max: usize) -> ConnectionLimit {
         ConnectionLimit { free: Arc::new(Semaphore::new(max)), max }
     }
 

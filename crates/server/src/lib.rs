@@ -17,7 +17,6 @@ mod sentinel;
 mod serve;
 mod targets;
 
-pub use descriptors::ConnectionLimit;
 pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;
 pub use options::{

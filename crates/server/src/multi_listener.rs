@@ -7,6 +7,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorate::{Unbound, listen_at};
@@ -14,7 +15,9 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 /// The listen backlog of each socket.
-const BACKLOG: i32 = 511;
+pub(crate) const BACKLOG: i32 = 511;
+/// The pause after a failed accept, which usually means a lack of file descriptors.
+pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The sockets of a port; empty if the port is disabled.
 #[derive(Debug, Default)]
@@ -32,7 +35,7 @@ impl MultiListener {
     /// A required address cannot be bound.
     pub(crate) async fn bind_all(list: &str, only_v6: bool) -> Result<MultiListener, Unbound> {
         let bind = |address, several| -> BoxFuture<'static, _> {
-            Box::pin(std::future::ready(bind(address, several || only_v6, BACKLOG)))
+            Box::pin(std::future::ready(bind(address, several || only_v6)))
         };
         let mut sockets = listen_at(list, bind).await?;
         add_localhost(&mut sockets);
@@ -89,7 +92,7 @@ fn add_localhost(sockets: &mut Vec<TcpListener>) {
         let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port()));
         let is_local = [Ipv4Addr::LOCALHOST, Ipv4Addr::UNSPECIFIED].iter().any(|ip| at.ip() == *ip);
         if is_local && !bound.contains(&localhost) && !bound.contains(&everywhere) {
-            match bind(localhost, true, BACKLOG) {
+            match bind(localhost, true) {
                 Ok(socket) => sockets.push(socket),
                 Err(error) => {
                     tracing::info!(address = %localhost, %error, "cannot bind IPv6 loopback; continuing without it")
@@ -100,7 +103,7 @@ fn add_localhost(sockets: &mut Vec<TcpListener>) {
 }
 
 /// Binds one address. `only_v6` sets `IPV6_V6ONLY`.
-pub(crate) fn bind(address: SocketAddr, only_v6: bool, backlog: i32) -> io::Result<TcpListener> {
+fn bind(address: SocketAddr, only_v6: bool) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
@@ -108,7 +111,7 @@ pub(crate) fn bind(address: SocketAddr, only_v6: bool, backlog: i32) -> io::Resu
     }
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
-    socket.listen(backlog)?;
+    socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
 use quorate::session::{Backend as _, ReadMode};
-use quorate::{Client, ClientError, Node, Phase};
+use quorate::{Client, ClientError, Node, NotReady, Phase};
 use quorate_commands::Users;
 use quorate_commands::settings::{Scope, Setting, settings};
 use quorate_resp::Value;
@@ -88,8 +88,8 @@ impl AdminBackend for NodeAdmin {
         !matches!(*self.node.phase().borrow(), Phase::Failed(_))
     }
 
-    fn ready(&self) -> Result<(), String> {
-        self.node.readiness().map_err(|cause| cause.to_string())
+    fn ready(&self) -> Result<(), NotReady> {
+        self.node.readiness()
     }
 
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {

@@ -33,7 +33,6 @@ impl Ports {
             protected_mode: options.protected_mode,
             drain_max: Duration::from_millis(options.drain_ms_max),
             connection_limit: limit.clone(),
-            ..ListenerOptions::default()
         };
         Ok(Ports {
             resp: bind_clients(options, tls, listener_options).await?,
@@ -43,14 +42,22 @@ impl Ports {
         })
     }
 
+    fn resp_address(&self) -> Option<SocketAddr> {
+        self.resp.as_ref()?.plain.address()
+    }
+
+    fn tls_address(&self) -> Option<SocketAddr> {
+        self.resp.as_ref()?.tls.as_ref()?.0.address()
+    }
+
     /// Returns the plaintext client port, or 0.
     pub(crate) fn resp_port(&self) -> u16 {
-        first(self.resp.as_ref().map(Listener::addresses)).map_or(0, |address| address.port())
+        self.resp_address().map_or(0, |address| address.port())
     }
 
     /// Returns the TLS client port, or 0.
     pub(crate) fn tls_port(&self) -> u16 {
-        first(self.resp.as_ref().map(Listener::tls_addresses)).map_or(0, |address| address.port())
+        self.tls_address().map_or(0, |address| address.port())
     }
 
     /// Returns the advertised addresses, with port 0 replaced by the port that the system chose.
@@ -72,18 +79,14 @@ impl Ports {
     pub(crate) fn bound(&self, peer: SocketAddr) -> BoundAddresses {
         let sentinel = self.sentinel.as_ref();
         BoundAddresses {
-            resp: first(self.resp.as_ref().map(Listener::addresses)),
-            tls: first(self.resp.as_ref().map(Listener::tls_addresses)),
+            resp: self.resp_address(),
+            tls: self.tls_address(),
             admin: self.admin.as_ref().and_then(MultiListener::address),
             sentinel: sentinel.and_then(|sockets| sockets.plain.address()),
             sentinel_tls: sentinel.and_then(|sockets| sockets.tls.as_ref()?.0.address()),
             peer,
         }
     }
-}
-
-fn first(addresses: Option<Vec<SocketAddr>>) -> Option<SocketAddr> {
-    addresses.and_then(|addresses| addresses.first().copied())
 }
 
 async fn bind_clients(
@@ -100,13 +103,13 @@ async fn bind_clients(
     let unix = options.unixsocket.as_deref().map(|path| {
         let failed =
             |source| ServeError::Bind { name: "unixsocket", address: path.display().to_string(), source };
-        UnixSocket::bind(path, options.unixsocketperm, listener_options.backlog).map_err(failed)
+        UnixSocket::bind(path, options.unixsocketperm).map_err(failed)
     });
     let unix = unix.transpose()?;
     if plain.is_empty() && secure.is_none() && unix.is_none() {
         return Ok(None);
     }
-    Ok(Some(Listener::from_sockets(plain, secure, unix, listener_options)))
+    Ok(Some(Listener { plain, tls: secure, unix, options: listener_options }))
 }
 
 async fn bind_sentinel(

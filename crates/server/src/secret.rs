@@ -28,23 +28,15 @@ impl Secret {
     /// Reads the first secret of the file that the setting `name` gives.
     ///
     /// # Errors
-    /// As for [`Secret::read_all`].
+    /// The file is unreadable, holds no secret, or holds an invalid one: shorter than [`SECRET_BYTES_MIN`], longer than
+    /// [`SECRET_BYTES_MAX`], or not printable ASCII.
     pub fn read(name: &'static str, path: &Path) -> Result<Self, ServeError> {
-        Self::read_all(name, path).map(|mut all| all.swap_remove(0))
+        Self::read_with_warning(name, path).map(|(mut all, _)| all.swap_remove(0))
     }
 
-    /// Reads the secrets of the file that the setting `name` gives, one on each line, without the white space around them.
+    /// Reads one secret per line, trimmed. Also returns a warning if a line could be either a comment or a secret.
     ///
-    /// Lines that start with `#` are comments. If there is no other line, the one that looks like a secret is the secret.
-    ///
-    /// # Errors
-    /// If the file cannot be read, or holds no secret, or something that is none: shorter than [`SECRET_BYTES_MIN`],
-    /// longer than [`SECRET_BYTES_MAX`], or not visible ASCII.
-    pub fn read_all(name: &'static str, path: &Path) -> Result<Vec<Self>, ServeError> {
-        Self::read_with_warning(name, path).map(|(secrets, _)| secrets)
-    }
-
-    /// As [`Secret::read_all`], with a warning if a line could be either a comment or a secret.
+    /// Lines that start with `#` are comments. If there is no other line, the one that looks like a secret is used.
     pub(crate) fn read_with_warning(
         name: &'static str,
         path: &Path,
@@ -76,8 +68,8 @@ impl Secret {
             );
         }
         let secret = |line: &[u8]| check(line).map(|()| Self(String::from_utf8_lossy(line).into_owned()));
-        let secrets: Result<_, _> = lines.into_iter().map(secret).collect();
-        Ok((secrets.map_err(|detail| invalid(&detail))?, warning))
+        let secrets: Result<_, InvalidSecret> = lines.into_iter().map(secret).collect();
+        Ok((secrets.map_err(|error| invalid(&error.to_string()))?, warning))
     }
 
     /// Returns the secret's text.
@@ -99,16 +91,19 @@ impl Secret {
     }
 }
 
-fn check(secret: &[u8]) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+enum InvalidSecret {
+    #[error("the secret is too short: expected at least {SECRET_BYTES_MIN} characters on each line")]
+    TooShort,
+    #[error("the secret must be printable ASCII without spaces")]
+    NotPrintable,
+}
+
+fn check(secret: &[u8]) -> Result<(), InvalidSecret> {
     if secret.len() < SECRET_BYTES_MIN {
-        return Err(format!(
-            "the secret is too short: expected at least {SECRET_BYTES_MIN} characters on each line"
-        ));
+        return Err(InvalidSecret::TooShort);
     }
-    if !secret.iter().all(u8::is_ascii_graphic) {
-        return Err("the secret must be printable ASCII without spaces".into());
-    }
-    Ok(())
+    if secret.iter().all(u8::is_ascii_graphic) { Ok(()) } else { Err(InvalidSecret::NotPrintable) }
 }
 
 fn is_comment(line: &[u8]) -> bool {

@@ -188,8 +188,8 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         }
     }
     if let Some(listener) = ports.resp {
-        let listener = listener.owned_by(node.essential());
-        clients.tasks.spawn("clients", listener.serve(Arc::new(node.clone()), clients.stop.clone()));
+        let serving = listener.serve(Arc::new(node.clone()), node.essential().clone(), clients.stop.clone());
+        clients.tasks.spawn("clients", serving);
     }
     if let Some(sockets) = ports.sentinel {
         let sentinel_port = sentinel_emulation(&node, &options, connection_limit);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use quorate::NotReady;
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
 use quorate_commands::Users;
 
@@ -49,8 +50,8 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Readiness: whether the node serves clients.
     ///
     /// # Errors
-    /// A one-line, human-readable reason.
-    fn ready(&self) -> Result<(), String>;
+    /// The reason why it does not.
+    fn ready(&self) -> Result<(), NotReady>;
 
     /// The replicated settings by name, as `CONFIG GET *` shows them; secrets are masked.
     ///

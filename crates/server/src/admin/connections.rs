@@ -6,7 +6,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use hyper::body::Incoming;
@@ -24,11 +23,8 @@ use tokio_util::task::TaskTracker;
 
 use super::Limits;
 use super::owner::Connection;
-use crate::multi_listener::MultiListener;
+use crate::multi_listener::{ACCEPT_BACKOFF, MultiListener};
 use crate::resp::tls::TlsAcceptor;
-
-/// Accept usually fails for lack of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves the API, optionally over TLS, until `shutdown` is cancelled and in-flight requests have finished.
 pub async fn run(
@@ -59,12 +55,7 @@ pub(crate) async fn run_port(
             match acceptor {
                 None => serve(stream, connection, router, limits, shutdown).await,
                 Some(acceptor) => {
-                    let accepting = async { acceptor.accept(stream, from, acceptor.permit()?).await };
-                    let entered = tokio::select! {
-                        entered = accepting => entered,
-                        () = shutdown.cancelled() => None,
-                    };
-                    if let Some(stream) = entered {
+                    if let Some(stream) = acceptor.try_accept(stream, from, &shutdown).await {
                         serve(stream, connection, router, limits, shutdown).await;
                     }
                 }

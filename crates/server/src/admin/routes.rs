@@ -287,7 +287,7 @@ async fn livez(State(backend): State<SharedBackend>) -> Result<&'static str, Pro
         body = Problem, content_type = "application/problem+json"),
 ))]
 async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Problem> {
-    backend.ready().map(|()| "ok\n").map_err(|why| Problem::new(ProblemKind::Unavailable, why))
+    backend.ready().map(|()| "ok\n").map_err(|why| Problem::new(ProblemKind::Unavailable, why.to_string()))
 }
 
 /// Get this node's metrics in the Prometheus text format.

@@ -87,8 +87,8 @@ impl AdminBackend for Fake {
     fn live(&self) -> bool {
         !self.unhealthy
     }
-    fn ready(&self) -> Result<(), String> {
-        if self.unhealthy { Err("catching up".into()) } else { Ok(()) }
+    fn ready(&self) -> Result<(), quorate::NotReady> {
+        if self.unhealthy { Err(quorate::NotReady::Starting("catching up".into())) } else { Ok(()) }
     }
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {
         let settings = BTreeMap::from([("maxmemory".to_owned(), "0".to_owned())]);

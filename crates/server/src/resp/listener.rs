@@ -6,7 +6,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ use super::connection::{self, Stop};
 use super::tls::TlsAcceptor;
 use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
-use crate::multi_listener::{self, MultiListener};
+use crate::multi_listener::{ACCEPT_BACKOFF, MultiListener};
 
 /// How often settings are refreshed and rates sampled.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,9 +34,7 @@ const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for writing the rejection to a TLS client.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-
-const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
+pub(crate) const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
 const DRAINING: &str = "-ERR this node is draining, connect to another node\r\n";
 const PROTECTED: &str = "-DENIED Redis is running in protected mode because protected mode is enabled and no \
     password is set for the default user. In this mode connections are only accepted from the loopback interface. \
@@ -51,104 +49,34 @@ const PROTECTED: &str = "-DENIED Redis is running in protected mode because prot
 
 /// The node-local options of a listener.
 #[derive(Debug, Clone)]
-pub struct ListenerOptions {
+pub(crate) struct ListenerOptions {
     /// Whether to reject remote clients while no password is set. The cluster setting `protected-mode` must be on too.
-    pub protected_mode: bool,
-    /// The listen backlog.
-    pub backlog: i32,
-    /// The path of a Unix socket to listen on as well; a stale socket file is replaced.
-    pub unix_socket: Option<PathBuf>,
-    /// Addresses and configuration for TLS clients.
-    pub tls: Option<(Vec<SocketAddr>, Arc<Server>)>,
+    pub(crate) protected_mode: bool,
     /// How long a graceful shutdown waits for in-flight requests.
-    pub drain_max: Duration,
+    pub(crate) drain_max: Duration,
     /// The connection limit, shared with other ports.
-    pub connection_limit: ConnectionLimit,
-}
-
-impl Default for ListenerOptions {
-    fn default() -> ListenerOptions {
-        ListenerOptions {
-            protected_mode: quorate_settings::PROTECTED_MODE.default,
-            backlog: 511,
-            unix_socket: None,
-            tls: None,
-            drain_max: quorate_settings::DRAIN_MAX.default_duration(),
-            connection_limit: ConnectionLimit::default(),
-        }
-    }
+    pub(crate) connection_limit: ConnectionLimit,
 }
 
 /// Bound sockets for clients.
 #[derive(Debug)]
-pub struct Listener {
-    sockets: Vec<TcpListener>,
-    tls: Vec<TcpListener>,
-    unix: Option<UnixSocket>,
-    options: ListenerOptions,
-    critical_tasks: CriticalTasks,
+pub(crate) struct Listener {
+    pub(crate) plain: MultiListener,
+    pub(crate) tls: Option<(MultiListener, Arc<Server>)>,
+    pub(crate) unix: Option<UnixSocket>,
+    pub(crate) options: ListenerOptions,
 }
 
 impl Listener {
-    /// Binds all addresses. Must be called in a runtime.
-    ///
-    /// # Errors
-    /// An address cannot be bound; the error names it.
-    pub fn bind(addresses: &[SocketAddr], options: ListenerOptions) -> io::Result<Listener> {
-        let bind_all = |addresses: &[SocketAddr]| {
-            let bind = |address: &SocketAddr| {
-                let named = |error: io::Error| io::Error::new(error.kind(), format!("{address}: {error}"));
-                multi_listener::bind(*address, true, options.backlog).map_err(named)
-            };
-            addresses.iter().map(bind).collect::<io::Result<Vec<_>>>()
-        };
-        let sockets = bind_all(addresses)?;
-        let tls = options.tls.as_ref().map_or(Ok(Vec::new()), |(addresses, _)| bind_all(addresses))?;
-        let unix = options.unix_socket.as_deref().map(|path| {
-            let named =
-                |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-            UnixSocket::bind(path, 0, options.backlog).map_err(named)
-        });
-        let unix = unix.transpose()?;
-        Ok(Listener { sockets, tls, unix, options, critical_tasks: CriticalTasks::default() })
-    }
-
-    /// Creates a listener from bound sockets.
-    pub(crate) fn from_sockets(
-        plain: MultiListener,
-        secure: Option<(MultiListener, Arc<Server>)>,
-        unix: Option<UnixSocket>,
-        options: ListenerOptions,
-    ) -> Listener {
-        let (tls, server) = secure.map(|(sockets, server)| (sockets.into_sockets(), server)).unzip();
-        Listener {
-            sockets: plain.into_sockets(),
-            tls: tls.unwrap_or_default(),
-            unix,
-            options: ListenerOptions { tls: server.map(|server| (Vec::new(), server)), ..options },
-            critical_tasks: CriticalTasks::default(),
-        }
-    }
-
-    /// Runs the listener's loops as critical tasks: if one ends, the owner of `tasks` is notified.
-    #[must_use]
-    pub fn owned_by(self, tasks: &CriticalTasks) -> Listener {
-        Listener { critical_tasks: tasks.clone(), ..self }
-    }
-
-    /// Returns the bound plaintext addresses.
-    pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.sockets.iter().filter_map(|socket| socket.local_addr().ok()).collect()
-    }
-
-    /// Returns the bound TLS addresses.
-    pub fn tls_addresses(&self) -> Vec<SocketAddr> {
-        self.tls.iter().filter_map(|socket| socket.local_addr().ok()).collect()
-    }
-
-    /// Serves clients until `shutdown`, then waits a bounded time for in-flight requests.
-    pub async fn serve<B: Backend>(self, backend: Arc<B>, shutdown: CancellationToken) {
-        let Listener { sockets, tls, unix, options, critical_tasks: essential } = self;
+    /// Serves clients until `shutdown`, then waits a bounded time for in-flight requests. The accept loops run as
+    /// critical `tasks`.
+    pub(crate) async fn serve<B: Backend>(
+        self,
+        backend: Arc<B>,
+        tasks: CriticalTasks,
+        shutdown: CancellationToken,
+    ) {
+        let Listener { plain, tls, unix, options } = self;
         let connections = TaskTracker::new();
         let now = CancellationToken::new();
         let shared = Shared {
@@ -160,13 +88,13 @@ impl Listener {
         };
         shared.backend.front().limit_clients(shared.connection_limit.max());
         let running = TaskTracker::new();
-        let loops = essential.until(&shutdown, &running);
-        for socket in sockets {
+        let loops = tasks.until(&shutdown, &running);
+        for socket in plain.into_sockets() {
             loops.spawn("client port", accept_tcp(socket, shared.clone(), None));
         }
-        if let Some((_, server)) = options.tls {
+        if let Some((sockets, server)) = tls {
             let acceptor = TlsAcceptor::new(server, "clients");
-            for socket in tls {
+            for socket in sockets.into_sockets() {
                 loops.spawn("client TLS port", accept_tcp(socket, shared.clone(), Some(acceptor.clone())));
             }
         }

@@ -25,6 +25,6 @@ pub(crate) mod tls;
 pub(crate) mod unix;
 
 pub use self::connection::{AUTH_TIMEOUT, OUTPUT_BYTES_MAX, READ_AHEAD_BYTES_MAX};
-pub use self::listener::{Listener, ListenerOptions};
+pub(crate) use self::listener::{Listener, ListenerOptions, TOO_MANY};
 pub use self::stream::serve_stream;
 pub use self::tls::TLS_ONLY;

@@ -13,6 +13,7 @@ use quorate_tls::{FIRST_BYTE, Server, Stream, explain};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 /// Maximum concurrent handshakes. Further connections are closed.
 const HANDSHAKES_MAX: usize = 1024;
@@ -61,6 +62,16 @@ impl TlsAcceptor {
     /// Allows a handshake, unless too many are under way.
     pub(crate) fn permit(&self) -> Option<Permit> {
         Arc::clone(&self.permits).try_acquire_owned().ok().map(Permit)
+    }
+
+    /// Takes a permit and performs the handshake, unless `stop` comes first.
+    pub(crate) async fn try_accept(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        stop: &CancellationToken,
+    ) -> Option<Stream<TcpStream>> {
+        stop.run_until_cancelled(self.accept(stream, peer, self.permit()?)).await?
     }
 
     /// Performs the handshake. Returns `None` if it fails, and logs the reason.

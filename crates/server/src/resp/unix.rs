@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixListener, UnixStream};
 
+use crate::multi_listener::BACKLOG;
+
 /// A listening Unix socket.
 #[derive(Debug)]
 pub(crate) struct UnixSocket {
@@ -28,7 +30,7 @@ struct SocketFile {
 
 impl UnixSocket {
     /// Listens at `path`. A `mode` of 0 leaves the permissions to the umask, as in Redis.
-    pub(crate) fn bind(path: &Path, mode: u32, backlog: i32) -> io::Result<UnixSocket> {
+    pub(crate) fn bind(path: &Path, mode: u32) -> io::Result<UnixSocket> {
         let address = SockAddr::unix(path)?;
         remove_stale(path, &address)?;
         let socket = nonblocking_socket()?;
@@ -37,7 +39,7 @@ impl UnixSocket {
         if mode != 0 {
             fs::set_permissions(path, Permissions::from_mode(mode))?;
         }
-        socket.listen(backlog)?;
+        socket.listen(BACKLOG)?;
         Ok(UnixSocket { file, listener: UnixListener::from_std(socket.into())? })
     }
 
@@ -95,7 +97,7 @@ mod tests {
     async fn only_a_stale_socket_file_is_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("redis.sock");
-        let failure = |path: &Path| UnixSocket::bind(path, 0, 8).expect_err("the path is unusable").kind();
+        let failure = |path: &Path| UnixSocket::bind(path, 0).expect_err("the path is unusable").kind();
 
         fs::write(&path, "data").expect("a regular file");
         assert_eq!(failure(&path), ErrorKind::AlreadyExists);
@@ -103,7 +105,7 @@ mod tests {
         fs::remove_file(&path).expect("the test's file");
 
         drop(std::os::unix::net::UnixListener::bind(&path).expect("a socket that leaves its file"));
-        let socket = UnixSocket::bind(&path, 0o660, 8).expect("the stale file is replaced");
+        let socket = UnixSocket::bind(&path, 0o660).expect("the stale file is replaced");
         assert_eq!(fs::metadata(&path).expect("the file").mode() & 0o777, 0o660);
         assert_eq!(failure(&path), ErrorKind::AddrInUse);
         UnixStream::connect(&path).await.expect("the first socket still listens");
@@ -118,9 +120,9 @@ mod tests {
     async fn the_file_of_a_successor_is_not_removed() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("redis.sock");
-        let first = UnixSocket::bind(&path, 0, 8).expect("a free path");
+        let first = UnixSocket::bind(&path, 0).expect("a free path");
         fs::remove_file(&path).expect("the first file");
-        let _second = UnixSocket::bind(&path, 0, 8).expect("a free path");
+        let _second = UnixSocket::bind(&path, 0).expect("a free path");
         drop(first);
         assert!(path.exists());
     }

@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 use super::client::{Action, Client};
 use super::events::Event;
 use super::{ClientInfo, Sentinel};
+use crate::resp::AUTH_TIMEOUT;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 4 * 1024;
 /// Bytes of replies that are written before more requests are answered.
 const REPLIES_BYTES: usize = 64 * 1024;
@@ -180,7 +180,8 @@ mod tests {
 
     use super::super::SentinelOptions;
     use super::*;
-    use crate::{ConnectionLimit, Roles};
+    use crate::Roles;
+    use crate::descriptors::ConnectionLimit;
 
     #[tokio::test]
     async fn replies_are_written_before_more_are_made() {

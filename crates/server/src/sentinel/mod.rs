@@ -40,7 +40,8 @@ use self::events::Event;
 use self::view::View;
 use crate::Roles;
 use crate::descriptors::ConnectionLimit;
-use crate::multi_listener::MultiListener;
+use crate::multi_listener::{ACCEPT_BACKOFF, MultiListener};
+use crate::resp::TOO_MANY;
 use crate::resp::tls::TlsAcceptor;
 
 const CLIENTS_MAX: usize = 4096;
@@ -52,9 +53,6 @@ const LONG_REPLIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same while no client is connected.
 const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-
-const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 
 #[derive(Debug, Clone)]
 pub(crate) struct SentinelOptions {
@@ -219,7 +217,7 @@ impl<B: Backend> Sentinel<B> {
         let is_full = self.shared.clients.lock().len() >= CLIENTS_MAX;
         let Some(connection_permit) = self.connection_limit.try_acquire().filter(|_| !is_full) else {
             // The write is best effort.
-            let _written = stream.try_write(TOO_MANY);
+            let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
         let _smaller_delay = stream.set_nodelay(true);
@@ -231,15 +229,7 @@ impl<B: Backend> Sentinel<B> {
             match acceptor {
                 None => connection::serve(facade, stream, peer, stop).await,
                 Some(acceptor) => {
-                    let entering = async {
-                        let permit = acceptor.permit()?;
-                        acceptor.accept(stream, from, permit).await
-                    };
-                    let entered = tokio::select! {
-                        entered = entering => entered,
-                        () = stop.cancelled() => None,
-                    };
-                    if let Some(stream) = entered {
+                    if let Some(stream) = acceptor.try_accept(stream, from, &stop).await {
                         connection::serve(facade, stream, peer, stop).await;
                     }
                 }

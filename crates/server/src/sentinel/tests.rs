@@ -14,7 +14,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::view::tests::facts;
 use super::{Sentinel, SentinelOptions, Sockets};
-use crate::{ConnectionLimit, Roles};
+use crate::Roles;
+use crate::descriptors::ConnectionLimit;
 
 /// A Sentinel port that serves until it is dropped.
 struct TestServer {

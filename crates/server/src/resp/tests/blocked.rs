@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::session::{Backend, ClientOrigin, InMemoryBackend, Session};
+use quorate::session::{Backend, ClientOrigin, Session};
 use quorate_resp::Request;
 
 use super::{TestClient, TestServer, until};
@@ -36,7 +36,7 @@ async fn listener(served: &TestServer) -> TestClient {
 
 #[tokio::test]
 async fn a_blocked_client_gets_pushes_at_once_and_in_log_order() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut other = served.connect().await;
     for (wait, change, answer, reply) in [
         ("BLPOP q 0", "RPUSH q x", ":1\r\n", SERVED),
@@ -77,7 +77,7 @@ async fn a_blocked_client_gets_pushes_at_once_and_in_log_order() {
 
 #[tokio::test]
 async fn a_client_in_wait_or_paused_gets_pushes_too() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut other = served.connect().await;
     let mut waiting = listener(&served).await;
     waiting.send("WAIT 1 0\r\n").await;
@@ -103,9 +103,8 @@ async fn a_client_in_wait_or_paused_gets_pushes_too() {
 
 #[tokio::test]
 async fn a_blocked_client_that_does_not_read_is_disconnected() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    solo.configure(&[("client-output-buffer-limit", "pubsub 4000000 0 0")]);
-    let served = TestServer::with(solo, &["127.0.0.1:0"], super::ListenerOptions::default());
+    let served = TestServer::new().await;
+    served.backend.configure(&[("client-output-buffer-limit", "pubsub 4000000 0 0")]);
     let mut other = served.connect().await;
     let mut waiting = listener(&served).await;
     waiting.send("BLPOP q 0\r\n").await;
@@ -127,7 +126,7 @@ async fn a_blocked_client_that_does_not_read_is_disconnected() {
 
 #[tokio::test]
 async fn a_disconnect_is_noticed_behind_pipelined_input() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut other = served.connect().await;
     for bytes in [0, 60_000, 70_000, 1_000_000] {
         for wait in ["BLPOP q 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0"] {
@@ -163,7 +162,7 @@ async fn a_disconnect_is_noticed_behind_pipelined_input() {
 
 #[tokio::test]
 async fn a_killed_client_takes_its_pipeline_with_it() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut other = served.connect().await;
     for wait in ["BLPOP q 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "BZPOPMIN z 0"] {
         let mut waiting = served.connect().await;
@@ -184,7 +183,7 @@ async fn a_killed_client_takes_its_pipeline_with_it() {
 #[tokio::test]
 async fn a_blocked_client_does_not_delay_shutdown() {
     for wait in ["BLPOP q 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "SET paused x"] {
-        let served = TestServer::new();
+        let served = TestServer::new().await;
         let (solo, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
         let is_paused = wait.starts_with("SET");
         if is_paused {
@@ -194,7 +193,7 @@ async fn a_blocked_client_does_not_delay_shutdown() {
         until_blocked(&served, 1).await;
         let started = std::time::Instant::now();
         served.stop().await;
-        assert!(started.elapsed() < super::ListenerOptions::default().drain_max / 2, "{wait}");
+        assert!(started.elapsed() < quorate_settings::DRAIN_MAX.default_duration() / 2, "{wait}");
         assert_eq!(waiting.read_to_end().await, "", "{wait}: it is not answered what did not happen");
         assert_eq!(solo.with_state(|state| state.waiters.len()), 0, "{wait}");
     }
@@ -202,7 +201,7 @@ async fn a_blocked_client_does_not_delay_shutdown() {
 
 #[tokio::test]
 async fn a_client_that_was_served_as_the_stop_began_gets_its_element() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let (solo, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
     waiting.send("BLPOP q 0\r\n").await;
     until_blocked(&served, 1).await;
@@ -217,7 +216,7 @@ async fn a_client_that_was_served_as_the_stop_began_gets_its_element() {
 
 #[tokio::test]
 async fn requests_behind_a_blocked_command_run_after_it() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut other = served.connect().await;
     // RESET and QUIT wait their turn as anything else does.
     let mut waiting = served.connect().await;

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use quorate::Node;
-use quorate::session::{Admission, Backend, InMemoryBackend, Session};
+use quorate::session::{Admission, Backend, Session};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 use super::super::connection::{Stop, serve};
-use super::super::{Listener, ListenerOptions};
-use super::{TestServer, encoded, until, within};
-use crate::ConnectionLimit;
+
+use super::{TestServer, bind, encoded, options, until, within};
+use crate::ServeOptions;
+use crate::descriptors::ConnectionLimit;
+use crate::ports::Ports;
 
 #[tokio::test]
 async fn too_many_clients_are_refused() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("maxclients", "2")]);
     let (mut one, mut two) = (served.connect().await, served.connect().await);
     one.check("PING", "+PONG\r\n").await;
@@ -32,8 +33,7 @@ async fn too_many_clients_are_refused() {
 #[tokio::test]
 async fn clients_leave_descriptors_to_the_node() {
     // The limit applies regardless of `maxclients`, and before a client has sent anything.
-    let options = ListenerOptions { connection_limit: ConnectionLimit::new(2), ..ListenerOptions::default() };
-    let served = TestServer::with(Arc::default(), &["127.0.0.1:0"], options);
+    let served = TestServer::with(bind(&options(), None, 2).await);
     let (mut one, two) = (served.connect().await, served.connect().await);
     assert_eq!(served.connect().await.read_to_end().await, "-ERR max number of clients reached\r\n");
     one.check("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$1\r\n2\r\n").await;
@@ -44,7 +44,7 @@ async fn clients_leave_descriptors_to_the_node() {
 
 #[tokio::test]
 async fn a_draining_node_takes_no_new_clients() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut open = served.connect().await;
     open.check("PING", "+PONG\r\n").await;
     served.backend.set_admission(Admission::Draining);
@@ -58,7 +58,7 @@ async fn a_draining_node_takes_no_new_clients() {
 
 #[tokio::test]
 async fn limits_before_authentication_are_low_and_end_with_it() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("requirepass", "secret")]);
     let mut wire = served.connect().await;
     wire.check("GET a", "-NOAUTH Authentication required.\r\n").await;
@@ -79,7 +79,7 @@ async fn limits_before_authentication_are_low_and_end_with_it() {
 
 #[tokio::test]
 async fn an_unauthenticated_client_has_a_low_output_limit() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("requirepass", "secret")]);
     let mut wire = served.connect().await;
     wire.check("GET a", "-NOAUTH Authentication required.\r\n").await;
@@ -100,7 +100,7 @@ async fn an_unauthenticated_client_has_a_low_output_limit() {
 
 #[tokio::test]
 async fn a_request_beyond_the_limit_closes_the_connection() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("client-query-buffer-limit", "1mb"), ("proto-max-bulk-len", "2mb")]);
     let mut wire = served.connect().await;
     wire.send("*2\r\n$3\r\nGET\r\n$3000000\r\n").await;
@@ -113,7 +113,7 @@ async fn a_request_beyond_the_limit_closes_the_connection() {
 
 #[tokio::test]
 async fn a_client_that_does_not_read_holds_bounded_memory() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
     let mut wire = served.connect().await;
     wire.check(&format!("SET k {}", "v".repeat(60_000)), "+OK\r\n").await;
@@ -135,7 +135,7 @@ async fn a_client_that_does_not_read_holds_bounded_memory() {
 
 #[tokio::test]
 async fn pushes_reach_an_idle_client_after_its_replies() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.check("PING", "+PONG\r\n").await;
     let client = served.backend.front().clients.all().remove(0);
@@ -151,7 +151,7 @@ async fn pushes_reach_an_idle_client_after_its_replies() {
 
 #[tokio::test]
 async fn a_client_that_does_not_read_its_pushes_is_disconnected() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
     let mut wire = served.connect().await;
     wire.check("PING", "+PONG\r\n").await;
@@ -169,7 +169,7 @@ async fn a_client_that_does_not_read_its_pushes_is_disconnected() {
 #[tokio::test]
 async fn pushes_are_bounded_without_any_setting() {
     for waits in [false, true] {
-        let served = TestServer::new();
+        let served = TestServer::new().await;
         let mut wire = served.connect().await;
         wire.check("PING", "+PONG\r\n").await;
         let clients = &served.backend.front().clients;
@@ -195,7 +195,7 @@ async fn pushes_are_bounded_without_any_setting() {
 
 #[tokio::test]
 async fn no_output_limit_is_too_low_for_a_status() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("client-output-buffer-limit", "normal 1 1 1")]);
     let mut wire = served.connect().await;
     wire.check("PING", "+PONG\r\n").await;
@@ -205,7 +205,7 @@ async fn no_output_limit_is_too_low_for_a_status() {
 
 #[tokio::test]
 async fn idle_clients_hold_no_buffers_and_end_by_the_timeout() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.send("GET a\r\n".repeat(500)).await;
     wire.expect(&"$-1\r\n".repeat(500)).await;
@@ -223,7 +223,7 @@ async fn idle_clients_hold_no_buffers_and_end_by_the_timeout() {
 
 #[tokio::test]
 async fn the_idle_timeout_exempts_monitors_and_blocked_clients() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     served.backend.configure(&[("timeout", "1")]);
     let mut other = served.connect().await;
     let (mut monitor, mut waiting) = (served.connect().await, served.connect().await);
@@ -242,14 +242,14 @@ async fn the_idle_timeout_exempts_monitors_and_blocked_clients() {
 
 #[tokio::test]
 async fn shutdown_finishes_in_flight_requests() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let (mut idle, mut busy) = (served.connect().await, served.connect().await);
     idle.check("PING", "+PONG\r\n").await;
     busy.check("PING", "+PONG\r\n").await;
     served.backend.hold();
     busy.send("SET a 1\r\nGET a\r\n").await;
     until("the request is under way", || served.backend.rounds().1 == 1).await;
-    let address = served.addresses[0];
+    let address = served.address();
     let solo = Arc::clone(&served.backend);
     let stopping = tokio::spawn(served.stop());
     assert_eq!(idle.read_to_end().await, "");
@@ -262,8 +262,7 @@ async fn shutdown_finishes_in_flight_requests() {
 
 #[tokio::test]
 async fn shutdown_does_not_wait_forever() {
-    let options = ListenerOptions { drain_max: Duration::from_millis(100), ..ListenerOptions::default() };
-    let served = TestServer::with(Arc::new(InMemoryBackend::default()), &["127.0.0.1:0"], options);
+    let served = TestServer::with(bind(&ServeOptions { drain_ms_max: 100, ..options() }, None, 10).await);
     let mut busy = served.connect().await;
     served.backend.hold();
     busy.send("SET a 1\r\n").await;
@@ -274,18 +273,24 @@ async fn shutdown_does_not_wait_forever() {
 
 #[tokio::test]
 async fn an_address_in_use_is_named() {
-    let served = TestServer::new();
-    let address = served.addresses[0];
-    let error = Listener::bind(&[address], ListenerOptions::default()).expect_err("it is taken");
+    let served = TestServer::new().await;
+    let address = served.address();
+    let taken = ServeOptions { resp_bind: address.to_string(), ..options() };
+    let error = Ports::bind(&taken, None, &ConnectionLimit::new(1)).await.err().expect("it is taken");
     assert!(error.to_string().contains(&address.to_string()), "{error}");
     served.stop().await;
 }
 
 #[tokio::test]
 async fn several_addresses_are_served() {
-    let served =
-        TestServer::with(Arc::default(), &["127.0.0.1:0", "127.0.0.2:0"], ListenerOptions::default());
-    for address in served.addresses.clone() {
+    let several = ServeOptions { resp_bind: "127.0.0.2:0 127.0.0.3:0".into(), ..options() };
+    let mut listener = bind(&several, None, 10).await;
+    let sockets = listener.plain.into_sockets();
+    let addresses: Vec<_> = sockets.iter().map(|socket| socket.local_addr().expect("bound")).collect();
+    assert_eq!(addresses.len(), 2);
+    listener.plain = sockets.into();
+    let served = TestServer::with(listener);
+    for address in addresses {
         let stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
         super::TestClient { stream }.check("PING", "+PONG\r\n").await;
     }

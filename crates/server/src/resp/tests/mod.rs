@@ -10,40 +10,55 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::session::InMemoryBackend;
+use quorate_tls::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::{Listener, ListenerOptions};
+use super::Listener;
+use crate::ServeOptions;
+use crate::descriptors::ConnectionLimit;
+use crate::ports::Ports;
 
 /// Only a hang exceeds it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct TestServer {
     backend: Arc<InMemoryBackend>,
-    addresses: Vec<SocketAddr>,
+    address: Option<SocketAddr>,
     shutdown: CancellationToken,
     task: JoinHandle<()>,
 }
 
+/// Binds the client ports of `options` as a node does, with `connections_max` connections.
+async fn bind(options: &ServeOptions, tls: Option<&Arc<Server>>, connections_max: usize) -> Listener {
+    let ports = Ports::bind(options, tls, &ConnectionLimit::new(connections_max)).await;
+    ports.expect("free ports").resp.expect("a client port")
+}
+
+fn options() -> ServeOptions {
+    ServeOptions { resp_bind: "127.0.0.1:0".into(), admin_bind: String::new(), ..ServeOptions::default() }
+}
+
 impl TestServer {
-    fn new() -> TestServer {
-        TestServer::with(Arc::default(), &["127.0.0.1:0"], ListenerOptions::default())
+    async fn new() -> TestServer {
+        TestServer::with(bind(&options(), None, 1000).await)
     }
 
-    fn with(backend: Arc<InMemoryBackend>, addresses: &[&str], options: ListenerOptions) -> TestServer {
-        let addresses: Vec<SocketAddr> =
-            addresses.iter().map(|address| address.parse().expect("an address")).collect();
-        let listener = Listener::bind(&addresses, options).expect("a free port");
-        let addresses = listener.addresses();
-        let shutdown = CancellationToken::new();
-        let task = tokio::spawn(listener.serve(Arc::clone(&backend), shutdown.clone()));
-        TestServer { backend, addresses, shutdown, task }
+    fn with(listener: Listener) -> TestServer {
+        let (backend, shutdown) = (Arc::<InMemoryBackend>::default(), CancellationToken::new());
+        let address = listener.plain.address();
+        let task = tokio::spawn(listener.serve(Arc::clone(&backend), Default::default(), shutdown.clone()));
+        TestServer { backend, address, shutdown, task }
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.address.expect("a TCP port")
     }
 
     async fn connect(&self) -> TestClient {
-        TestClient { stream: TcpStream::connect(self.addresses[0]).await.expect("it listens") }
+        TestClient { stream: TcpStream::connect(self.address()).await.expect("it listens") }
     }
 
     async fn stop(self) {

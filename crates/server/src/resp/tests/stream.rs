@@ -1,17 +1,16 @@
 //! Tests of the byte stream: split requests, pipelines, protocol errors and disconnects.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate::session::{Backend, InMemoryBackend};
+use quorate::session::Backend;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::super::ListenerOptions;
-use super::{TestServer, encoded, until, within};
+use super::{TestServer, bind, encoded, options, until, within};
+use crate::ServeOptions;
 
 #[tokio::test]
 async fn inline_and_arrays_are_served() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.check("PING", "+PONG\r\n").await;
     wire.check("set \"a key\" 'a value'", "+OK\r\n").await;
@@ -24,7 +23,7 @@ async fn inline_and_arrays_are_served() {
 
 #[tokio::test]
 async fn a_pipeline_may_be_split_anywhere() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut pipeline = encoded(&["SET", "k", "some value"]);
     pipeline.extend(b"GET k\r\n");
     pipeline.extend(encoded(&["APPEND", "k", "!"]));
@@ -46,7 +45,7 @@ async fn a_pipeline_may_be_split_anywhere() {
 
 #[tokio::test]
 async fn a_half_closed_client_gets_its_replies() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.send("SET a 1\r\nGET a\r\nGET ").await;
     wire.stream.shutdown().await.expect("it is open");
@@ -57,7 +56,7 @@ async fn a_half_closed_client_gets_its_replies() {
 
 #[tokio::test]
 async fn quit_answers_and_closes() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.send("SET a 1\r\nQUIT\r\nSET a 2\r\n").await;
     assert_eq!(wire.read_to_end().await, "+OK\r\n+OK\r\n");
@@ -67,7 +66,7 @@ async fn quit_answers_and_closes() {
 
 #[tokio::test]
 async fn a_client_is_unregistered_before_quit_closes_it() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut other = served.connect().await;
     // Repeat, because the two connections race.
     for _ in 0..100 {
@@ -92,7 +91,7 @@ async fn a_client_is_unregistered_before_quit_closes_it() {
 
 #[tokio::test]
 async fn a_broken_stream_is_answered_and_closed() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     for (bytes, error) in [
         ("*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n", "expected '$', got 'f'"),
         ("*x\r\n", "invalid multibulk length"),
@@ -112,7 +111,7 @@ async fn a_broken_stream_is_answered_and_closed() {
 
 #[tokio::test]
 async fn replies_can_be_switched_off() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.send("CLIENT REPLY OFF\r\nPING\r\nSET a 1\r\nCLIENT REPLY ON\r\n").await;
     wire.expect("+OK\r\n").await;
@@ -123,7 +122,7 @@ async fn replies_can_be_switched_off() {
 
 #[tokio::test]
 async fn a_client_that_writes_all_before_it_reads_is_served() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut wire = served.connect().await;
     let value = "v".repeat(1000);
     wire.check(&format!("SET k {value}"), "+OK\r\n").await;
@@ -142,7 +141,7 @@ async fn a_client_that_writes_all_before_it_reads_is_served() {
 
 #[tokio::test]
 async fn requests_of_many_clients_are_kept_apart() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let mut tasks = Vec::new();
     for client in 0..20 {
         let mut wire = served.connect().await;
@@ -163,7 +162,7 @@ async fn requests_of_many_clients_are_kept_apart() {
 
 #[tokio::test]
 async fn killed_clients_are_closed_at_once() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let (mut one, mut two) = (served.connect().await, served.connect().await);
     one.check("CLIENT ID", ":1\r\n").await;
     two.check("CLIENT ID", ":2\r\n").await;
@@ -187,7 +186,7 @@ async fn killed_clients_are_closed_at_once() {
 
 #[tokio::test]
 async fn a_paused_client_waits_and_others_can_end_it() {
-    let served = TestServer::new();
+    let served = TestServer::new().await;
     let (mut one, mut two) = (served.connect().await, served.connect().await);
     let start = Instant::now();
     one.check("CLIENT PAUSE 200 WRITE", "+OK\r\n").await;
@@ -204,10 +203,10 @@ async fn a_paused_client_waits_and_others_can_end_it() {
 
 #[tokio::test]
 async fn a_unix_socket_is_served_and_removed() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let path = folder.path().join("redis.sock");
-    let options = ListenerOptions { unix_socket: Some(path.clone()), ..ListenerOptions::default() };
-    let served = TestServer::with(Arc::new(InMemoryBackend::default()), &[], options);
+    let unix = ServeOptions { resp_bind: String::new(), unixsocket: Some(path.clone()), ..options() };
+    let served = TestServer::with(bind(&unix, None, 10).await);
     let mut stream = tokio::net::UnixStream::connect(&path).await.expect("it listens");
     stream.write_all(b"PING\r\nCLIENT INFO\r\n").await.expect("it reads");
     let mut got = vec![0; 400];

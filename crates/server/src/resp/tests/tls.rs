@@ -16,7 +16,7 @@ struct TlsServer {
     address: SocketAddr,
 }
 
-fn serve(dir: &Path, ca: &Authority) -> TlsServer {
+async fn serve(dir: &Path, ca: &Authority) -> TlsServer {
     let ca_file = ca.write(dir, "ca");
     let (cert, key) = ca.issue(dir, "server", &["localhost"], Valid::Now);
     let options = ServerOptions {
@@ -26,14 +26,10 @@ fn serve(dir: &Path, ca: &Authority) -> TlsServer {
         protocols: Protocols::default(),
     };
     let server = Server::load(options).expect("good files");
-    let bind = "127.0.0.1:0".parse().expect("an address");
-    let options = ListenerOptions { tls: Some((vec![bind], server.clone())), ..ListenerOptions::default() };
-    let addresses = ["127.0.0.1:0".parse().expect("an address")];
-    let listener = Listener::bind(&addresses, options).expect("free ports");
-    let (addresses, address) = (listener.addresses(), listener.tls_addresses()[0]);
-    let (solo, shutdown) = (Arc::<InMemoryBackend>::default(), CancellationToken::new());
-    let task = tokio::spawn(listener.serve(Arc::clone(&solo), shutdown.clone()));
-    let served = TestServer { backend: solo, addresses, shutdown, task };
+    let secure = ServeOptions { tls_port: "127.0.0.1:0".into(), ..super::options() };
+    let listener = bind(&secure, Some(&server), 10).await;
+    let address = listener.tls.as_ref().and_then(|(port, _)| port.address()).expect("a TLS port");
+    let served = TestServer::with(listener);
     let client = Client::load(&ClientOptions { ca: Some(ca_file), certificate: None }).expect("good files");
     TlsServer { served, server, client, address }
 }
@@ -62,8 +58,8 @@ async fn exchange(stream: &mut Stream<TcpStream>, request: &[u8], expected: &[u8
 
 #[tokio::test]
 async fn commands_and_large_pipelines_go_through() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let secure = serve(folder.path(), &Authority::new("ours"));
+    let folder = tempfile::tempdir().expect("a directory");
+    let secure = serve(folder.path(), &Authority::new("ours")).await;
     let mut stream = secure.connect("localhost").await;
     exchange(&mut stream, b"PING\r\nSET a 1\r\n", b"+PONG\r\n+OK\r\n").await;
     // Replies far beyond what a socket and a record take at once, read only after all has been asked.
@@ -87,9 +83,9 @@ async fn commands_and_large_pipelines_go_through() {
 
 #[tokio::test]
 async fn certificates_are_renewed_while_clients_stay() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let ca = Authority::new("ours");
-    let secure = serve(folder.path(), &ca);
+    let secure = serve(folder.path(), &ca).await;
     let mut old = secure.connect("localhost").await;
     exchange(&mut old, b"PING\r\n", b"+PONG\r\n").await;
     ca.issue(folder.path(), "server", &["renewed"], Valid::Now);
@@ -105,13 +101,13 @@ async fn certificates_are_renewed_while_clients_stay() {
 
 #[tokio::test]
 async fn a_client_on_the_wrong_port_gets_an_explanation() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let secure = serve(folder.path(), &Authority::new("ours"));
+    let folder = tempfile::tempdir().expect("a directory");
+    let secure = serve(folder.path(), &Authority::new("ours")).await;
     let mut plain = TestClient { stream: TcpStream::connect(secure.address).await.expect("it listens") };
     plain.send("PING\r\n").await;
     plain.expect("-ERR this port takes connections with TLS only\r\n").await;
 
-    let stream = TcpStream::connect(secure.served.addresses[0]).await.expect("it listens");
+    let stream = TcpStream::connect(secure.served.address()).await.expect("it listens");
     let refused =
         within(secure.client.connect("localhost", stream)).await.expect_err("no TLS there").to_string();
     assert!(refused.contains("sent data that is not TLS"), "{refused}");
@@ -120,8 +116,8 @@ async fn a_client_on_the_wrong_port_gets_an_explanation() {
 
 #[tokio::test]
 async fn a_stalled_handshake_does_not_delay_shutdown() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let secure = serve(folder.path(), &Authority::new("ours"));
+    let folder = tempfile::tempdir().expect("a directory");
+    let secure = serve(folder.path(), &Authority::new("ours")).await;
     let mut silent = TcpStream::connect(secure.address).await.expect("it listens");
     // A reply on a later connection proves that the silent one was accepted.
     let mut stream = secure.connect("localhost").await;
