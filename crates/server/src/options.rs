@@ -66,7 +66,7 @@ pub struct ServeOptions {
     /// Peer addresses of live nodes to join through, tried in order; excludes `peers`.
     pub join: Vec<String>,
 
-    /// A file with the secret that all nodes share; peers without it are refused.
+    /// A file with the secret that all nodes share; peers without it are rejected.
     pub secret_file: Option<PathBuf>,
     /// A file with the password of the default user that a new cluster begins with.
     pub requirepass_file: Option<PathBuf>,
@@ -78,7 +78,7 @@ pub struct ServeOptions {
     pub admin_open: bool,
     /// Whether `/metrics` needs no token.
     pub metrics_open: bool,
-    /// Whether clients from other hosts are refused while no password is set, as in Redis.
+    /// Whether clients from other hosts are rejected while no password is set, as in Redis.
     pub protected_mode: bool,
     /// Where TLS clients connect: a port on the hosts of `resp_bind`, or `host:port`. Empty disables it.
     pub tls_port: String,

@@ -98,7 +98,7 @@ impl DataDir {
         let (log, recovered) = Log::open(Arc::clone(&disk), options.log, options.engine, options.executor)?;
         let snapshots = SnapshotStore::open(Arc::clone(&disk))?;
         let (ledger, opened) = match disk.folder().filter(|_| options.ledger) {
-            Some(folder) => Ledger::open(folder),
+            Some(dir) => Ledger::open(dir),
             None => (Ledger::off(), None),
         };
         let snapshot = snapshots.list().first().and_then(|info| info.manifest.last_log_id);

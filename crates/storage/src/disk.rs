@@ -36,9 +36,9 @@ pub trait Disk: Send + Sync + 'static {
     /// Unlinks a file.
     fn remove(&self, path: &str) -> io::Result<()>;
     /// Lists the regular files in a directory, sorted. A missing directory is empty.
-    fn list(&self, folder: &str) -> io::Result<Vec<String>>;
+    fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Fsyncs a directory's entries and the directory itself. `""` is the data directory.
-    fn sync_dir(&self, folder: &str) -> io::Result<()>;
+    fn sync_dir(&self, dir: &str) -> io::Result<()>;
     /// Takes the file's exclusive lock until the guard is dropped, or fails with [`io::ErrorKind::WouldBlock`]. Creates
     /// the file if needed, and writes `content` to it once the lock is held.
     fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>>;
@@ -107,5 +107,5 @@ pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result
 }
 
 pub(crate) fn parent_dir(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(folder, _)| folder)
+    path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }

@@ -297,8 +297,8 @@ mod tests {
 
     #[test]
     fn every_commit_is_synced_once_and_makes_no_blob() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("db");
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("db");
         let (store, found) = DurableSled::open(&path).unwrap();
         assert_eq!((found, store.syncs.load(Relaxed)), (Opened::New, 1));
         for number in 0..20_u8 {
@@ -330,8 +330,8 @@ mod tests {
 
     #[test]
     fn a_database_that_lost_its_content_is_rejected() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("db");
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("db");
         drop(DurableSled::open(&path).unwrap());
         let db = open_when_unlocked(&sled::Config::default().path(&path)).unwrap();
         db.remove(SENTINEL_KEY).unwrap();

@@ -163,8 +163,8 @@ impl Ledger {
 }
 
 /// Opens the database, rewritten first if it has grown too large.
-fn open_compact(folder: &Path) -> Result<(SledStore, Opened), Error> {
-    let (store, found) = SledStore::open(folder)?;
+fn open_compact(dir: &Path) -> Result<(SledStore, Opened), Error> {
+    let (store, found) = SledStore::open(dir)?;
     if store.read(DurableSled::file_bytes)? > DATABASE_BYTES_MAX {
         // Every key starts with an ASCII character.
         match store.rewrite(|db, copy| db.copy_to(copy, &[], &[u8::MAX])) {

@@ -84,14 +84,14 @@ impl DataDir {
     /// A file cannot be moved. Calling it again resumes the move.
     pub fn finish_quarantine(disk: &dyn Disk) -> Result<(), Error> {
         let Some(aside) = unfinished(disk) else { return Ok(()) };
-        for folder in DIRS {
-            for name in disk.list(folder).map_err(failed(folder))? {
-                let (from, to) = (format!("{folder}/{name}"), format!("{aside}/{folder}-{name}"));
+        for dir in DIRS {
+            for name in disk.list(dir).map_err(failed(dir))? {
+                let (from, to) = (format!("{dir}/{name}"), format!("{aside}/{dir}-{name}"));
                 disk.rename(&from, &to).map_err(failed(&from))?;
             }
-            disk.sync_dir(folder).map_err(failed(folder))?;
+            disk.sync_dir(dir).map_err(failed(dir))?;
             let exists = |database: &&str| disk.folder().is_some_and(|root| root.join(database).exists());
-            for database in DATABASES.into_iter().filter(|_| folder == "log").filter(exists) {
+            for database in DATABASES.into_iter().filter(|_| dir == "log").filter(exists) {
                 disk.rename(database, &format!("{aside}/{database}")).map_err(failed(database))?;
             }
         }
@@ -137,8 +137,8 @@ mod tests {
 
     #[test]
     fn a_quarantined_directory_opens_as_new() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(folder.path()).unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()).unwrap());
         assert_eq!(Identity::load(disk.as_ref()).unwrap(), None);
         let mut old = DataDir::open(disk.clone(), DataDirOptions::new(NodeId(3))).unwrap();
         old.set_cluster_id(7).unwrap();
@@ -151,7 +151,7 @@ mod tests {
 
         DataDir::quarantine(disk.as_ref(), "for the test").unwrap();
         assert_eq!(Identity::load(disk.as_ref()).unwrap(), None);
-        assert_eq!(std::fs::read_to_string(folder.path().join("aside-1/reason")).unwrap(), "for the test");
+        assert_eq!(std::fs::read_to_string(root.path().join("aside-1/reason")).unwrap(), "for the test");
         let new = DataDir::open(disk.clone(), DataDirOptions::new(NodeId(1003))).unwrap();
         assert_eq!((new.data_loss(), new.recovered.is_new, new.identity.cluster_id), (None, true, None));
         assert!(DataDir::has_quarantine(disk.as_ref()));
@@ -160,8 +160,8 @@ mod tests {
     #[test]
     fn the_log_engine_can_change_only_after_quarantine() {
         for (first, other) in [(Segments, Sled), (Sled, Segments)] {
-            let folder = tempfile::tempdir().unwrap();
-            let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(folder.path()).unwrap());
+            let root = tempfile::tempdir().unwrap();
+            let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()).unwrap());
             let open = |engine| {
                 DataDir::open(disk.clone(), DataDirOptions { engine, ..DataDirOptions::new(NodeId(3)) })
             };
@@ -175,8 +175,8 @@ mod tests {
 
     #[test]
     fn an_identity_without_its_log_must_not_vote() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(folder.path()).unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()).unwrap());
         let open = || {
             DataDir::open(disk.clone(), DataDirOptions { ledger: false, ..DataDirOptions::new(NodeId(3)) })
         };
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(second.data_loss(), None, "a log without entries is still there");
         second.log.close().unwrap();
         drop(second);
-        std::fs::remove_dir_all(folder.path().join("log")).unwrap();
+        std::fs::remove_dir_all(root.path().join("log")).unwrap();
         assert!(open().unwrap().data_loss().is_some());
     }
 }

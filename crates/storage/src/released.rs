@@ -16,8 +16,8 @@ pub(crate) mod kept;
 const VOTE: Vote = Vote { leader: LeaderId { term: 5, node: 2 }, committed: true };
 
 /// Returns all keys and values of a closed database.
-fn pairs(folder: &Path) -> Vec<(String, Vec<u8>)> {
-    let (store, _) = DurableSled::open(folder).unwrap();
+fn pairs(root: &Path) -> Vec<(String, Vec<u8>)> {
+    let (store, _) = DurableSled::open(root).unwrap();
     let mut pairs = Vec::new();
     let collect = |key: &[u8], value: &[u8]| {
         pairs.push((key.escape_ascii().to_string(), value.to_vec()));
@@ -29,9 +29,9 @@ fn pairs(folder: &Path) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn the_log_in_sled_is_that_of_the_released_version() {
-    let folder = tempfile::tempdir().unwrap();
+    let root = tempfile::tempdir().unwrap();
     let open = || {
-        let disk = Arc::new(RealDisk::new(folder.path()).unwrap());
+        let disk = Arc::new(RealDisk::new(root.path()).unwrap());
         Log::open(disk, LogOptions::default(), LogEngineKind::Sled, Executor::Inline).unwrap()
     };
     let entry = |index, bytes| Entry {
@@ -46,7 +46,7 @@ fn the_log_in_sled_is_that_of_the_released_version() {
     log.save_committed(LogId::new(4, 1, 1));
     log.purge(LogId::new(4, 1, 0), done);
     drop(log);
-    kept::check("tests/fixtures/v1/log-sled.txt", &pairs(&folder.path().join("log-sled")));
+    kept::check("tests/fixtures/v1/log-sled.txt", &pairs(&root.path().join("log-sled")));
 
     let (log, recovered) = open();
     assert_eq!((recovered.state.vote, recovered.state.committed), (Some(VOTE), Some(LogId::new(4, 1, 1))));
@@ -56,10 +56,10 @@ fn the_log_in_sled_is_that_of_the_released_version() {
 
 #[test]
 fn the_ledger_is_that_of_the_released_version() {
-    let folder = tempfile::tempdir().unwrap();
+    let root = tempfile::tempdir().unwrap();
     let identity = Identity { cluster_id: Some(7), node_id: NodeId(1002), incarnation: 3 };
     let last = LogId::new(4, 1, 9);
-    let (ledger, _) = Ledger::open(folder.path());
+    let (ledger, _) = Ledger::open(root.path());
     ledger.record_identity(&identity).unwrap();
     ledger.record_vote(VOTE).unwrap();
     ledger.checkpoint(last).unwrap();
@@ -67,9 +67,9 @@ fn the_ledger_is_that_of_the_released_version() {
     // The fixture also has the reserved prefixes, which no released node writes.
     let mut released = kept::records("tests/fixtures/v1/ledger.txt");
     released.retain(|(key, _)| !key.starts_with(['a', 'm', 's']));
-    assert_eq!(pairs(&folder.path().join("ledger")), released);
+    assert_eq!(pairs(&root.path().join("ledger")), released);
 
-    let (ledger, rebuilt) = Ledger::open(folder.path());
+    let (ledger, rebuilt) = Ledger::open(root.path());
     assert_eq!(rebuilt, None);
     assert_eq!(ledger.identity().unwrap(), Some(identity));
     assert_eq!((ledger.vote().unwrap(), ledger.position().unwrap()), (Some(VOTE), Some(last)));

@@ -220,17 +220,17 @@ mod tests {
     #[test]
     fn after_a_failed_fsync_the_data_moves_to_a_new_file() {
         let parent = tempfile::tempdir().unwrap();
-        let folder = parent.path().join("store");
-        let (store, _) = SledStore::open(&folder).unwrap();
+        let root = parent.path().join("store");
+        let (store, _) = SledStore::open(&root).unwrap();
         store.commit(set(b"before")).unwrap();
         // Kept open, so that its inode number is not used again.
-        let failed = fs::File::open(folder.join("db")).unwrap();
+        let failed = fs::File::open(root.join("db")).unwrap();
         store.db.write().as_mut().unwrap().fail_syncs();
         assert!(store.commit(set(b"failed")).is_err());
         store.commit(set(b"after")).unwrap();
-        assert_ne!(fs::metadata(folder.join("db")).unwrap().ino(), failed.metadata().unwrap().ino());
+        assert_ne!(fs::metadata(root.join("db")).unwrap().ino(), failed.metadata().unwrap().ino());
         drop(store);
-        let (store, found) = SledStore::open(&folder).unwrap();
+        let (store, found) = SledStore::open(&root).unwrap();
         assert_eq!((found, has(&store, b"before"), has(&store, b"after")), (Opened::Existing, true, true));
     }
 

@@ -158,9 +158,9 @@ impl Disk for ReadOnlyDisk {
         RealDisk::open_read_only(&self.0.join(path))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         // The directory exists, so this creates nothing.
-        RealDisk::new(&self.0)?.list(folder)
+        RealDisk::new(&self.0)?.list(dir)
     }
 
     fn create(&self, _path: &str) -> io::Result<Arc<dyn File>> {
@@ -175,7 +175,7 @@ impl Disk for ReadOnlyDisk {
         read_only()
     }
 
-    fn sync_dir(&self, _folder: &str) -> io::Result<()> {
+    fn sync_dir(&self, _dir: &str) -> io::Result<()> {
         read_only()
     }
 

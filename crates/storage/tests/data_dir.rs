@@ -14,8 +14,8 @@ fn options() -> DataDirOptions {
     DataDirOptions { log: small(), ..DataDirOptions::new(NodeId(7)) }
 }
 
-fn open(folder: &Path) -> Result<DataDir, Error> {
-    DataDir::open(Arc::new(RealDisk::new(folder).unwrap()), options())
+fn open(root: &Path) -> Result<DataDir, Error> {
+    DataDir::open(Arc::new(RealDisk::new(root).unwrap()), options())
 }
 
 fn copy_dir(from: &Path, to: &Path) {
@@ -33,25 +33,25 @@ fn copy_dir(from: &Path, to: &Path) {
 
 /// A directory with a vote, entries and a checkpoint.
 fn used_dir() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = open(folder.path()).unwrap();
+    let root = tempfile::tempdir().unwrap();
+    let dir = open(root.path()).unwrap();
     assert_eq!((dir.verdict.clone(), dir.recovered.is_new), (LedgerCheck::Consistent, true));
     append(&dir.log, entries(1, 0..20)).unwrap();
     save_vote(&dir.log, vote(2)).unwrap();
     dir.ledger.record_vote(vote(2)).unwrap();
     dir.ledger.checkpoint(id(1, 10)).unwrap();
-    folder
+    root
 }
 
 #[test]
 fn only_one_process_has_it_open() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = open(folder.path()).unwrap();
-    let error = open(folder.path()).unwrap_err();
+    let root = tempfile::tempdir().unwrap();
+    let dir = open(root.path()).unwrap();
+    let error = open(root.path()).unwrap_err();
     assert!(matches!(error, Error::Locked { holder: Some(pid) } if pid == std::process::id()), "{error}");
     assert!(error.to_string().contains(&std::process::id().to_string()));
     drop(dir);
-    open(folder.path()).unwrap();
+    open(root.path()).unwrap();
     let disk = SimDisk::new(1);
     let sim =
         || DataDir::open(Arc::new(disk.clone()), DataDirOptions { executor: Executor::Inline, ..options() });
@@ -160,8 +160,8 @@ fn a_power_cut_during_quarantine_is_recoverable() {
 
 #[test]
 fn an_unchanged_directory_is_fine() {
-    let folder = used_dir();
-    let dir = open(folder.path()).unwrap();
+    let root = used_dir();
+    let dir = open(root.path()).unwrap();
     assert_eq!(dir.verdict, LedgerCheck::Consistent);
     assert_eq!(dir.identity.incarnation, 2);
     assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)));
@@ -170,24 +170,24 @@ fn an_unchanged_directory_is_fine() {
 
 #[test]
 fn a_rolled_back_log_must_not_vote() {
-    let folder = used_dir();
+    let root = used_dir();
     let older = tempfile::tempdir().unwrap();
-    copy_dir(&folder.path().join("log"), older.path());
-    let dir = open(folder.path()).unwrap();
+    copy_dir(&root.path().join("log"), older.path());
+    let dir = open(root.path()).unwrap();
     save_vote(&dir.log, vote(3)).unwrap();
     dir.ledger.record_vote(vote(3)).unwrap();
     drop(dir);
     // Restore the log directory from a backup.
-    fs::remove_dir_all(folder.path().join("log")).unwrap();
-    copy_dir(older.path(), &folder.path().join("log"));
-    let dir = open(folder.path()).unwrap();
+    fs::remove_dir_all(root.path().join("log")).unwrap();
+    copy_dir(older.path(), &root.path().join("log"));
+    let dir = open(root.path()).unwrap();
     let LedgerCheck::LogRolledBack { ledger, log } = &dir.verdict else { panic!("{:?}", dir.verdict) };
     assert_eq!((ledger.0, log.0), (Some(vote(3)), Some(vote(2))));
     drop(dir);
     // The log is gone altogether.
-    let folder = used_dir();
-    fs::remove_dir_all(folder.path().join("log")).unwrap();
-    let dir = open(folder.path()).unwrap();
+    let root = used_dir();
+    fs::remove_dir_all(root.path().join("log")).unwrap();
+    let dir = open(root.path()).unwrap();
     let log = (None, None);
     assert_eq!(dir.verdict, LedgerCheck::LogRolledBack { ledger: (Some(vote(2)), Some(id(1, 10))), log });
     assert!(dir.recovered.is_new);
@@ -196,39 +196,39 @@ fn a_rolled_back_log_must_not_vote() {
 /// A snapshot from the leader goes further than the log, which is purged a moment later.
 #[test]
 fn a_position_covered_only_by_the_snapshot_is_not_a_rollback() {
-    let folder = used_dir();
-    let dir = open(folder.path()).unwrap();
+    let root = used_dir();
+    let dir = open(root.path()).unwrap();
     dir.snapshots.create().unwrap().finish(Some(id(2, 500)), Bytes::new(), 1).unwrap();
     dir.ledger.checkpoint(id(2, 500)).unwrap();
     drop(dir);
-    let dir = open(folder.path()).unwrap();
+    let dir = open(root.path()).unwrap();
     assert_eq!((dir.recovered.state.last, dir.verdict.clone()), (Some(id(1, 19)), LedgerCheck::Consistent));
     dir.ledger.checkpoint(id(2, 501)).unwrap();
     drop(dir);
-    assert!(matches!(open(folder.path()).unwrap().verdict, LedgerCheck::LogRolledBack { .. }));
+    assert!(matches!(open(root.path()).unwrap().verdict, LedgerCheck::LogRolledBack { .. }));
 }
 
 #[test]
 fn a_rolled_back_identity_reuses_no_incarnation() {
-    let folder = used_dir();
-    let identity = fs::read(folder.path().join("identity")).unwrap();
+    let root = used_dir();
+    let identity = fs::read(root.path().join("identity")).unwrap();
     for _ in 0..3 {
-        drop(open(folder.path()).unwrap());
+        drop(open(root.path()).unwrap());
     }
-    fs::write(folder.path().join("identity"), identity).unwrap();
-    assert_eq!(open(folder.path()).unwrap().identity.incarnation, 5);
+    fs::write(root.path().join("identity"), identity).unwrap();
+    assert_eq!(open(root.path()).unwrap().identity.incarnation, 5);
 }
 
 #[test]
 fn a_lost_or_corrupt_ledger_is_recreated() {
-    let folder = used_dir();
-    fs::remove_dir_all(folder.path().join("ledger")).unwrap();
-    let dir = open(folder.path()).unwrap();
+    let root = used_dir();
+    fs::remove_dir_all(root.path().join("ledger")).unwrap();
+    let dir = open(root.path()).unwrap();
     assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "{:?}", dir.verdict);
     drop(dir);
-    assert_eq!(open(folder.path()).unwrap().verdict, LedgerCheck::Consistent);
+    assert_eq!(open(root.path()).unwrap().verdict, LedgerCheck::Consistent);
     for damage in [0, 1, 2] {
-        let db = folder.path().join("ledger").join("db");
+        let db = root.path().join("ledger").join("db");
         match damage {
             0 => fs::write(&db, b"").unwrap(),
             1 => fs::write(&db, vec![0xaa; 1 << 20]).unwrap(),
@@ -238,25 +238,25 @@ fn a_lost_or_corrupt_ledger_is_recreated() {
                 fs::write(&db, bytes).unwrap();
             }
         }
-        let dir = open(folder.path()).unwrap();
+        let dir = open(root.path()).unwrap();
         assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "damage {damage}: {:?}", dir.verdict);
         dir.ledger.record_vote(vote(2)).unwrap();
         drop(dir);
-        let dir = open(folder.path()).unwrap();
+        let dir = open(root.path()).unwrap();
         assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)), "damage {damage}");
     }
 }
 
 #[test]
 fn a_purged_log_without_its_snapshot_is_noticed() {
-    let folder = used_dir();
-    let dir = open(folder.path()).unwrap();
+    let root = used_dir();
+    let dir = open(root.path()).unwrap();
     let writer = dir.snapshots.create().unwrap();
     let info = writer.finish(Some(id(1, 12)), Bytes::new(), 1).unwrap();
     purge(&dir.log, id(1, 12)).unwrap();
     drop(dir);
-    assert_eq!(open(folder.path()).unwrap().verdict, LedgerCheck::Consistent);
-    fs::remove_file(folder.path().join(format!("snapshots/{}.snap", info.id))).unwrap();
-    let verdict = open(folder.path()).unwrap().verdict;
+    assert_eq!(open(root.path()).unwrap().verdict, LedgerCheck::Consistent);
+    fs::remove_file(root.path().join(format!("snapshots/{}.snap", info.id))).unwrap();
+    let verdict = open(root.path()).unwrap().verdict;
     assert_eq!(verdict, LedgerCheck::SnapshotLost { purged: id(1, 12), snapshot: None });
 }

@@ -12,16 +12,14 @@ struct Volume(tempfile::TempDir);
 
 impl Volume {
     fn mount() -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"])
-            .arg(folder.path())
-            .output();
+        let root = tempfile::tempdir().unwrap();
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(root.path()).output();
         if !mounted.is_ok_and(|output| output.status.success()) {
             println!("skipped: a small volume can be mounted by root only");
             return None;
         }
-        Some(Self(folder))
+        Some(Self(root))
     }
 
     fn disk(&self) -> RealDisk {

@@ -202,9 +202,9 @@ fn segments_on_a_real_disk() {
     for (executor, recent_bytes_max) in
         [(Executor::Thread, 0), (Executor::Thread, 1 << 20), (Executor::Inline, 0)]
     {
-        let folder = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         check_conformance(&Subject {
-            disk: Arc::new(RealDisk::new(folder.path().join("node")).unwrap()),
+            disk: Arc::new(RealDisk::new(root.path().join("node")).unwrap()),
             engine: LogEngineKind::Segments,
             executor,
             options: LogOptions { recent_bytes_max, ..small() },
@@ -215,9 +215,9 @@ fn segments_on_a_real_disk() {
 #[test]
 fn sled_on_a_real_disk() {
     for (executor, recent_bytes_max) in [(Executor::Thread, 0), (Executor::Inline, 1 << 20)] {
-        let folder = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         check_conformance(&Subject {
-            disk: Arc::new(RealDisk::new(folder.path().join("node")).unwrap()),
+            disk: Arc::new(RealDisk::new(root.path().join("node")).unwrap()),
             engine: LogEngineKind::Sled,
             executor,
             options: LogOptions { recent_bytes_max, ..small() },

@@ -477,8 +477,8 @@ fn random_bytes_never_panic() {
 /// Readers run while segments are purged and recycled under them: they get what is there, or nothing, never junk.
 #[test]
 fn reading_while_segments_are_recycled() {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = Arc::new(RealDisk::new(folder.path()).unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let disk = Arc::new(RealDisk::new(root.path()).unwrap());
     let options = LogOptions { recent_bytes_max: 0, ..small() };
     let (log, _) = Log::open(disk, options, LogEngineKind::Segments, Executor::Thread).unwrap();
     let reader = {
@@ -502,7 +502,7 @@ fn reading_while_segments_are_recycled() {
         }
     }
     assert!(reader.join().unwrap() > 0);
-    let used = std::fs::read_dir(folder.path().join("log")).unwrap().count();
+    let used = std::fs::read_dir(root.path().join("log")).unwrap().count();
     assert!(used < 12, "{used} files are left of a log that was purged");
 }
 

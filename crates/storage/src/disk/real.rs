@@ -87,8 +87,8 @@ fn make_dir_with_mode(dir: &Path, mode: u32) -> io::Result<()> {
 impl Disk for RealDisk {
     fn create(&self, path: &str) -> io::Result<Arc<dyn File>> {
         let path = self.path(path);
-        if let Some(folder) = path.parent() {
-            make_dir(folder)?;
+        if let Some(dir) = path.parent() {
+            make_dir(dir)?;
         }
         let file = private::file_options().read(true).write(true).create(true).truncate(true).open(path)?;
         Ok(Arc::new(RealFile::from(file)))
@@ -107,8 +107,8 @@ impl Disk for RealDisk {
         fs::remove_file(self.path(path))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let entries = match fs::read_dir(self.path(folder)) {
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        let entries = match fs::read_dir(self.path(dir)) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(error) => return Err(error),
@@ -127,10 +127,10 @@ impl Disk for RealDisk {
         Ok(names)
     }
 
-    fn sync_dir(&self, folder: &str) -> io::Result<()> {
-        let folder = self.path(folder);
-        make_dir(&folder)?;
-        fs::File::open(folder)?.sync_all()
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        let dir = self.path(dir);
+        make_dir(&dir)?;
+        fs::File::open(dir)?.sync_all()
     }
 
     fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {

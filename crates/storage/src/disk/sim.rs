@@ -95,9 +95,9 @@ impl NameChange {
         }
     }
 
-    fn is_in(&self, folder: &str) -> bool {
+    fn is_in(&self, dir: &str) -> bool {
         let (Self::Set(path, _) | Self::Rename(path, _) | Self::Remove(path)) = self;
-        super::parent_dir(path) == folder
+        super::parent_dir(path) == dir
     }
 }
 
@@ -418,14 +418,14 @@ impl Disk for SimDisk {
         inner.change_name(NameChange::Remove(path.to_owned()))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let inner = self.inner.lock();
         inner.check_power()?;
-        let here = inner.names.keys().filter(|path| super::parent_dir(path) == folder);
+        let here = inner.names.keys().filter(|path| super::parent_dir(path) == dir);
         Ok(here.map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect())
     }
 
-    fn sync_dir(&self, folder: &str) -> io::Result<()> {
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut inner = self.inner.lock();
         inner.check_fault(Operation::Name)?;
         if inner.count_change() {
@@ -433,7 +433,7 @@ impl Disk for SimDisk {
         }
         let changes = std::mem::take(&mut inner.name_changes);
         for change in changes {
-            if change.is_in(folder) {
+            if change.is_in(dir) {
                 change.apply(&mut inner.durable_names);
             } else {
                 inner.name_changes.push(change);

@@ -72,18 +72,18 @@ pub(crate) fn open(
 ) -> Result<(Box<dyn LogEngine>, Recovery), Error> {
     match kind {
         LogEngineKind::Segments => {
-            if disk.folder().is_some_and(|folder| folder.join(sled_engine::DIR).exists()) {
+            if disk.folder().is_some_and(|dir| dir.join(sled_engine::DIR).exists()) {
                 return Err(Error::OtherEngine { folder: sled_engine::DIR });
             }
             let (engine, recovery) = Segments::open(disk, options, executor)?;
             Ok((Box::new(engine), recovery))
         }
         LogEngineKind::Sled => {
-            let folder = disk.folder().ok_or(Error::Unsupported("the sled engine on a simulated disk"))?;
+            let dir = disk.folder().ok_or(Error::Unsupported("the sled engine on a simulated disk"))?;
             if segments::exist(disk.as_ref())? {
                 return Err(Error::OtherEngine { folder: segments::DIR });
             }
-            let (engine, recovery) = SledEngine::open(disk, folder)?;
+            let (engine, recovery) = SledEngine::open(disk, dir)?;
             Ok((Box::new(engine), recovery))
         }
     }

@@ -123,11 +123,11 @@ impl<D: Disk> Disk for Faulty<D> {
     fn remove(&self, path: &str) -> io::Result<()> {
         self.disk.remove(path)
     }
-    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        self.disk.list(folder)
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.disk.list(dir)
     }
-    fn sync_dir(&self, folder: &str) -> io::Result<()> {
-        self.disk.sync_dir(folder)
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        self.disk.sync_dir(dir)
     }
     fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
         self.disk.lock(path, content)

@@ -203,8 +203,8 @@ async fn a_paused_client_waits_and_others_can_end_it() {
 
 #[tokio::test]
 async fn a_unix_socket_is_served_and_removed() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let path = folder.path().join("redis.sock");
+    let root = tempfile::tempdir().expect("a directory");
+    let path = root.path().join("redis.sock");
     let unix = ServeOptions { resp_bind: String::new(), unixsocket: Some(path.clone()), ..options() };
     let served = TestServer::with(bind(&unix, None, 10).await);
     let mut stream = tokio::net::UnixStream::connect(&path).await.expect("it listens");

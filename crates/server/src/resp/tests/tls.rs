@@ -58,8 +58,8 @@ async fn exchange(stream: &mut Stream<TcpStream>, request: &[u8], expected: &[u8
 
 #[tokio::test]
 async fn commands_and_large_pipelines_go_through() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let secure = serve(folder.path(), &Authority::new("ours")).await;
+    let root = tempfile::tempdir().expect("a directory");
+    let secure = serve(root.path(), &Authority::new("ours")).await;
     let mut stream = secure.connect("localhost").await;
     exchange(&mut stream, b"PING\r\nSET a 1\r\n", b"+PONG\r\n+OK\r\n").await;
     // Replies far beyond what a socket and a record take at once, read only after all has been asked.
@@ -83,12 +83,12 @@ async fn commands_and_large_pipelines_go_through() {
 
 #[tokio::test]
 async fn certificates_are_renewed_while_clients_stay() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let root = tempfile::tempdir().expect("a directory");
     let ca = Authority::new("ours");
-    let secure = serve(folder.path(), &ca).await;
+    let secure = serve(root.path(), &ca).await;
     let mut old = secure.connect("localhost").await;
     exchange(&mut old, b"PING\r\n", b"+PONG\r\n").await;
-    ca.issue(folder.path(), "server", &["renewed"], Valid::Now);
+    ca.issue(root.path(), "server", &["renewed"], Valid::Now);
     secure.server.reload().expect("good files");
     exchange(&mut old, b"PING\r\n", b"+PONG\r\n").await;
     let mut new = secure.connect("renewed").await;
@@ -101,8 +101,8 @@ async fn certificates_are_renewed_while_clients_stay() {
 
 #[tokio::test]
 async fn a_client_on_the_wrong_port_gets_an_explanation() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let secure = serve(folder.path(), &Authority::new("ours")).await;
+    let root = tempfile::tempdir().expect("a directory");
+    let secure = serve(root.path(), &Authority::new("ours")).await;
     let mut plain = TestClient { stream: TcpStream::connect(secure.address).await.expect("it listens") };
     plain.send("PING\r\n").await;
     plain.expect("-ERR this port takes connections with TLS only\r\n").await;
@@ -116,8 +116,8 @@ async fn a_client_on_the_wrong_port_gets_an_explanation() {
 
 #[tokio::test]
 async fn a_stalled_handshake_does_not_delay_shutdown() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let secure = serve(folder.path(), &Authority::new("ours")).await;
+    let root = tempfile::tempdir().expect("a directory");
+    let secure = serve(root.path(), &Authority::new("ours")).await;
     let mut silent = TcpStream::connect(secure.address).await.expect("it listens");
     // A reply on a later connection proves that the silent one was accepted.
     let mut stream = secure.connect("localhost").await;
