@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Shared by the scripts of this directory. Sets `compat` to this directory and `root` to the repository.
 compat=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck disable=SC2034 # the scripts use it
 root=$(cd "$compat/../.." && pwd)
 
 # describe CHECKOUT TARGET: writes rustdoc's JSON for the library and the crates that it exposes to TARGET/doc.

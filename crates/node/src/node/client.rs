@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use quorate_resp::{Request, Value};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 pub use self::transaction::Watch;
 use crate::node::Node;
@@ -94,16 +94,17 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&self, args: &[A]) -> Result<Value, ClientError> {
-        let request = Request::from_args(args.iter().map(AsRef::as_ref));
+        let request = Request::from_args(args);
+        execute_one(&mut *self.lock_session().await, request).await
+    }
+
+    /// Locks the session, and opens a new one if there is none.
+    async fn lock_session(&self) -> MutexGuard<'_, Option<Session<Node>>> {
         let mut session = self.session.lock().await;
         if session.is_none() {
             *session = Some(self.open().await);
         }
-        match round_trip(&mut session, VecDeque::from([request])).await?.pop() {
-            Some(Value::Error(text)) => Err(ClientError::reply(&text)),
-            Some(value) => Ok(value),
-            None => Err(ClientError::Unknown),
-        }
+        session
     }
 
     async fn open(&self) -> Session<Node> {
@@ -201,6 +202,14 @@ impl Client {
             Value::Integer(removed) => Ok(removed > 0),
             _ => Err(ClientError::Type("an integer")),
         }
+    }
+}
+
+async fn execute_one(slot: &mut Option<Session<Node>>, request: Request) -> Result<Value, ClientError> {
+    match round_trip(slot, VecDeque::from([request])).await?.pop() {
+        Some(Value::Error(text)) => Err(ClientError::reply(&text)),
+        Some(value) => Ok(value),
+        None => Err(ClientError::Unknown),
     }
 }
 

@@ -12,7 +12,7 @@ use super::backend::{Backend, ReadMode};
 use super::context::ServerContext;
 use super::pause::PauseScope;
 use super::registry::{Class, ConnectedClient, cluster_wide_id};
-use super::{Flow, Session, remote_clients};
+use super::{Flow, Session, remote_clients, signed};
 
 const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
@@ -200,7 +200,7 @@ pub(super) fn kill_for_peer(front: &ServerContext, args: Args<'_>) -> i64 {
     let Ok(filter) = kill_filter(args) else { return 0 };
     let killed = filter.matching(front);
     killed.iter().for_each(|client| client.kill());
-    i64::try_from(killed.len()).unwrap_or(i64::MAX)
+    signed(killed.len())
 }
 
 impl ServerContext {

@@ -17,7 +17,7 @@ use quorate_resp::Protocol;
 use super::acl_log::Context;
 use super::backend::{Admission, Backend};
 use super::diagnosis::MEMORY_DOCTOR;
-use super::{Flow, ReplyMode, Session};
+use super::{Flow, ReplyMode, Session, signed};
 
 /// How long a login waits for a starting node, and how often it polls.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ impl<B: Backend> Session<B> {
             Kind::Discard => self.discard_on_request()?,
             Kind::Unwatch => self.unwatch()?,
             Kind::ClientReply => self.client_reply(args)?,
-            Kind::ClientId => self.reply.integer(i64::try_from(self.client.id).unwrap_or(i64::MAX)),
+            Kind::ClientId => self.reply.integer(signed(self.client.id)),
             Kind::ClientGetname => self.client_getname(),
             Kind::ClientSetname => self.client_setname(args)?,
             Kind::ClientSetinfo => self.client_setinfo(args)?,
@@ -294,7 +294,7 @@ impl<B: Backend> Session<B> {
         let facts = self.backend.facts();
         let role = if facts.shown_master().is_some() { "replica" } else { "master" };
         let version = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
-        let id = i64::try_from(self.client.id).unwrap_or(i64::MAX);
+        let id = signed(self.client.id);
         let (redis_version, mode) = (self.redis_version(), self.backend.front().redis_mode());
         let reply = &mut self.reply;
         reply.map(7);

@@ -7,9 +7,8 @@ use std::time::Duration;
 use quorate_commands::{Args, Error, State};
 use quorate_keyspace::{Entry, Millis, Seed, StreamId, Value};
 
-use super::Session;
 use super::backend::Backend;
-use crate::requests::group::Failure;
+use super::{Session, read_error};
 
 const NOT_ALLOWED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", \
                            you can run it from a local connection, otherwise you need to set this option in the \
@@ -69,11 +68,8 @@ impl<B: Backend> Session<B> {
 
     /// Runs a function on the state and the cluster time, with the consistency of a read.
     async fn read_state<R>(&self, f: impl FnOnce(&State, Millis) -> R) -> Result<R, Error> {
-        match self.backend.barrier(self.read_mode).await {
-            Ok(now) => Ok(self.backend.with_state(|state| f(state, now.max(state.clock)))),
-            Err(Failure::Refused(text)) => Err(Error::text(text)),
-            Err(Failure::Unknown) => Err(Error::text("CLUSTERDOWN The cluster is down")),
-        }
+        let now = self.backend.barrier(self.read_mode).await.map_err(read_error)?;
+        Ok(self.backend.with_state(|state| f(state, now.max(state.clock))))
     }
 
     async fn debug_object(&mut self, args: Args<'_>) -> Result<(), Error> {

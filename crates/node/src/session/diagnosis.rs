@@ -9,7 +9,7 @@ use quorate_resp::Reply;
 
 use super::backend::Backend;
 use super::stats::CommandStats;
-use super::{Session, latency, process};
+use super::{Session, latency, process, signed};
 
 pub(super) const MEMORY_DOCTOR: &str =
     "Sam, I have no memory problems to report. See INFO memory for details.\n";
@@ -162,7 +162,7 @@ fn write_histogram(stats: &CommandStats, reply: &mut Reply) {
     let steps: Vec<_> = histogram.iter().enumerate().filter(|(_, count)| **count > 0).collect();
     reply.map(2);
     reply.bulk(b"calls");
-    reply.integer(signed(histogram.iter().sum()));
+    reply.integer(signed(histogram.iter().sum::<u64>()));
     reply.bulk(b"histogram_usec");
     reply.map(steps.len());
     let mut total = 0;
@@ -171,8 +171,4 @@ fn write_histogram(stats: &CommandStats, reply: &mut Reply) {
         reply.integer((2 << i) - 1);
         reply.integer(signed(total));
     }
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -51,7 +51,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use bytes::Bytes;
-use quorate_commands::{Command, User, Users};
+use quorate_commands::{Command, Error, User, Users};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::{Limits, Protocol, Reply};
 
@@ -81,7 +81,7 @@ pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, St
 use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
 use crate::host::process;
 use crate::membership::level::LEVEL;
-use crate::requests::group::{Slot, Style};
+use crate::requests::group::{Failure, Slot, Style};
 
 /// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
 /// version reports that one.
@@ -354,4 +354,17 @@ impl<B: Backend> Session<B> {
         self.db = db;
         self.client.db.store(db.as_u8(), Relaxed);
     }
+}
+
+/// Returns the error reply of a session command that could not obtain a read index.
+fn read_error(failure: Failure) -> Error {
+    match failure {
+        Failure::Refused(text) => Error::text(text),
+        Failure::Unknown => Error::text("CLUSTERDOWN The cluster is down"),
+    }
+}
+
+/// Converts an unsigned number to a RESP integer, saturating.
+fn signed(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
 }

@@ -7,12 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::{Args, Error};
 
-use super::Session;
 use super::backend::{Backend, ReadMode};
 use super::replica_feed::{SyncRequest, feed};
+use super::{Session, read_error};
 use crate::clients::audit;
 use crate::clients::replicas::{RdbParts, Replica};
-use crate::requests::group::Failure;
 
 /// The longest address that a replica may announce.
 const HOST_BYTES_MAX: usize = 255;
@@ -92,11 +91,7 @@ impl<B: Backend> Session<B> {
         if self.client.replica.get().is_some() {
             return Err(Error::text("ERR This connection is already a replica"));
         }
-        match self.backend.barrier(ReadMode::Index).await {
-            Ok(_) => {}
-            Err(Failure::Refused(text)) => return Err(Error::text(text)),
-            Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
-        }
+        self.backend.barrier(ReadMode::Index).await.map_err(read_error)?;
         audit::accepted(&self.client, if position.is_some() { "PSYNC" } else { "SYNC" });
         let host = self.handshake.host.clone().unwrap_or_else(|| {
             let (host, _) = super::server::host_and_port(&self.client.origin.addr);

@@ -19,10 +19,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use quorate_commands::Message;
 use quorate_commands::rdb::{self, FieldExpiries};
 use quorate_keyspace::{DbIndex, Entry, Millis};
+use quorate_resp::encode_request;
 use tokio::time::{Instant, timeout};
 
 use crate::clients::replicas::changes::Changed;
@@ -69,7 +70,7 @@ pub(crate) async fn feed<B: Backend>(
     };
     let front = backend.front();
     front.replicas.streams.attach(&stream, &client, &replica);
-    let (out, in_transaction) = (Vec::new(), false);
+    let (out, in_transaction) = (BytesMut::new(), false);
     let mut feed = Feed {
         backend: Arc::clone(&backend),
         client,
@@ -111,7 +112,7 @@ struct Feed<B> {
     client: Arc<ConnectedClient>,
     replica: Arc<Replica>,
     stream: Stream,
-    out: Vec<u8>,
+    out: BytesMut,
     /// A `MULTI` has been sent without its `EXEC`.
     in_transaction: bool,
     /// The resync is complete, so output belongs to the replication stream.
@@ -238,12 +239,12 @@ impl<B: Backend> Feed<B> {
     /// Sends the state as an RDB file.
     async fn send_rdb(&mut self, source: &RdbSource, request: SyncRequest) -> Result<(), Disconnected> {
         if request.is_psync {
-            self.out.extend(format!("+FULLRESYNC {} 0\r\n", self.stream.id).as_bytes());
+            self.out.extend_from_slice(format!("+FULLRESYNC {} 0\r\n", self.stream.id).as_bytes());
         }
         let expiries = if request.rdb_only { FieldExpiries::Kept } else { self.expiries() };
         let mark = if request.supports_eof_mark { random_id() } else { String::new() };
         if request.supports_eof_mark {
-            self.out.extend(format!("$EOF:{mark}\r\n").as_bytes());
+            self.out.extend_from_slice(format!("$EOF:{mark}\r\n").as_bytes());
         } else {
             // Encode the file twice, the first time only to learn its length.
             let (mut copier, mut bytes) = (RdbEncoder::new(source, request.parts, expiries), 0);
@@ -254,13 +255,12 @@ impl<B: Backend> Feed<B> {
                     return Err(Disconnected);
                 }
             }
-            self.out.extend(format!("${bytes}\r\n").as_bytes());
+            self.out.extend_from_slice(format!("${bytes}\r\n").as_bytes());
         }
         self.flush().await?;
         let mut copier = RdbEncoder::new(source, request.parts, expiries);
         while let Some(piece) = copier.next_chunk() {
-            self.out = piece;
-            self.flush().await?;
+            self.send(piece.into()).await?;
         }
         self.out.extend_from_slice(mark.as_bytes());
         self.flush().await
@@ -371,12 +371,7 @@ impl<B: Backend> Feed<B> {
     }
 
     fn command(&mut self, args: &[&[u8]]) {
-        self.out.extend(format!("*{}\r\n", args.len()).as_bytes());
-        for arg in args {
-            self.out.extend(format!("${}\r\n", arg.len()).as_bytes());
-            self.out.extend_from_slice(arg);
-            self.out.extend_from_slice(b"\r\n");
-        }
+        encode_request(args, &mut self.out);
     }
 
     /// Queues the buffered output for the replica, once the window allows.
@@ -387,7 +382,7 @@ impl<B: Backend> Feed<B> {
 
     /// Takes the buffered output, and appends it to the backlog if it is part of the stream.
     fn take_output(&mut self) -> Bytes {
-        let bytes = Bytes::from(std::mem::take(&mut self.out));
+        let bytes = std::mem::take(&mut self.out).freeze();
         if self.is_streaming && !bytes.is_empty() {
             self.stream.push(&bytes, self.backend.front().tunables().replica_backlog_bytes);
             self.replica.set_produced_bytes(self.stream.produced_bytes());
@@ -418,7 +413,6 @@ impl<B: Backend> Feed<B> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::BytesMut;
     use quorate_keyspace::Changes;
     use quorate_resp::{Decoder, Limits, Request};
 
@@ -467,7 +461,7 @@ mod tests {
             client: client.handle(),
             replica: Arc::new(Replica::new("a".to_owned(), 1)),
             stream,
-            out: Vec::new(),
+            out: BytesMut::new(),
             in_transaction: false,
             is_streaming: true,
         };
@@ -494,7 +488,7 @@ mod tests {
             client: gone,
             replica: Arc::new(Replica::new("a".to_owned(), 1)),
             stream,
-            out: Vec::new(),
+            out: BytesMut::new(),
             in_transaction: false,
             is_streaming: true,
         };

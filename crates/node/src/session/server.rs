@@ -7,13 +7,12 @@ use quorate_commands::{Args, Error, UNBLOCKED, Unblock};
 use super::backend::Backend;
 use super::blocking::{BLOCK_TIMEOUT_MAX, LocalBlockGuard};
 use super::client::timeout_millis;
-use super::{Flow, NodeFacts, Session};
-use crate::requests::group::Failure;
+use super::{Flow, NodeFacts, Session, read_error, signed};
 
 impl<B: Backend> Session<B> {
     pub(super) fn last_save(&mut self) {
         let last = self.backend.front().saves.last_unix_seconds(&self.backend.facts());
-        self.reply.integer(seconds(last));
+        self.reply.integer(signed(last));
     }
 
     pub(super) fn reset_stats(&mut self) {
@@ -31,11 +30,8 @@ impl<B: Backend> Session<B> {
 
     /// Replies with cluster time, so that all nodes agree to within milliseconds.
     pub(super) async fn time(&mut self) -> Result<(), Error> {
-        let now = match self.backend.barrier(self.read_mode).await {
-            Ok(now) => now.max(self.backend.time()).max(self.backend.with_state(|state| state.clock)).0,
-            Err(Failure::Refused(text)) => return Err(Error::text(text)),
-            Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
-        };
+        let now = self.backend.barrier(self.read_mode).await.map_err(read_error)?;
+        let now = now.max(self.backend.time()).max(self.backend.with_state(|state| state.clock)).0;
         self.reply.array(2);
         self.reply.bulk_integer(now.div_euclid(1000));
         self.reply.bulk_integer(now.rem_euclid(1000) * 1000);
@@ -45,7 +41,7 @@ impl<B: Backend> Session<B> {
     pub(super) fn role(&mut self) {
         let facts = self.backend.facts();
         let reply = &mut self.reply;
-        let offset = index(facts.applied);
+        let offset = signed(facts.applied);
         if let Some(master) = facts.shown_master() {
             let (host, port) = host_and_port(&master.resp);
             reply.array(5);
@@ -67,13 +63,13 @@ impl<B: Backend> Session<B> {
             reply.array(3);
             reply.bulk(host.as_bytes());
             reply.bulk_integer(port);
-            reply.bulk_integer(index(member.durable.unwrap_or(0)));
+            reply.bulk_integer(signed(member.durable.unwrap_or(0)));
         }
         for replica in replicas {
             reply.array(3);
             reply.bulk(replica.host.as_bytes());
             reply.bulk_integer(replica.port.into());
-            reply.bulk_integer(index(facts.applied.saturating_sub(replica.lag_bytes())));
+            reply.bulk_integer(signed(facts.applied.saturating_sub(replica.lag_bytes())));
         }
     }
 
@@ -126,7 +122,7 @@ impl<B: Backend> Session<B> {
         others: i64,
         timeout: Duration,
     ) -> Result<(bool, i64), Error> {
-        let shown = |(here, others): (bool, usize)| (here, i64::try_from(others).unwrap_or(i64::MAX));
+        let shown = |(here, others): (bool, usize)| (here, signed(others));
         let now = tokio::time::Instant::now();
         if self.multi.is_running() {
             // Commands in a transaction never block.
@@ -166,14 +162,6 @@ pub(super) fn host_and_port(address: &str) -> (&str, i64) {
         Some((host, port)) => (host.trim_matches(['[', ']']), port.parse().unwrap_or(0)),
         None => (address, 0),
     }
-}
-
-fn index(index: u64) -> i64 {
-    i64::try_from(index).unwrap_or(i64::MAX)
-}
-
-fn seconds(seconds: u64) -> i64 {
-    i64::try_from(seconds).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

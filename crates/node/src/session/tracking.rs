@@ -12,12 +12,11 @@ use quorate_commands::{Args, Command, Error};
 use quorate_resp::Request;
 
 use super::backend::Backend;
-use super::{Session, remote_clients};
+use super::{Session, remote_clients, signed};
 use crate::clients::notifications::tracking::read_keys;
 use crate::clients::notifications::{Action, Notification, Notifications, Tracker};
 use crate::requests::group::{Act, Slot};
 
-const SYNTAX: Error = Error::Syntax;
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled";
 
 /// The most prefixes per client. Every change is compared with all of them.
@@ -71,7 +70,7 @@ impl<B: Backend> Session<B> {
             self.tracking = None;
             self.client.set_tracking_mode(None);
         } else {
-            return Err(SYNTAX);
+            return Err(Error::Syntax);
         }
         self.reply.ok();
         Ok(())
@@ -127,7 +126,7 @@ impl<B: Backend> Session<B> {
                 ));
             }
         } else {
-            return Err(SYNTAX);
+            return Err(Error::Syntax);
         }
         mode.caching = true;
         self.reply.ok();
@@ -156,7 +155,7 @@ impl<B: Backend> Session<B> {
                         flags.push(flag);
                     }
                 }
-                redirect = i64::try_from(mode.options.redirect).unwrap_or(i64::MAX);
+                redirect = signed(mode.options.redirect);
                 prefixes.extend(mode.prefixes.iter().cloned());
             }
         }
@@ -173,10 +172,7 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn client_getredir(&mut self) {
-        let redirect = self
-            .tracking
-            .as_ref()
-            .map_or(-1, |mode| i64::try_from(mode.options.redirect).unwrap_or(i64::MAX));
+        let redirect = self.tracking.as_ref().map_or(-1, |mode| signed(mode.options.redirect));
         self.reply.integer(redirect);
     }
 
@@ -250,7 +246,7 @@ fn tracking_options(args: Args<'_>) -> Result<(Options, Vec<Bytes>), Error> {
         } else if args.is(at, "NOLOOP") {
             options.noloop = true;
         } else {
-            return Err(SYNTAX);
+            return Err(Error::Syntax);
         }
         at += 1;
     }

@@ -29,7 +29,7 @@ use super::call_stats::CallContext;
 use super::execute::{GROUP_BYTES_MAX, Step, needs_read_index};
 use super::expiry_check::{any_reads_due_key, is_due};
 use super::stats::StatsIndex;
-use super::{Flow, Session, replies};
+use super::{Flow, Session, read_error, replies, signed};
 use crate::requests::batcher::MESSAGE_BYTES_MAX;
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
 use crate::state::reading::ReadContext;
@@ -165,11 +165,7 @@ impl<B: Backend> Session<B> {
         if self.multi.open {
             return Err(Error::text(WATCH_INSIDE));
         }
-        let now = match self.backend.barrier(self.read_mode).await {
-            Ok(now) => now,
-            Err(Failure::Refused(text)) => return Err(Error::text(text)),
-            Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
-        };
+        let now = self.backend.barrier(self.read_mode).await.map_err(read_error)?;
         // A key that has already expired is watched as missing, so its removal does not count as a change.
         if self.needs_timestamp(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
             self.backend.stamp().await;
@@ -395,7 +391,7 @@ impl<B: Backend> Session<B> {
     /// Publishes the size of the transaction for `CLIENT LIST`.
     fn publish_queue_size(&self) {
         let Multi { open, queue, watched, bytes, .. } = &self.multi;
-        let queued = if *open { i64::try_from(queue.len()).unwrap_or(i64::MAX) } else { -1 };
+        let queued = if *open { signed(queue.len()) } else { -1 };
         self.client.queued.store(queued, Relaxed);
         self.client.watched_keys.store(watched.len(), Relaxed);
         self.client.queued_bytes.store(*bytes, Relaxed);

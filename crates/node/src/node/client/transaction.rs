@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use quorate_resp::{Request, Value};
 use tokio::sync::MutexGuard;
 
-use super::{Client, ClientError, round_trip};
+use super::{Client, ClientError, execute_one, round_trip};
 use crate::node::Node;
 use crate::session::Session;
 
@@ -37,10 +37,7 @@ impl Client {
         C: IntoIterator<Item: IntoIterator<Item = A>>,
         A: AsRef<[u8]>,
     {
-        let mut session = self.session.lock().await;
-        if session.is_none() {
-            *session = Some(self.open().await);
-        }
+        let mut session = self.lock_session().await;
         run(&mut session, commands).await?.ok_or(ClientError::Type("an array, because no key is watched"))
     }
 
@@ -50,11 +47,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn watch<A: AsRef<[u8]>>(&self, keys: &[A]) -> Result<Watch<'_>, ClientError> {
-        let mut session = self.session.lock().await;
-        if session.is_none() {
-            *session = Some(self.open().await);
-        }
-        let mut watch = Watch { session, is_committed: false };
+        let mut watch = Watch { session: self.lock_session().await, is_committed: false };
         let args: Vec<&[u8]> =
             std::iter::once(b"WATCH".as_slice()).chain(keys.iter().map(AsRef::as_ref)).collect();
         watch.execute(&args).await?;
@@ -68,13 +61,7 @@ impl Watch<'_> {
     /// # Errors
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
-        let request = Request::from_args(args.iter().map(AsRef::as_ref));
-        let mut replies = round_trip(&mut self.session, VecDeque::from([request])).await?;
-        match replies.pop() {
-            Some(Value::Error(text)) => Err(ClientError::reply(&text)),
-            Some(reply) => Ok(reply),
-            None => Err(ClientError::Unknown),
-        }
+        execute_one(&mut self.session, Request::from_args(args)).await
     }
 
     /// Executes commands atomically if no watched key was modified. Otherwise executes nothing and returns `None`.
