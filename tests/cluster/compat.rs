@@ -1,8 +1,6 @@
-//! What programs and dashboards may rely on from one release to the next, as a running node shows it: the HTTP API, the
-//! metrics, the fields of `INFO`, and what commands print about it.
+//! Compatibility of the interfaces that need a running node: the HTTP API, metrics, `INFO` fields and `--json` output.
 //!
-//! The nodes speak TLS on all their ports, because some metrics are there only then. How it is compared:
-//! `quorate_testkit::compat`.
+//! The nodes use TLS on all ports, because some metrics exist only then. `quorate_testkit::compat` has the rules.
 
 mod http;
 mod output;
@@ -18,7 +16,7 @@ use quorate_tls::ClientOptions;
 
 use crate::{QUORATE, calm};
 
-/// TLS on every port, and followers that call themselves slaves.
+/// TLS on every port, and followers that report themselves as replicas.
 const FLAGS: [&str; 12] = [
     "--peer-tls",
     "yes",
@@ -43,7 +41,7 @@ fn get(cluster: &Cluster, i: usize, path: &str) -> Option<String> {
     let mut stream = client.connect_blocking("127.0.0.1", stream).ok()?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").and_then(|()| stream.flush()).ok()?;
     let mut answer = Vec::new();
-    // How the connection ends is of no interest once the answer is there.
+    // Once the response has arrived, it does not matter how the connection ends.
     let _ended = stream.read_to_end(&mut answer);
     let answer = String::from_utf8(answer).ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;
@@ -103,10 +101,10 @@ fn metrics(text: &str) -> Vec<String> {
     lines.into_iter().collect()
 }
 
-/// Names of `INFO` that go on with the name or number of something.
+/// Prefixes of `INFO` fields that end in a name or number.
 const STEMS: [&str; 5] = ["cmdstat_", "errorstat_", "latency_percentiles_usec_", "db", "slave"];
 
-/// The fields of `INFO` by section, and what stands within those that have several values.
+/// Returns the `INFO` fields by section, and the keys within multi-value fields.
 fn info(client: &mut Client) -> Vec<String> {
     client.call(&["SET", "key", "value", "EX", "1000"]).expect("a reply");
     client.call(&["GET"]).expect("an error is a reply");
@@ -114,7 +112,7 @@ fn info(client: &mut Client) -> Vec<String> {
     let mut section = "";
     let mut lines = Vec::new();
     for line in text.lines() {
-        // Which letters of a heading are large is no promise.
+        // The case of a heading is not guaranteed.
         section =
             line.strip_prefix("# ").map_or(section, |heading| if heading == "CPU" { "Cpu" } else { heading });
         let Some((name, value)) = line.split_once(':') else { continue };

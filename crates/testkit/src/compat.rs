@@ -1,27 +1,25 @@
-//! What programs, scripts and dashboards may have been written against, by release: `tests/compat/VERSION/`.
+//! Compares the current interfaces with the compatibility lists of each release, `tests/compat/VERSION/`.
 //!
-//! For: holding what there is now against every list. Leaves to others: saying what there is now, from the program itself.
+//! A list has one `SUBJECT: FACT` per line. A fact's first words determine which changes are compatible:
 //!
-//! A list is text, one fact a line, `SUBJECT: FACT`. Whether a change is harmless follows from the fact's first words:
-//!
-//! | fact | what may become of it |
+//! | fact | compatible change |
 //! |---|---|
-//! | `needs …` | it may go. It may not come to a subject that has been released: programs that know nothing of it would fail. |
-//! | `at least N …`, `at most N …` | the room may grow; `any` is the most |
-//! | `in order A, B, …` | others may join, anywhere |
-//! | any other | it stays |
+//! | `needs …` | It may be removed. It may not be added to a released subject, since existing callers would fail. |
+//! | `at least N …`, `at most N …` | The range may widen; `any` means unlimited. |
+//! | `in order A, B, …` | Items may be inserted anywhere. |
+//! | any other | None. |
 //!
-//! A subject that is on no list is a new thing, and joins one. `QUORATE_RELEASE=VERSION` writes the lists of that version,
-//! once all others hold. `next` has what has come since the last release as well.
+//! A new subject must be added to a list. `QUORATE_RELEASE=VERSION` writes the lists of that version if all others
+//! hold. `next` also includes the additions since the last release.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Holds what there is now against the lists of this name, one of each release.
+/// Checks the current facts against every release's list of this name.
 ///
 /// # Panics
-/// If a promise is broken, with the name of each, and who relies on it (`user`: a script, a dashboard).
+/// On an incompatible change. The message names each one, and the kind of `user` that it breaks.
 pub fn keep(name: &str, user: &str, now: &[String]) {
     let mut found = Vec::new();
     for (path, list) in lists(name) {
@@ -37,10 +35,10 @@ pub fn keep(name: &str, user: &str, now: &[String]) {
     assert!(!lists(name).is_empty(), "no release has a list called {name}");
 }
 
-/// The same for what has no subjects that come and go with the course of a run.
+/// Like [`keep`], for lists whose subjects are the same in every run.
 ///
 /// # Panics
-/// Also if a new thing is on no list.
+/// Also if a subject is on no list.
 pub fn keep_all(name: &str, user: &str, now: &[String]) {
     keep(name, user, now);
     let listed = lines(name);
@@ -48,13 +46,13 @@ pub fn keep_all(name: &str, user: &str, now: &[String]) {
     assert!(new.is_empty(), "nothing keeps {new:?} from vanishing: `tests/compat/renew` adds it to {name}");
 }
 
-/// The subjects of which no list says anything.
+/// Returns the subjects that are on no list.
 fn unlisted<'a>(listed: &BTreeSet<String>, now: &'a [String]) -> BTreeSet<&'a str> {
     let known: BTreeSet<&str> = listed.iter().map(|line| parts(line).0).collect();
     now.iter().map(|line| parts(line).0).filter(|subject| !known.contains(subject)).collect()
 }
 
-/// All lines of the lists of this name.
+/// Returns all lines of the lists with this name.
 pub fn lines(name: &str) -> BTreeSet<String> {
     lists(name).iter().flat_map(|(_, list)| list.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
 }
@@ -67,7 +65,7 @@ fn released() -> PathBuf {
     root().join("tests/compat")
 }
 
-/// The lists of this name with their paths, by release.
+/// Returns each release's list of this name, with its path.
 fn lists(name: &str) -> Vec<(PathBuf, String)> {
     let folders = fs::read_dir(released()).into_iter().flatten().flatten();
     let mut paths: Vec<_> = folders.map(|folder| folder.path().join(name)).collect();
@@ -75,12 +73,12 @@ fn lists(name: &str) -> Vec<(PathBuf, String)> {
     paths.into_iter().filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?))).collect()
 }
 
-/// What a line is about, and what it says of it.
+/// Splits a line into subject and fact.
 fn parts(line: &str) -> (&str, &str) {
     line.split_once(": ").unwrap_or((line, ""))
 }
 
-/// What of the list does not hold: what would stop working, and why.
+/// Describes each incompatible change since `list`.
 fn broken(list: &str, now: &[String]) -> Vec<String> {
     let released: BTreeSet<&str> = list.lines().collect();
     let subjects: BTreeSet<&str> = released.iter().map(|line| parts(line).0).collect();
@@ -106,7 +104,7 @@ fn broken(list: &str, now: &[String]) -> Vec<String> {
     gone.chain(new).collect()
 }
 
-/// Whether the new fact leaves as much room as the released one.
+/// Returns whether the new fact allows everything that the released one did.
 fn covers(new: &str, released: &str) -> bool {
     let bound = |fact: &str, kind: &str| -> Option<(i128, String)> {
         let rest = fact.strip_prefix(kind)?;
@@ -136,7 +134,7 @@ mod tests {
     const LIST: &str = "get: in order key\nget: needs key\nget: at least 2 words\nget: at most 2 words\n\
                         set: in order key, value\nset: option NX\nport: default 1";
 
-    /// The list with one line replaced, or taken out, and what that breaks.
+    /// Replaces or removes one line of the list, and returns the incompatible changes.
     fn changed(old: &str, new: &[&str]) -> Vec<String> {
         assert!(old.is_empty() || LIST.lines().any(|line| line == old), "{old}");
         let rest = LIST.lines().filter(|line| *line != old);

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// What may change of a body depends on which side writes it.
+/// Who writes a body, which determines its compatible changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Side {
-    /// The program: what is needed may not grow.
+    /// The client: no required field may be added.
     Request,
-    /// The node: what the program need not look out for may not shrink.
+    /// The node: no guaranteed field may become optional.
     Answer,
 }
 
 const METHODS: [&str; 5] = ["get", "put", "post", "delete", "patch"];
 
-/// What the document says, a line for each fact.
+/// Returns the facts of an OpenAPI document, one per line.
 pub(super) fn facts(document: &Value) -> Vec<String> {
     let mut shapes = Shapes { document, lines: BTreeSet::new() };
     for (path, item) in document["paths"].as_object().expect("paths") {
@@ -43,7 +43,7 @@ impl Shapes<'_> {
         }
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
             let name = parameter["name"].as_str().expect("a name");
-            // What stands in the path is in the route already.
+            // Path parameters are already part of the route.
             let place = parameter["in"].as_str().expect("a place");
             if place != "path" && parameter["required"] == true {
                 self.say(route, &format!("needs {name}"));
@@ -56,7 +56,7 @@ impl Shapes<'_> {
         }
         self.content(&format!("{route} body"), &body["content"], Side::Request);
         for (status, answer) in operation["responses"].as_object().into_iter().flatten() {
-            // Failures are the same everywhere.
+            // All routes share one error format.
             let (of, status) =
                 if status == "default" { ("any route", "failure") } else { (route, status.as_str()) };
             let subject = format!("{of} {status}");

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use quorate_testkit::Cluster;
 use serde_json::Value;
 
-/// Objects whose names are of things, and not fields.
+/// Objects whose keys are data, not field names.
 const MAPS: [&str; 6] = ["nodes", "databases", "requests", "operations", "errors", "formats"];
 
-/// Has a running cluster do what scripts have it do, and notes the fields of all that is printed.
+/// Runs the commands that scripts use against a cluster, and records the fields of their output.
 pub(super) fn facts(cluster: &Cluster) -> Vec<String> {
     let node = &cluster.nodes[0];
     let (url, resp) = (format!("https://{}", node.admin), node.resp.to_string());
@@ -46,7 +46,7 @@ pub(super) fn facts(cluster: &Cluster) -> Vec<String> {
 
 fn describe(subject: &str, value: &Value, lines: &mut BTreeSet<String>) {
     let kind = match value {
-        // What it is otherwise is seen in another run.
+        // Another run reveals its type.
         Value::Null => return,
         Value::Bool(_) => "boolean",
         Value::Number(_) => "number",
