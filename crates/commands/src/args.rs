@@ -2,7 +2,9 @@
 //!
 //! [`crate::resolve`] checks the arity first, so a command may index the arguments that its arity guarantees.
 
-use std::ops::Index;
+use std::ops::{Index, Range};
+
+use quorate_resp::parse_i64;
 
 use crate::Error;
 use crate::scripting::Meter;
@@ -64,12 +66,12 @@ impl<'a> Args<'a> {
 
     /// Argument `i` as an integer.
     pub fn integer(self, i: usize) -> Result<i64, Error> {
-        parse_integer(self.0[i]).ok_or(Error::NotInteger)
+        parse_i64(self.0[i]).ok_or(Error::NotInteger)
     }
 
     /// Parses argument `i` as a non-negative count.
     pub(crate) fn positive(self, i: usize) -> Result<usize, Error> {
-        let number = parse_integer(self.0[i]).filter(|number| *number >= 0).ok_or(Error::NotPositive)?;
+        let number = parse_i64(self.0[i]).filter(|number| *number >= 0).ok_or(Error::NotPositive)?;
         Ok(usize::try_from(number).unwrap_or(usize::MAX))
     }
 
@@ -94,7 +96,15 @@ impl Index<usize> for Args<'_> {
     }
 }
 
-/// Reads an integer as strictly as Redis: no sign but a minus, no leading zeros, no spaces.
-pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
-    quorate_resp::parse_i64(bytes)
+/// Returns the bytes before the first NUL, which is all that Redis' C string functions see.
+pub(crate) fn c_string(bytes: &[u8]) -> &[u8] {
+    &bytes[..memchr::memchr(0, bytes).unwrap_or(bytes.len())]
+}
+
+/// Converts inclusive indexes, negative from the end, to a half-open range within `len`.
+pub(crate) fn index_range(first: i64, last: i64, len: usize) -> Range<usize> {
+    let len = len as i64;
+    let from_end = |index: i64| if index < 0 { index + len } else { index };
+    let (first, last) = (from_end(first).max(0), from_end(last).min(len - 1));
+    if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }

@@ -139,19 +139,17 @@ pub fn write_or_block(
     let WriteContext { db, now, version, rng, bytes_max, events, node, user } = context;
     if let Route::Read(_) = command.route {
         // A read may see the local node, because it affects only the reply.
-        let shown = ReplyTime::new(now, now);
-        let read =
-            Read { state, db, now, reply_time: shown, seed: rng.next_u64(), node, lookups: None, user };
+        let reply_time = ReplyTime::new(now, now);
+        let read = Read { state, db, now, reply_time, seed: rng.next_u64(), node, lookups: None, user };
         self::read(&read, command, args, reply);
         return None;
     }
     // A script is not a blocking command, so the commands that it calls cannot block either.
-    let waiting = match wait {
+    let block_state = match wait {
         Some(wait) if command.waits.is_possible() => BlockState::Allowed(wait),
         _ => BlockState::Forbidden,
     };
-    let mut write =
-        Write { state, db, now, version, rng, bytes_max, events, block_state: waiting, node, user };
+    let mut write = Write { state, db, now, version, rng, bytes_max, events, block_state, node, user };
     if let Err(error) = write.run(command, args, reply) {
         reply.error(&error.to_string());
     }
@@ -246,12 +244,8 @@ impl Write<'_> {
             Route::Read(run) => {
                 let seed = self.rng.next_u64();
                 let (state, db, now, user) = (&*self.state, self.db, self.now, self.user);
-                let shown = ReplyTime::new(now, now);
-                run(
-                    &Read { state, db, now, reply_time: shown, seed, node: None, lookups: None, user },
-                    args,
-                    reply,
-                )
+                let reply_time = ReplyTime::new(now, now);
+                run(&Read { state, db, now, reply_time, seed, node: None, lookups: None, user }, args, reply)
             }
             _ => Err(wrong_route(command)),
         }

@@ -4,6 +4,8 @@
 
 use std::borrow::Cow;
 
+use crate::Args;
+
 /// The feature level from which [`Error::reworded`] uses the new text.
 const REWORDED_ERRORS: u32 = 5;
 
@@ -77,21 +79,19 @@ impl Error {
         Error::Text(text.into())
     }
 
+    /// Redis' error for invalid arguments of a subcommand of `container`.
+    pub(crate) fn subcommand_syntax(container: &str, args: Args<'_>) -> Error {
+        let sub = String::from_utf8_lossy(&args[1]);
+        Error::text(format!(
+            "ERR unknown subcommand or wrong number of arguments for '{sub}'. Try {container} HELP."
+        ))
+    }
+
     /// An error whose text changed between versions.
     ///
     /// A script can store an error text through `redis.pcall`, so the text is part of the replicated state. It must
     /// stay the same on replay and in a mixed-version cluster.
     pub(crate) fn reworded(feature_level: u32, old: impl Into<String>, new: impl Into<String>) -> Error {
         Error::text(if feature_level < REWORDED_ERRORS { old.into() } else { new.into() })
-    }
-
-    /// The RESP error code, the first word of the text.
-    pub fn code(&self) -> Cow<'_, str> {
-        match self {
-            Error::WrongType => Cow::Borrowed("WRONGTYPE"),
-            Error::OutOfMemory | Error::MemoryCeiling => Cow::Borrowed("OOM"),
-            Error::Text(text) => Cow::Borrowed(text.split(' ').next().unwrap_or_default()),
-            _ => Cow::Borrowed("ERR"),
-        }
     }
 }

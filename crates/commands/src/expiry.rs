@@ -1,15 +1,15 @@
 //! Parsing of expiry times, with Redis' overflow errors, and the `NX`, `XX`, `GT` and `LT` conditions.
 
 use quorate_keyspace::Millis;
+use quorate_resp::parse_i64;
 
 use crate::Error;
-use crate::args::parse_integer;
 
 /// The unit and origin of an expiry argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Unit {
     /// Seconds; otherwise milliseconds.
-    pub(crate) seconds: bool,
+    seconds: bool,
     /// Since the Unix epoch; otherwise from now on.
     pub(crate) absolute: bool,
 }
@@ -30,18 +30,18 @@ impl Unit {
             .into_iter()
             .find_map(|(name, unit)| word.eq_ignore_ascii_case(name.as_bytes()).then_some(unit))
     }
+
+    /// Converts a time in this unit to an absolute one, which may be in the past. Returns `None` on overflow.
+    pub(crate) fn resolve(self, time: i64, now: Millis) -> Option<Millis> {
+        let millis = if self.seconds { time.checked_mul(1000)? } else { time };
+        millis.checked_add(if self.absolute { 0 } else { now.0 }).map(Millis)
+    }
 }
 
 /// Reads a time that must be positive, as in `SET … EX`; `command` is named in the error.
 pub(crate) fn absolute(time: &[u8], unit: Unit, now: Millis, command: &'static str) -> Result<Millis, Error> {
-    let time = parse_integer(time).ok_or(Error::NotInteger)?;
-    let invalid = || Error::InvalidExpire(command);
-    if time <= 0 {
-        return Err(invalid());
-    }
-    let millis = if unit.seconds { time.checked_mul(1000) } else { Some(time) };
-    let millis = if unit.absolute { millis } else { millis.and_then(|millis| millis.checked_add(now.0)) };
-    millis.map(Millis).ok_or_else(invalid)
+    let time = parse_i64(time).ok_or(Error::NotInteger)?;
+    unit.resolve(time, now).filter(|_| time > 0).ok_or(Error::InvalidExpire(command))
 }
 
 /// The condition for setting an expiry.

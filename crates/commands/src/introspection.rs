@@ -6,7 +6,7 @@ use quorate_resp::Reply;
 
 use crate::command::{Argument, ArgumentKind, BeginSearch, Command, FindKeys, KeySpec};
 use crate::key_search::{KeyPositions, keys};
-use crate::table::{commands, lookup};
+use crate::table::{self, commands, lookup, lookup_full_name};
 use crate::{Args, Category, Error, Flag, Read, glob, redis_version};
 
 /// `COMMAND`, `COMMAND INFO [name …]`
@@ -156,25 +156,13 @@ fn supported() -> impl Iterator<Item = &'static Command> {
 
 /// A command by its full name, as `get` or `config|get`, if Quorate runs it.
 fn find(name: &[u8]) -> Option<&'static Command> {
-    let mut words = name.splitn(2, |byte| *byte == b'|');
-    let command = lookup(words.next()?)?;
-    let command = match words.next() {
-        Some(sub) => command.subcommand(sub)?,
-        None => command,
-    };
-    command.is_supported().then_some(command)
+    lookup_full_name(name).filter(|command| command.is_supported())
 }
 
 /// Returns the request that follows `COMMAND GETKEYS`, and its keys.
 fn request_keys(args: Args<'_>) -> Result<(Args<'_>, KeyPositions), Error> {
     let request = Args::new(args.from(2));
-    let container = lookup(&request[0]).ok_or(Error::text("ERR Invalid command specified"))?;
-    let command = match request.get(1) {
-        Some(sub) if !container.subcommands.is_empty() => {
-            container.subcommand(sub).ok_or(Error::text("ERR Invalid command specified"))?
-        }
-        _ => container,
-    };
+    let command = table::find(request).ok_or(Error::text("ERR Invalid command specified"))?;
     if command.keys.is_empty() {
         return Err(Error::text("ERR The command has no key arguments"));
     }

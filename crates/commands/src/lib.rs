@@ -87,7 +87,7 @@ pub use state::VERSION as STATE_VERSION;
 pub use state::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions, pattern_matches};
 pub use state::{DecodeError, Scripts, State, StateDecoder, StateEncoder, StateSnapshot};
 pub use streams::read::{XreadBlock, resolve_last_ids, xread_block};
-pub use table::{commands, lookup, resolve};
+pub use table::{all_commands, commands, lookup, resolve};
 pub use version::redis_version;
 pub use work_estimate::{SHORT_WORK_BYTES_MAX, work_bytes};
 

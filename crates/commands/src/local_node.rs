@@ -53,24 +53,3 @@ pub trait LocalNode: fmt::Debug {
     /// Writes a line of `redis.log` to the server log.
     fn log(&self, level: LogLevel, line: &[u8]);
 }
-
-/// A node that has settings, but no statistics or log.
-impl LocalNode for Settings {
-    fn settings(&self) -> &Settings {
-        self
-    }
-
-    fn call(&self, _: &'static Command, run: &mut dyn FnMut() -> CallOutcome) {
-        run();
-    }
-
-    fn before_call(&self, _: DbIndex, _: &'static Command, _: Args<'_>) {}
-
-    fn count_error(&self, _: &[u8]) {}
-
-    fn error_propagated(&self) {}
-
-    fn log_denial(&self, _: &User, _: AclDenied, _: &'static Command, _: Args<'_>) {}
-
-    fn log(&self, _: LogLevel, _: &[u8]) {}
-}

@@ -6,6 +6,7 @@
 use quorate_keyspace::CursorFormat;
 use quorate_resp::{Deferred, Reply};
 
+use crate::args::c_string;
 use crate::{Args, Error, Read, State, glob};
 
 const COUNT_DEFAULT: usize = 10;
@@ -33,13 +34,8 @@ pub(crate) enum ExtraOption {
 }
 
 impl<'a> Options<'a> {
-    /// Reads the options from argument `i` on. Only `SCAN` itself has a TYPE option.
-    pub(crate) fn parse(args: Args<'a>, i: usize, types: bool) -> Result<Options<'a>, Error> {
-        Options::parse_with(args, i, if types { ExtraOption::Type } else { ExtraOption::Nothing })
-    }
-
-    /// Like [`Options::parse`], with a command-specific option.
-    pub(crate) fn parse_with(args: Args<'a>, mut i: usize, extra: ExtraOption) -> Result<Options<'a>, Error> {
+    /// Parses the options from argument `i` on.
+    pub(crate) fn parse(args: Args<'a>, mut i: usize, extra: ExtraOption) -> Result<Options<'a>, Error> {
         let mut options = Options { count: COUNT_DEFAULT, pattern: None, type_name: None, names_only: false };
         while i < args.len() {
             if let ExtraOption::NamesOnly(word) = extra
@@ -88,8 +84,7 @@ pub(crate) fn cursor_format(read: &Read<'_>) -> CursorFormat {
 /// Reads a cursor as Redis does, with C's `strtoul`: an empty one is 0, a sign is accepted, and a negative
 /// number counts back from the largest.
 pub(crate) fn parse_cursor(bytes: &[u8]) -> Result<u64, Error> {
-    // `strtoul` stops at a NUL.
-    let bytes = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+    let bytes = c_string(bytes);
     let (negative, digits) = match bytes {
         [b'-', digits @ ..] => (true, digits),
         [b'+', digits @ ..] => (false, digits),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use quorate_commands::{
     Args, Argument, ArgumentKind, Command, DenialReason, EventClasses, Events, Flag, Group, Route, State,
-    User, WriteContext, commands, resolve, write,
+    User, WriteContext, all_commands, resolve, write,
 };
 use quorate_conformance::random::Chance;
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
@@ -198,7 +198,7 @@ fn check_command(level: u32, command: &'static Command) -> Result<usize, String>
 #[test]
 fn every_key_that_is_read_or_written_was_checked() {
     let (mut failures, mut tried, mut effective) = (Vec::new(), 0, 0);
-    for command in commands().flat_map(|command| std::iter::once(command).chain(command.subcommands)) {
+    for command in all_commands() {
         let names_keys =
             flattened(command.arguments).iter().any(|argument| matches!(argument.kind, ArgumentKind::Key));
         // The commands that a script calls are checked one by one; session commands need a connection.

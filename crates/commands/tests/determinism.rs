@@ -7,7 +7,8 @@
 //! `QUORATE_SEED` repeats one log, and `QUORATE_LOGS` sets their number.
 
 use quorate_commands::{
-    Args, EventClasses, Events, LocalNode, PubsubEvent, Route, Settings, State, WriteContext, resolve, write,
+    AclDenied, Args, CallOutcome, Command, EventClasses, Events, LocalNode, LogLevel, PubsubEvent, Route,
+    Settings, State, User, WriteContext, resolve, write,
 };
 use quorate_conformance::random::{Chance, Generator, Known, Request};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
@@ -33,11 +34,35 @@ struct Output {
     events: Vec<PubsubEvent>,
 }
 
+/// A node that has settings, but no statistics or log.
+#[derive(Debug)]
+struct BareNode(Settings);
+
+impl LocalNode for BareNode {
+    fn settings(&self) -> &Settings {
+        &self.0
+    }
+
+    fn call(&self, _: &'static Command, run: &mut dyn FnMut() -> CallOutcome) {
+        run();
+    }
+
+    fn before_call(&self, _: DbIndex, _: &'static Command, _: Args<'_>) {}
+
+    fn count_error(&self, _: &[u8]) {}
+
+    fn error_propagated(&self) {}
+
+    fn log_denial(&self, _: &User, _: AclDenied, _: &'static Command, _: Args<'_>) {}
+
+    fn log(&self, _: LogLevel, _: &[u8]) {}
+}
+
 /// One machine.
 struct Machine {
     state: State,
     /// Settings of its own, which must reach nothing that is replicated.
-    node: Settings,
+    node: BareNode,
     answers_reads: bool,
 }
 
@@ -45,7 +70,7 @@ impl Machine {
     fn new(port: &str, answers_reads: bool) -> Machine {
         let mut node = Settings::default();
         node.set_node(&[(b"port", port.as_bytes())]).expect("a setting of a node");
-        Machine { state: State::new(Seed([3; 16])), node, answers_reads }
+        Machine { state: State::new(Seed([3; 16])), node: BareNode(node), answers_reads }
     }
 
     fn apply(&mut self, entry: &Entry) -> Output {

@@ -4,19 +4,14 @@ use std::collections::BTreeSet;
 
 use quorate_commands::settings::{Kind, Scope, settings};
 use quorate_commands::{
-    Args, BeginSearch, Command, Error, FindKeys, Flag, Group, Route, Settings, commands, keys, lookup,
+    Args, BeginSearch, Command, FindKeys, Flag, Group, Route, Settings, all_commands, commands, keys, lookup,
     resolve,
 };
-
-/// All commands and subcommands.
-fn rows() -> impl Iterator<Item = &'static Command> {
-    commands().flat_map(|command| std::iter::once(command).chain(command.subcommands))
-}
 
 #[test]
 fn names_are_unique_and_found_in_any_case() {
     let mut names = BTreeSet::new();
-    for command in rows() {
+    for command in all_commands() {
         assert!(names.insert(command.full_name()), "{} is there twice", command.full_name());
         assert_eq!(command.name, command.name.to_ascii_lowercase());
     }
@@ -36,13 +31,13 @@ fn every_command_of_redis_has_a_row() {
     // Redis 7.0 counts 240; 7.2 adds WAITAOF. Later ones have a level.
     assert_eq!(commands().filter(|command| command.level == 0).count(), 241);
     for name in ["client|setinfo", "client|no-touch", "object|freq", "config|resetstat"] {
-        assert!(rows().any(|command| command.full_name() == name), "{name}");
+        assert!(all_commands().any(|command| command.full_name() == name), "{name}");
     }
 }
 
 #[test]
 fn rows_are_consistent() {
-    for command in rows() {
+    for command in all_commands() {
         let name = command.full_name();
         assert_ne!(command.arity, 0, "{name}");
         assert!(command.summary.ends_with('.'), "{name}: a summary is a sentence");
@@ -127,14 +122,6 @@ fn keys_are_found() {
 }
 
 #[test]
-fn error_codes_lead_their_texts() {
-    for error in [Error::Syntax, Error::WrongType, Error::text("OOM no room"), Error::Unsupported("a".into())]
-    {
-        assert!(error.to_string().starts_with(&format!("{} ", error.code())), "{error}");
-    }
-}
-
-#[test]
 fn settings_are_consistent() {
     let mut names = BTreeSet::new();
     for setting in settings() {
@@ -176,7 +163,7 @@ fn a_nodes_settings_are_its_own() {
 #[test]
 fn commands_that_scale_with_their_values_are_unbounded() {
     let is_bounded = |name: &str| {
-        let row = rows().find(|command| command.full_name() == name);
+        let row = all_commands().find(|command| command.full_name() == name);
         row.unwrap_or_else(|| panic!("{name} is a command")).cost.is_bounded
     };
     for name in

@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use crate::Command;
-use crate::table::commands;
+use crate::table::all_commands;
 
 /// The bitmap's size in 64-bit words: enough for twice the present number of commands.
 const WORDS: usize = 16;
@@ -21,11 +21,6 @@ static COMMAND_IDS: LazyLock<Vec<(usize, usize)>> = LazyLock::new(|| {
     assert!(ids.len() <= WORDS * 64, "there is a bit for every command");
     ids
 });
-
-/// All commands and subcommands.
-pub(super) fn all_commands() -> impl Iterator<Item = &'static Command> {
-    commands().flat_map(|command| std::iter::once(command).chain(command.subcommands))
-}
 
 /// Returns the id of a command in the table, or `None` for a copy of one.
 pub(super) fn command_id(command: &Command) -> Option<usize> {

@@ -94,10 +94,8 @@ pub(crate) fn dryrun(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     let user = read.state.users.get(&args[2]);
     let user = user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", text(&args[2]))))?;
     let request = Args::new(args.from(3));
-    let command = match table::find(request) {
-        Some(command) => command,
-        None => return Err(Error::text(format!("ERR Command '{}' not found", text(&args[3])))),
-    };
+    let not_found = || Error::text(format!("ERR Command '{}' not found", text(&args[3])));
+    let command = table::find(request).ok_or_else(not_found)?;
     if !command.arity_fits(request.len()) {
         return Err(Error::WrongArity(command.full_name().into()));
     }

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::command_set::{self, CommandSet, all_commands};
+use super::command_set::{self, CommandSet};
 use super::rule::{RuleError, has_spaces};
-use crate::table::lookup;
+use crate::table::{all_commands, lookup_full_name};
 use crate::{Category, Command};
 
 /// Read and write permission for keys.
@@ -91,7 +91,7 @@ impl Selector {
             [sign @ (b'+' | b'-'), b'@', category @ ..] => self.set_category(category, *sign == b'+')?,
             [b'+', command @ ..] => self.permit(command)?,
             [b'-', command @ ..] => {
-                let command = find(command).ok_or(RuleError::Unknown)?;
+                let command = lookup_full_name(command).ok_or(RuleError::Unknown)?;
                 self.set_command(command, false);
                 self.record_rule(&command.full_name(), false);
             }
@@ -219,13 +219,13 @@ impl Selector {
     /// `+command`, `+command|subcommand`, `+command|argument`.
     fn permit(&mut self, name: &[u8]) -> Result<(), RuleError> {
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
-            let command = find(name).ok_or(RuleError::Unknown)?;
+            let command = lookup_full_name(name).ok_or(RuleError::Unknown)?;
             self.set_command(command, true);
             self.record_rule(&command.full_name(), true);
             return Ok(());
         };
         let (name_of_command, argument) = (&name[..bar], &name[bar + 1..]);
-        let command = find(name_of_command).ok_or(RuleError::Unknown)?;
+        let command = lookup_full_name(name_of_command).ok_or(RuleError::Unknown)?;
         if command.parent.is_some() {
             return Err(RuleError::FirstArgOfSubcommand);
         }
@@ -273,14 +273,6 @@ impl Selector {
             !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
         });
         self.rules.push(format!("{}{name}", if permitted { '+' } else { '-' }));
-    }
-}
-
-/// Looks up a name such as `get` or `config|get`.
-fn find(name: &[u8]) -> Option<&'static Command> {
-    match name.iter().position(|byte| *byte == b'|') {
-        Some(bar) => lookup(&name[..bar])?.subcommand(&name[bar + 1..]),
-        None => lookup(name),
     }
 }
 

@@ -5,10 +5,9 @@
 use std::collections::BTreeMap;
 
 use quorate_keyspace::StringValue;
-use quorate_resp::Reply;
+use quorate_resp::{Reply, parse_i64};
 
 use super::field_offset;
-use crate::args::parse_integer;
 use crate::{Args, Error, EventClass, KeyFlag, KeyFlags, Read, State, Write};
 
 /// The overflow policy.
@@ -227,7 +226,7 @@ impl FieldType {
             [b'u', digits @ ..] => (false, digits),
             _ => return Err(invalid),
         };
-        match parse_integer(digits) {
+        match parse_i64(digits) {
             Some(width @ 1..=64) if signed || width < 64 => Ok(FieldType { signed, width: width as u32 }),
             _ => Err(invalid),
         }

@@ -9,29 +9,29 @@ pub(crate) mod field;
 pub(crate) mod single;
 
 use quorate_keyspace::DbIndex;
+use quorate_resp::parse_i64;
 
-use crate::args::parse_integer;
 use crate::{Args, Error, SHORT_WORK_BYTES_MAX, State};
 
 /// Whether no argument, read as an offset, would make a string long enough to be slow to fill.
 pub(crate) fn has_low_offsets(_: &State, _: DbIndex, args: Args<'_>) -> bool {
     const BITS_MAX: i64 = SHORT_WORK_BYTES_MAX as i64;
     args.from(2).iter().all(|arg| match arg {
-        [b'#', units @ ..] => parse_integer(units).is_none_or(|units| units <= BITS_MAX / 64),
-        text => parse_integer(text).is_none_or(|offset| offset <= BITS_MAX),
+        [b'#', units @ ..] => parse_i64(units).is_none_or(|units| units <= BITS_MAX / 64),
+        text => parse_i64(text).is_none_or(|offset| offset <= BITS_MAX),
     })
 }
 
 /// Parses a bit offset, which must lie within `proto-max-bulk-len`.
 fn bit_offset(state: &State, text: &[u8]) -> Result<u64, Error> {
-    checked_offset(state, parse_integer(text))
+    checked_offset(state, parse_i64(text))
 }
 
 /// Like [`bit_offset`], but `#N` counts in units of `width` bits.
 fn field_offset(state: &State, text: &[u8], width: u32) -> Result<u64, Error> {
     let offset = match text {
-        [b'#', units @ ..] => parse_integer(units).and_then(|units| units.checked_mul(i64::from(width))),
-        text => parse_integer(text),
+        [b'#', units @ ..] => parse_i64(units).and_then(|units| units.checked_mul(i64::from(width))),
+        text => parse_i64(text),
     };
     checked_offset(state, offset)
 }

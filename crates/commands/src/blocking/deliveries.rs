@@ -21,6 +21,7 @@ use std::sync::Arc;
 use quorate_keyspace::{CowTree, DbIndex, Millis, TreeItem};
 
 use super::Ticket;
+use super::codec::{put_bytes, put_time, take_array, take_bytes, take_time, take_u64};
 use super::popped::{self, Popped};
 
 /// The limit on all pending deliveries together. Beyond it, a pop is final at once.
@@ -83,12 +84,12 @@ impl PendingDeliveries {
     /// Returns the pending delivery of a ticket.
     pub fn get(&self, ticket: Ticket) -> Option<&PendingDelivery> {
         let index = self.position(*self.by_ticket.get(&ticket)?);
-        self.items.get(index).map(|open| &*open.delivery)
+        self.items.get(index).map(|item| &*item.delivery)
     }
 
     /// Iterates in creation order.
     pub fn iter(&self) -> impl Iterator<Item = &PendingDelivery> {
-        self.items.iter().map(|open| &*open.delivery)
+        self.items.iter().map(|item| &*item.delivery)
     }
 
     /// Records a delivery. Several pops by one request are merged.
@@ -112,7 +113,7 @@ impl PendingDeliveries {
     pub(super) fn renew(&mut self, ticket: Ticket, now: Millis) {
         if let Some(number) = self.by_ticket.get(&ticket) {
             let index = self.position(*number);
-            self.items.update(index, |open| Arc::make_mut(&mut open.delivery).since = now);
+            self.items.update(index, |item| Arc::make_mut(&mut item.delivery).since = now);
         }
     }
 
@@ -141,12 +142,12 @@ impl PendingDeliveries {
     /// Follows a `SWAPDB`.
     pub(crate) fn swapped(&mut self, first: DbIndex, second: DbIndex) {
         for index in 0..self.items.len() {
-            let to = match self.items.get(index).map(|open| open.delivery.db) {
+            let to = match self.items.get(index).map(|item| item.delivery.db) {
                 Some(db) if db == first => second,
                 Some(db) if db == second => first,
                 _ => continue,
             };
-            self.items.update(index, |open| Arc::make_mut(&mut open.delivery).db = to);
+            self.items.update(index, |item| Arc::make_mut(&mut item.delivery).db = to);
         }
     }
 
@@ -194,16 +195,16 @@ impl PendingDeliveries {
                 })
                 .into(),
         ];
-        for (ticket, taken) in samples.into_iter().enumerate() {
+        for (ticket, popped) in samples.into_iter().enumerate() {
             let ticket = Ticket(100 - ticket as u64);
             let deadline = ticket.0.is_multiple_of(2).then_some(Millis(5));
             let (node, incarnation, since, db) = (3, 2, Millis(4), DbIndex::ZERO);
-            self.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped: taken });
+            self.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
         }
     }
 
     fn position(&self, number: u64) -> usize {
-        self.items.partition_point(|open| open.number < number)
+        self.items.partition_point(|item| item.number < number)
     }
 
     /// Captures the deliveries in constant time.
@@ -212,10 +213,10 @@ impl PendingDeliveries {
     }
 
     /// Rolls back to a [capture](PendingDeliveries::capture).
-    pub(crate) fn restore(&mut self, open: CowTree<DeliveryItem>) {
-        self.by_ticket = open.iter().map(|open| (open.delivery.ticket, open.number)).collect();
-        self.bytes = open.iter().map(|open| bytes(&open.delivery)).sum();
-        self.items = open;
+    pub(crate) fn restore(&mut self, items: CowTree<DeliveryItem>) {
+        self.by_ticket = items.iter().map(|item| (item.delivery.ticket, item.number)).collect();
+        self.bytes = items.iter().map(|item| bytes(&item.delivery)).sum();
+        self.items = items;
     }
 }
 
@@ -224,21 +225,15 @@ fn bytes(delivery: &PendingDelivery) -> usize {
 }
 
 /// Encodes captured deliveries.
-pub(crate) fn encode(open: &CowTree<DeliveryItem>) -> Vec<u8> {
+pub(crate) fn encode(items: &CowTree<DeliveryItem>) -> Vec<u8> {
     let mut out = Vec::new();
-    for DeliveryItem { delivery: hand_over, .. } in open.iter() {
-        let start = out.len();
-        out.extend_from_slice(&[0; 4]);
-        let deadline = hand_over.deadline.map_or(i64::MIN, |deadline| deadline.0);
-        let PendingDelivery { ticket, node, incarnation, since, .. } = **hand_over;
-        for word in [ticket.0, node, incarnation, since.0 as u64, deadline as u64] {
-            out.extend_from_slice(&word.to_le_bytes());
-        }
-        out.extend_from_slice(&[hand_over.db.as_u8(), 0, 0, 0]);
-        hand_over.popped.iter().for_each(|taken| popped::encode(taken, &mut out));
-        let bytes = u32::try_from(out.len() - start - 4)
-            .expect("pending deliveries are bounded by PENDING_BYTES_MAX");
-        out[start..start + 4].copy_from_slice(&bytes.to_le_bytes());
+    for DeliveryItem { delivery, .. } in items.iter() {
+        let PendingDelivery { ticket, node, incarnation, since, deadline, db, .. } = **delivery;
+        let mut record = [ticket.0, node, incarnation, since.0 as u64].map(u64::to_le_bytes).concat();
+        put_time(deadline, &mut record);
+        record.extend([db.as_u8(), 0, 0, 0]);
+        delivery.popped.iter().for_each(|popped| popped::encode(popped, &mut record));
+        put_bytes(&record, &mut out);
     }
     out
 }
@@ -247,22 +242,19 @@ pub(crate) fn encode(open: &CowTree<DeliveryItem>) -> Vec<u8> {
 pub(crate) fn decode(mut bytes: &[u8]) -> Option<PendingDeliveries> {
     let mut deliveries = PendingDeliveries::default();
     while !bytes.is_empty() {
-        let mut record = popped::take_bytes(&mut bytes)?;
-        let mut word = || popped::take_u64(&mut record);
-        let (ticket, node, incarnation) = (Ticket(word()?), word()?, word()?);
-        let (since, deadline) = (Millis(word()? as i64), word()? as i64);
-        let (&[db, 0, 0, 0], rest) = record.split_first_chunk::<4>()? else { return None };
-        record = rest;
+        let record = &mut take_bytes(&mut bytes)?;
+        let (ticket, node, incarnation) = (Ticket(take_u64(record)?), take_u64(record)?, take_u64(record)?);
+        let (since, deadline) = (Millis(take_u64(record)? as i64), take_time(record)?);
+        let [db, 0, 0, 0] = take_array(record)? else { return None };
         let db = DbIndex::new(i64::from(db))?;
-        let mut taken = Vec::new();
+        let mut popped = Vec::new();
         while !record.is_empty() {
-            taken.push(popped::decode(&mut record)?);
+            popped.push(popped::decode(record)?);
         }
-        let deadline = (deadline != i64::MIN).then_some(Millis(deadline));
         if deliveries.by_ticket.contains_key(&ticket) {
             return None;
         }
-        deliveries.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped: taken });
+        deliveries.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
     }
     Some(deliveries)
 }

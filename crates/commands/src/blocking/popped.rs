@@ -13,7 +13,9 @@
 
 use quorate_keyspace::{DbIndex, End, Millis, StreamId};
 
-use super::{BlockState, deliveries::PendingDelivery};
+use super::BlockState;
+use super::codec::{put_bytes, put_len, put_time, take_bytes, take_len, take_time, take_u64};
+use super::deliveries::PendingDelivery;
 use crate::{State, Ticket, Write};
 
 /// The data that a request popped from one key.
@@ -106,16 +108,8 @@ impl Write<'_> {
             }
             BlockState::Forbidden | BlockState::Blocked(_) => unreachable!("there is no pending delivery"),
         };
-        let (since, db, taken) = (self.now, self.db, vec![popped]);
-        self.state.hand_overs.add(PendingDelivery {
-            ticket,
-            node,
-            incarnation,
-            since,
-            deadline,
-            db,
-            popped: taken,
-        });
+        let (since, db, popped) = (self.now, self.db, vec![popped]);
+        self.state.hand_overs.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
     }
 
     /// Returns the expiry of an existing key.
@@ -126,8 +120,8 @@ impl Write<'_> {
     /// Undoes a request's pops in reverse order.
     pub(crate) fn put_back(&mut self, db: DbIndex, popped: &[Popped]) {
         self.db = db;
-        for taken in popped.iter().rev() {
-            match taken {
+        for popped in popped.iter().rev() {
+            match popped {
                 Popped::Elements { key, end, expires, elements } => {
                     self.put_back_elements(key, *end, *expires, elements);
                 }
@@ -148,28 +142,27 @@ impl Write<'_> {
 
 pub(super) fn encode(popped: &Popped, out: &mut Vec<u8>) {
     let end = |end: End| u8::from(end == End::Tail);
-    let expiry = |expires: &Option<Millis>| expires.map_or(i64::MIN, |expires| expires.0).to_le_bytes();
     match popped {
         Popped::Elements { key, end: from, expires, elements } => {
             out.extend([1, end(*from)]);
-            out.extend(expiry(expires));
-            put_text(key, out);
+            put_time(*expires, out);
+            put_bytes(key, out);
             put_len(elements.len(), out);
-            elements.iter().for_each(|element| put_text(element, out));
+            elements.iter().for_each(|element| put_bytes(element, out));
         }
         Popped::Moved { source, from, destination, to, expires, element } => {
             out.extend([2, end(*from), end(*to)]);
-            out.extend(expiry(expires));
-            [source, destination, element].into_iter().for_each(|text| put_text(text, out));
+            put_time(*expires, out);
+            [source, destination, element].into_iter().for_each(|text| put_bytes(text, out));
         }
         Popped::Members { key, expires, members } => {
             out.push(3);
-            out.extend(expiry(expires));
-            put_text(key, out);
+            put_time(*expires, out);
+            put_bytes(key, out);
             put_len(members.len(), out);
             for (member, score) in members {
                 out.extend(score.to_bits().to_le_bytes());
-                put_text(member, out);
+                put_bytes(member, out);
             }
         }
         Popped::Entries(DeliveredEntries { key, group, consumer, before, after, count, no_ack }) => {
@@ -178,7 +171,7 @@ pub(super) fn encode(popped: &Popped, out: &mut Vec<u8>) {
             for word in [read, before.ms, before.seq, after.ms, after.seq, *count] {
                 out.extend(word.to_le_bytes());
             }
-            [key, group, consumer].into_iter().for_each(|text| put_text(text, out));
+            [key, group, consumer].into_iter().for_each(|text| put_bytes(text, out));
         }
     }
 }
@@ -186,18 +179,18 @@ pub(super) fn encode(popped: &Popped, out: &mut Vec<u8>) {
 pub(super) fn decode(from: &mut &[u8]) -> Option<Popped> {
     Some(match take_byte(from)? {
         1 => {
-            let (end, expires, key) = (take_end(from)?, take_expiry(from)?, take_text(from)?);
+            let (end, expires, key) = (take_end(from)?, take_time(from)?, take_text(from)?);
             let count = take_len(from)?;
             let elements = (0..count).map(|_| take_text(from)).collect::<Option<_>>()?;
             Popped::Elements { key, end, expires, elements }
         }
         2 => {
-            let (ends, expires) = ((take_end(from)?, take_end(from)?), take_expiry(from)?);
+            let (ends, expires) = ((take_end(from)?, take_end(from)?), take_time(from)?);
             let (source, destination, element) = (take_text(from)?, take_text(from)?, take_text(from)?);
             Popped::Moved { source, from: ends.0, destination, to: ends.1, expires, element }
         }
         3 => {
-            let (expires, key, count) = (take_expiry(from)?, take_text(from)?, take_len(from)?);
+            let (expires, key, count) = (take_time(from)?, take_text(from)?, take_len(from)?);
             let mut member = || {
                 let score = f64::from_bits(take_u64(from)?);
                 Some((take_text(from)?, score)).filter(|_| !score.is_nan())
@@ -218,41 +211,8 @@ pub(super) fn decode(from: &mut &[u8]) -> Option<Popped> {
     })
 }
 
-fn put_len(len: usize, out: &mut Vec<u8>) {
-    out.extend(
-        u32::try_from(len).expect("pending deliveries are bounded by PENDING_BYTES_MAX").to_le_bytes(),
-    );
-}
-
-fn put_text(text: &[u8], out: &mut Vec<u8>) {
-    put_len(text.len(), out);
-    out.extend_from_slice(text);
-}
-
 fn take_byte(from: &mut &[u8]) -> Option<u8> {
-    let (byte, rest) = from.split_first()?;
-    *from = rest;
-    Some(*byte)
-}
-
-pub(super) fn take_u64(from: &mut &[u8]) -> Option<u64> {
-    let (word, rest) = from.split_first_chunk()?;
-    *from = rest;
-    Some(u64::from_le_bytes(*word))
-}
-
-fn take_len(from: &mut &[u8]) -> Option<usize> {
-    let (word, rest) = from.split_first_chunk()?;
-    *from = rest;
-    usize::try_from(u32::from_le_bytes(*word)).ok()
-}
-
-/// Reads a length-prefixed byte string.
-pub(super) fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = take_len(from)?;
-    let (bytes, rest) = from.split_at_checked(len)?;
-    *from = rest;
-    Some(bytes)
+    from.split_off_first().copied()
 }
 
 fn take_text(from: &mut &[u8]) -> Option<Box<[u8]>> {
@@ -265,9 +225,4 @@ fn take_end(from: &mut &[u8]) -> Option<End> {
         1 => Some(End::Tail),
         _ => None,
     }
-}
-
-fn take_expiry(from: &mut &[u8]) -> Option<Option<Millis>> {
-    let expires = take_u64(from)? as i64;
-    Some((expires != i64::MIN).then_some(Millis(expires)))
 }

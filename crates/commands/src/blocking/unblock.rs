@@ -124,11 +124,10 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         };
         let Unblocker { state, version, rng, events, .. } = self;
         let now = state.clock;
-        let waiting = BlockState::Retrying(ticket);
+        let block_state = BlockState::Retrying(ticket);
         let (db, version) = (waiter.db, *version);
         let (bytes_max, node, user) = (usize::MAX, None, None);
-        let mut write =
-            Write { state, db, now, version, rng, bytes_max, events, block_state: waiting, node, user };
+        let mut write = Write { state, db, now, version, rng, bytes_max, events, block_state, node, user };
         if let Err(error) = write.run(command, args, &mut reply) {
             reply.error(&error.to_string());
         }
@@ -225,10 +224,9 @@ fn put_back(
     events: &mut Events,
     lost: &[Arc<PendingDelivery>],
 ) {
-    let (now, bytes_max, waiting) = (state.clock, usize::MAX, BlockState::Forbidden);
+    let (now, bytes_max, block_state) = (state.clock, usize::MAX, BlockState::Forbidden);
     let (db, node, user) = (DbIndex::ZERO, None, None);
-    let mut write =
-        Write { state, db, now, version, rng, bytes_max, events, block_state: waiting, node, user };
+    let mut write = Write { state, db, now, version, rng, bytes_max, events, block_state, node, user };
     lost.iter().for_each(|lost| write.put_back(lost.db, &lost.popped));
 }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use quorate_keyspace::{CowTree, DbIndex, Keyspace, Millis, TreeItem};
 use quorate_resp::Request;
 
+use super::codec::{put_bytes, put_len, put_time, take_array, take_bytes, take_len, take_time, take_u64};
 use super::{BlockType, Ticket};
 use crate::Args;
 use crate::streams::read::claim_min_idle;
@@ -84,7 +85,7 @@ impl Waiters {
     /// Looks up a waiter by ticket.
     pub fn get(&self, ticket: Ticket) -> Option<&Arc<Waiter>> {
         let index = self.position(ticket);
-        self.queue.get(index).filter(|queued| queued.ticket == ticket).map(|standing| &standing.waiter)
+        self.queue.get(index).filter(|queued| queued.ticket == ticket).map(|queued| &queued.waiter)
     }
 
     /// Iterates in ticket order.
@@ -211,26 +212,14 @@ impl Waiters {
 pub(crate) fn encode(queue: &CowTree<QueuedWaiter>) -> Vec<u8> {
     let mut out = Vec::new();
     for QueuedWaiter { ticket, waiter } in queue.iter() {
-        let start = out.len();
-        out.extend_from_slice(&[0; 4]);
-        let deadline = waiter.deadline.map_or(i64::MIN, |deadline| deadline.0);
-        for word in [ticket.0, waiter.node, waiter.incarnation, deadline as u64] {
-            out.extend_from_slice(&word.to_le_bytes());
+        let mut record = [ticket.0, waiter.node, waiter.incarnation].map(u64::to_le_bytes).concat();
+        put_time(waiter.deadline, &mut record);
+        record.extend([waiter.db.as_u8(), waiter.kind as u8, 0, 0]);
+        for len in [waiter.keys.start, waiter.keys.len(), waiter.request.len()] {
+            put_len(len, &mut record);
         }
-        out.extend_from_slice(&[waiter.db.as_u8(), waiter.kind as u8, 0, 0]);
-        let put = |len: usize, out: &mut Vec<u8>| {
-            let len = u32::try_from(len).expect("a request and its parts fit a batch");
-            out.extend_from_slice(&len.to_le_bytes());
-        };
-        put(waiter.keys.start, &mut out);
-        put(waiter.keys.len(), &mut out);
-        put(waiter.request.len(), &mut out);
-        for arg in waiter.request.args() {
-            put(arg.len(), &mut out);
-            out.extend_from_slice(arg);
-        }
-        let bytes = u32::try_from(out.len() - start - 4).expect("a request fits a batch");
-        out[start..start + 4].copy_from_slice(&bytes.to_le_bytes());
+        waiter.request.args().for_each(|arg| put_bytes(arg, &mut record));
+        put_bytes(&record, &mut out);
     }
     out
 }
@@ -240,10 +229,7 @@ pub(crate) fn decode(mut bytes: &[u8], keyspace: &mut Keyspace, now: Millis) -> 
     let mut waiters = Waiters::default();
     let mut last = None;
     while !bytes.is_empty() {
-        let len = take_u32(&mut bytes)?;
-        let (record, rest) = bytes.split_at_checked(len)?;
-        bytes = rest;
-        let (ticket, waiter) = decode_one(record)?;
+        let (ticket, waiter) = decode_one(&mut take_bytes(&mut bytes)?)?;
         if last.is_some_and(|last| last >= ticket) {
             return None;
         }
@@ -253,36 +239,18 @@ pub(crate) fn decode(mut bytes: &[u8], keyspace: &mut Keyspace, now: Millis) -> 
     Some(waiters)
 }
 
-fn decode_one(mut record: &[u8]) -> Option<(Ticket, Waiter)> {
-    let mut word = || {
-        let (word, rest) = record.split_first_chunk::<8>()?;
-        record = rest;
-        Some(u64::from_le_bytes(*word))
-    };
-    let (ticket, node, incarnation, deadline) = (Ticket(word()?), word()?, word()?, word()? as i64);
-    let (&[db, kind, 0, 0], rest) = record.split_first_chunk::<4>()? else { return None };
-    record = rest;
+fn decode_one(record: &mut &[u8]) -> Option<(Ticket, Waiter)> {
+    let (ticket, node, incarnation) = (Ticket(take_u64(record)?), take_u64(record)?, take_u64(record)?);
+    let deadline = take_time(record)?;
+    let [db, kind, 0, 0] = take_array(record)? else { return None };
     let db = DbIndex::new(i64::from(db))?;
     let kind = BlockType::ALL.into_iter().find(|known| *known as u8 == kind)?;
-    let (first, keys, count) = (take_u32(&mut record)?, take_u32(&mut record)?, take_u32(&mut record)?);
-    let mut args = Vec::new();
-    for _ in 0..count {
-        let len = take_u32(&mut record)?;
-        let (arg, rest) = record.split_at_checked(len)?;
-        args.push(arg);
-        record = rest;
-    }
+    let (first, keys, count) = (take_len(record)?, take_len(record)?, take_len(record)?);
+    let args = (0..count).map(|_| take_bytes(record)).collect::<Option<Vec<_>>>()?;
     let end = first.checked_add(keys).filter(|end| *end <= args.len() && !args.is_empty())?;
-    let deadline = (deadline != i64::MIN).then_some(Millis(deadline));
     // The request will be retried, so it must be a valid blocking command.
     crate::resolve(Args::new(&args)).ok().filter(|command| command.waits.is_possible())?;
     let request = Request::from_args(&args);
     let waiter = Waiter { node, incarnation, db, deadline, kind, keys: first..end, request };
     record.is_empty().then_some((ticket, waiter))
-}
-
-fn take_u32(from: &mut &[u8]) -> Option<usize> {
-    let (word, rest) = from.split_first_chunk::<4>()?;
-    *from = rest;
-    usize::try_from(u32::from_le_bytes(*word)).ok()
 }

@@ -3,7 +3,7 @@ use std::{fs, path::Path};
 use quorate_fuzzing::{Allocator, Parser};
 
 use super::*;
-use crate::{Command, commands, settings::settings, state::released::kept};
+use crate::{Command, all_commands, settings::settings, state::released::kept};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -32,7 +32,7 @@ fn golden(groups: &[&str]) -> Vec<Vec<u8>> {
 
 /// Names of commands and of their options.
 fn words() -> Vec<String> {
-    let all = commands().flat_map(|command| std::iter::once(command).chain(command.subcommands));
+    let all = all_commands();
     let name = |command: &Command| match command.parent {
         Some(parent) => format!("{parent} {} ", command.name),
         None => format!("{} ", command.name),

@@ -134,9 +134,9 @@ fn find_in_cell<'a>(
     let mut tested = 0;
     for (member, score) in set.range(range.ranks(set)) {
         tested += 1;
-        let place = Cell::of_score(score).center();
-        if let Some(distance) = area.distance_inside(place) {
-            found.push(Found { member, score, point: place, distance });
+        let point = Cell::of_score(score).center();
+        if let Some(distance) = area.distance_inside(point) {
+            found.push(Found { member, score, point, distance });
             if found.len() >= enough {
                 break;
             }

@@ -1,8 +1,7 @@
 //! `HINCRBY` and `HINCRBYFLOAT`. Both keep the field's expiry.
 
-use quorate_resp::Reply;
+use quorate_resp::{Reply, parse_i64};
 
-use crate::args::parse_integer;
 use crate::long_double::LongDouble;
 use crate::{Args, Error, EventClass, Write};
 
@@ -11,7 +10,7 @@ pub(crate) fn hincrby(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     let increment = args.integer(3)?;
     let (key, field) = (&args[1], &args[2]);
     let old = match write.hash(key)?.and_then(|hash| hash.get(field)) {
-        Some(value) => parse_integer(value).ok_or(Error::text("ERR hash value is not an integer"))?,
+        Some(value) => parse_i64(value).ok_or(Error::text("ERR hash value is not an integer"))?,
         None => 0,
     };
     let new = old.checked_add(increment).ok_or(Error::IncrementOverflow)?;

@@ -1,12 +1,11 @@
 //! `HGETDEL`, `HGETEX` and `HSETEX`.
 
 use quorate_keyspace::Millis;
-use quorate_resp::Reply;
+use quorate_resp::{Reply, parse_i64};
 
 use super::expiry::{absolute, fields};
 use super::hash_mut;
 use super::reading::write_field;
-use crate::args::parse_integer;
 use crate::expiry::Unit;
 use crate::{Args, Error, EventClass, Write};
 
@@ -140,7 +139,7 @@ impl<'a> Options<'a> {
             let is = |names: [&str; 2]| names.iter().position(|name| args.is(i, name));
             if args.is(i, "FIELDS") {
                 let number = args.get(i + 1).ok_or_else(wrong_arity)?;
-                let number = parse_integer(number).filter(|number| *number > 0);
+                let number = parse_i64(number).filter(|number| *number > 0);
                 let number = number.ok_or(Error::text("ERR invalid number of fields"))?;
                 options.pairs = args.from(i + 2);
                 let is_right = number.checked_mul(2) == Some(options.pairs.len() as i64);

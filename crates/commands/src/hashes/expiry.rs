@@ -4,10 +4,9 @@
 //! past follow Redis. Conditions may be combined as in Valkey.
 
 use quorate_keyspace::Millis;
-use quorate_resp::Reply;
+use quorate_resp::{Reply, parse_i64};
 
 use super::hash_mut;
-use crate::args::parse_integer;
 use crate::expiry::{Condition, Unit};
 use crate::{Args, Error, EventClass, Read, Write};
 
@@ -159,7 +158,7 @@ fn parse_fields<'a>(args: Args<'a>, i: usize, wrong_number: &'static str) -> Res
     if !args.is(i, "FIELDS") {
         return Err(no_fields());
     }
-    let number = args.get(i + 1).and_then(parse_integer).filter(|number| *number > 0);
+    let number = args.get(i + 1).and_then(parse_i64).filter(|number| *number > 0);
     let number = number.ok_or(Error::text(wrong_number))?;
     let fields = args.from(i + 2);
     if number != fields.len() as i64 {
@@ -170,13 +169,11 @@ fn parse_fields<'a>(args: Args<'a>, i: usize, wrong_number: &'static str) -> Res
 
 /// Parses a field's expiry into an absolute time, which may be in the past.
 pub(super) fn absolute(time: &[u8], unit: Unit, now: Millis, name: &'static str) -> Result<Millis, Error> {
-    let time = parse_integer(time).ok_or(Error::NotInteger)?;
+    let time = parse_i64(time).ok_or(Error::NotInteger)?;
     if time < 0 {
         return Err(Error::text("ERR invalid expire time, must be >= 0"));
     }
-    let millis = if unit.seconds { time.checked_mul(1000) } else { Some(time) };
-    let at = millis.and_then(|millis| millis.checked_add(if unit.absolute { 0 } else { now.0 }));
-    at.filter(|at| *at <= EXPIRY_MILLIS_MAX).map(Millis).ok_or(Error::InvalidExpire(name))
+    unit.resolve(time, now).filter(|at| at.0 <= EXPIRY_MILLIS_MAX).ok_or(Error::InvalidExpire(name))
 }
 
 /// The result of changing one field's expiry.

@@ -11,7 +11,7 @@ pub(crate) mod reading;
 pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, HashLimits, HashValue, LiveHash, Millis};
+use quorate_keyspace::{Entry, HashValue, LiveHash, Millis};
 
 use crate::{Error, EventClass, Read, Write};
 
@@ -58,14 +58,5 @@ impl Write<'_> {
         });
         drop(entry);
         self.notify(EventClass::Hash, "hexpired", key);
-    }
-
-    /// Returns the limits of the listpack encoding.
-    fn hash_limits(&self) -> HashLimits {
-        let settings = &self.state.settings;
-        HashLimits {
-            entries_max: settings.hash_max_listpack_entries(),
-            value_bytes_max: settings.hash_max_listpack_value(),
-        }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) fn hscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
         ScanReply::new(reply).finish(0, reply);
         return Ok(());
     };
-    let options = Options::parse_with(args, 3, ExtraOption::NamesOnly("NOVALUES"))?;
+    let options = Options::parse(args, 3, ExtraOption::NamesOnly("NOVALUES"))?;
     if options.names_only {
         check_option_level(read.state, "hscan", "NOVALUES")?;
     }

@@ -50,8 +50,7 @@ pub(crate) fn hdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     };
     write.notify(EventClass::Hash, "hdel", key);
     if empty {
-        write.remove(key);
-        write.notify(EventClass::Generic, "del", key);
+        write.remove_emptied(key);
     }
     reply.integer(removed as i64);
     Ok(())
@@ -80,7 +79,7 @@ impl Write<'_> {
     ) -> Result<i64, Error> {
         self.hash(key)?;
         self.expire_fields_if_needed(key, pairs.clone().map(|(field, _)| field));
-        let (limits, seed) = (self.hash_limits(), self.state.keyspace.seed());
+        let (limits, seed) = (self.state.settings.hash_limits(), self.state.keyspace.seed());
         let fields = pairs.clone().map(|(field, _)| field);
         let set_in = |hash: &mut HashValue| {
             let mut added = 0;

@@ -1,31 +1,29 @@
 //! `EXPIRE`, `PERSIST` and their variants. Relative times are resolved against the batch's cluster time.
 
-use quorate_keyspace::Millis;
 use quorate_resp::Reply;
 
-use crate::expiry::Condition;
+use crate::args::c_string;
+use crate::expiry::{Condition, Unit};
 use crate::{Args, Error, EventClass, Write};
 
 /// `EXPIRE key seconds [NX|XX] [GT|LT]`
 pub(crate) fn expire(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let base = write.now;
-    set_expiry(write, args, reply, "expire", Time { base, unit_millis: 1000 })
+    set_expiry(write, args, reply, "expire", Unit::EX)
 }
 
 /// `PEXPIRE key milliseconds [NX|XX] [GT|LT]`
 pub(crate) fn pexpire(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let base = write.now;
-    set_expiry(write, args, reply, "pexpire", Time { base, unit_millis: 1 })
+    set_expiry(write, args, reply, "pexpire", Unit::PX)
 }
 
 /// `EXPIREAT key unix-time-seconds [NX|XX] [GT|LT]`
 pub(crate) fn expireat(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    set_expiry(write, args, reply, "expireat", Time { base: Millis(0), unit_millis: 1000 })
+    set_expiry(write, args, reply, "expireat", Unit::EXAT)
 }
 
 /// `PEXPIREAT key unix-time-milliseconds [NX|XX] [GT|LT]`
 pub(crate) fn pexpireat(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    set_expiry(write, args, reply, "pexpireat", Time { base: Millis(0), unit_millis: 1 })
+    set_expiry(write, args, reply, "pexpireat", Unit::PXAT)
 }
 
 /// `PERSIST key`
@@ -40,20 +38,6 @@ pub(crate) fn persist(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     Ok(())
 }
 
-/// The origin and unit of a time argument.
-struct Time {
-    base: Millis,
-    unit_millis: i64,
-}
-
-impl Time {
-    /// Returns the absolute expiry, which may be in the past, or `None` on overflow.
-    fn absolute(&self, time: i64) -> Option<Millis> {
-        let millis = time.checked_mul(self.unit_millis)?;
-        Some(Millis(millis.checked_add(self.base.0)?))
-    }
-}
-
 fn condition(args: Args<'_>) -> Result<Condition, Error> {
     let mut condition = Condition::default();
     for word in args.from(3) {
@@ -64,8 +48,7 @@ fn condition(args: Args<'_>) -> Result<Condition, Error> {
 
 fn unsupported_option(option: &[u8]) -> Error {
     // Redis prints the option as a C string, and an error reply must be one line.
-    let printed = option.split(|byte| *byte == 0).next().unwrap_or_default();
-    let printed = String::from_utf8_lossy(printed);
+    let printed = String::from_utf8_lossy(c_string(option));
     let text = format!("Unsupported option {printed}");
     Error::text(format!("ERR {}", text.trim_matches(['\r', '\n']).replace(['\r', '\n'], " ")))
 }
@@ -75,10 +58,10 @@ fn set_expiry(
     args: Args<'_>,
     reply: &mut Reply,
     name: &'static str,
-    time: Time,
+    unit: Unit,
 ) -> Result<(), Error> {
     let condition = condition(args)?;
-    let expires = time.absolute(args.integer(2)?).ok_or(Error::InvalidExpire(name))?;
+    let expires = unit.resolve(args.integer(2)?, write.now).ok_or(Error::InvalidExpire(name))?;
     let key = &args[1];
     let met = write.get(key).is_some_and(|entry| condition.is_met(entry.expires(), expires));
     if met && expires <= write.now {

@@ -2,7 +2,7 @@
 
 use quorate_resp::Reply;
 
-use crate::scan::{Options, ScanReply, cursor_format, parse_cursor};
+use crate::scan::{ExtraOption, Options, ScanReply, cursor_format, parse_cursor};
 use crate::{Args, Error, Read, glob};
 
 /// `KEYS pattern`
@@ -24,7 +24,7 @@ pub(crate) fn keys(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(crate) fn scan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let cursor = parse_cursor(&args[1])?;
-    let options = Options::parse(args, 2, true)?;
+    let options = Options::parse(args, 2, ExtraOption::Type)?;
     let mut found = ScanReply::new(reply);
     let next = read.db().scan(cursor, options.count, cursor_format(read), read.now, |key, entry| {
         if options.matches(key) && options.is_type(entry.value().type_name()) {

@@ -1,9 +1,12 @@
 //! Replacing and removing elements anywhere in a list.
 
+use std::ops::Range;
+
 use quorate_keyspace::{End, Item, ListValue, Value};
 use quorate_resp::Reply;
 
-use super::{index, items_from, list_mut, range};
+use super::{index, items_from, list_mut};
+use crate::args::index_range;
 use crate::{Args, Error, EventClass, Write};
 
 /// `LSET key index element`
@@ -75,7 +78,7 @@ pub(crate) fn ltrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
         return Ok(());
     };
     let len = list.len();
-    let (start, end) = range(start, last, len);
+    let Range { start, end } = index_range(start, last, len);
     let limit = write.list_limit();
     // Trimming everything deletes the key. Trimming nothing still counts as a change, as in Redis.
     if start < end {

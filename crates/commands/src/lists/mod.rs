@@ -77,14 +77,6 @@ fn pop_event(end: End) -> &'static str {
     }
 }
 
-/// Converts inclusive indexes, negative from the end, to a half-open range within `len`.
-fn range(start: i64, last: i64, len: usize) -> (usize, usize) {
-    let len = len as i64;
-    let start = if start < 0 { start.saturating_add(len).max(0) } else { start };
-    let last = if last < 0 { last.saturating_add(len) } else { last.min(len - 1) };
-    if start > last || start >= len { (0, 0) } else { (start as usize, last as usize + 1) }
-}
-
 /// Converts an index, negative from the end, to a position within `len`.
 fn index(number: i64, len: usize) -> Option<usize> {
     let index = if number < 0 { number.checked_add(len as i64)? } else { number };

@@ -3,7 +3,8 @@
 use quorate_keyspace::{End, Item, ListValue};
 use quorate_resp::Reply;
 
-use super::{index, items_from, range};
+use super::{index, items_from};
+use crate::args::index_range;
 use crate::items::write_item;
 use crate::{Args, Error, Read};
 
@@ -34,9 +35,9 @@ pub(crate) fn lrange(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
         reply.array(0);
         return Ok(());
     };
-    let (start, end) = range(start, last, list.len());
-    reply.array(end - start);
-    list.iter_from(start).take(end - start).for_each(|item| write_item(item, reply));
+    let range = index_range(start, last, list.len());
+    reply.array(range.len());
+    list.iter_from(range.start).take(range.len()).for_each(|item| write_item(item, reply));
     Ok(())
 }
 

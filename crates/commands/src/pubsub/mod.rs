@@ -40,10 +40,7 @@ pub(crate) fn shardchannels(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) 
 
 fn names(read: &Read<'_>, kind: SubscriptionKind, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     if args.len() > 3 {
-        let sub = String::from_utf8_lossy(&args[1]).into_owned();
-        return Err(Error::text(format!(
-            "ERR unknown subcommand or wrong number of arguments for '{sub}'. Try PUBSUB HELP."
-        )));
+        return Err(Error::subcommand_syntax("PUBSUB", args));
     }
     let pattern = args.get(2);
     let fits = |name: &&Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, name));

@@ -11,6 +11,7 @@
 //! All are read; only type 24 is written. Expired fields are loaded like any other, and the hash hides them.
 
 use quorate_keyspace::{HashValue, Millis};
+use quorate_resp::parse_i64;
 
 use super::kind::{HASH_LISTPACK_EX, HASH_LISTPACK_EX_PRE_GA, HASH_METADATA, HASH_METADATA_PRE_GA};
 use super::save::{length, string};
@@ -67,7 +68,7 @@ pub fn records(bytes: &[u8], insert: Insert<'_>) -> Result<(), Error> {
             record.push(element.to_vec());
             return Ok(());
         };
-        let at = crate::args::parse_integer(element).filter(|at| *at >= 0).ok_or(CORRUPT)?;
+        let at = parse_i64(element).filter(|at| *at >= 0).ok_or(CORRUPT)?;
         insert(field, value, (at > 0).then_some(Millis(at)))?;
         record.clear();
         Ok(())

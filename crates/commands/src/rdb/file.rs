@@ -51,11 +51,6 @@ pub fn database(db: DbIndex, keys: usize, out: &mut Vec<u8>) {
     length(0, out);
 }
 
-/// Writes a key for Redis 7.0, without field expiries.
-pub fn key(key: &[u8], value: &Value, expires: Option<Millis>, out: &mut Vec<u8>) {
-    key_with(key, value, expires, FieldExpiries::Dropped, out);
-}
-
 /// Writes a key, with or without field expiries.
 pub fn key_with(
     key: &[u8],

@@ -1,9 +1,6 @@
 //! Loads RDB values of every encoding.
 
-use quorate_keyspace::{
-    End, HashLimits, HashValue, ListLimit, ListValue, Millis, SetLimits, SetValue, SortedSetLimits,
-    SortedSetValue, Value,
-};
+use quorate_keyspace::{End, HashValue, ListLimit, ListValue, Millis, SetValue, SortedSetValue, Value};
 
 use super::kind::*;
 use super::packed::{self, Visit};
@@ -69,11 +66,7 @@ fn list(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Val
 }
 
 fn set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
-    let limits = SetLimits {
-        ints_max: shape.settings.set_max_intset_entries(),
-        entries_max: shape.settings.set_max_listpack_entries(),
-        value_bytes_max: shape.settings.set_max_listpack_value(),
-    };
+    let limits = shape.settings.set_limits();
     let (mut set, budget) = (SetValue::new(), reader.budget());
     let mut insert = |member: &[u8]| match set.insert(member, limits, shape.seed) {
         true => budget.check(set.heap_bytes()),
@@ -92,10 +85,7 @@ fn set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Valu
 }
 
 fn hash(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
-    let limits = HashLimits {
-        entries_max: shape.settings.hash_max_listpack_entries(),
-        value_bytes_max: shape.settings.hash_max_listpack_value(),
-    };
+    let limits = shape.settings.hash_limits();
     let (mut hash, budget) = (HashValue::new(), reader.budget());
     let mut expiring: Vec<(Vec<u8>, Millis)> = Vec::new();
     let mut insert = |field: &[u8], value: &[u8]| match hash.insert(field, value, limits, shape.seed) {
@@ -126,10 +116,7 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Val
 }
 
 fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
-    let limits = SortedSetLimits {
-        entries_max: shape.settings.zset_max_listpack_entries(),
-        value_bytes_max: shape.settings.zset_max_listpack_value(),
-    };
+    let limits = shape.settings.sorted_set_limits();
     let (mut set, budget) = (SortedSetValue::new(), reader.budget());
     let mut insert = |member: &[u8], score: f64| {
         if score.is_nan() || set.insert(member, score, limits, shape.seed).is_some() {
@@ -156,15 +143,15 @@ fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Resu
 fn pairs(
     kind: u8,
     reader: &mut Reader<'_>,
-    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
+    mut visit_pair: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut first: Option<Vec<u8>> = None;
-    elements(kind, &reader.string()?, &mut |element| match first.take() {
+    visit(kind, &reader.string()?, &mut |element| match first.take() {
         None => {
             first = Some(element.to_vec());
             Ok(())
         }
-        Some(first) => visit(&first, element),
+        Some(first) => visit_pair(&first, element),
     })?;
     if first.is_some() { Err(Error::Corrupt("a list of pairs")) } else { Ok(()) }
 }
@@ -173,11 +160,7 @@ fn pairs(
 ///
 /// # Errors
 /// The bytes are corrupt, or the type has no packed encoding.
-pub fn visit(kind: u8, bytes: &[u8], visit: &mut dyn FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
-    elements(kind, bytes, visit)
-}
-
-fn elements(kind: u8, bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
+pub fn visit(kind: u8, bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
     match kind {
         HASH_ZIPMAP => packed::zipmap(bytes, visit),
         LIST_ZIPLIST | LIST_QUICKLIST | HASH_ZIPLIST | SORTED_SET_ZIPLIST => packed::ziplist(bytes, visit),

@@ -39,14 +39,8 @@ impl<'a> Reader<'a> {
 
     /// A reader of bytes from a payload or a file of this version.
     pub fn of_version(bytes: &'a [u8], version: u16) -> Reader<'a> {
-        let (unpacked_bytes_left, budget) = (DECOMPRESSED_BYTES_MAX, Budget(usize::MAX));
-        Reader {
-            rest: bytes,
-            version,
-            decompressed_bytes_left: unpacked_bytes_left,
-            budget,
-            is_over_budget: false,
-        }
+        let (decompressed_bytes_left, budget) = (DECOMPRESSED_BYTES_MAX, Budget(usize::MAX));
+        Reader { rest: bytes, version, decompressed_bytes_left, budget, is_over_budget: false }
     }
 
     /// The same reader, for a value of at most this many bytes.

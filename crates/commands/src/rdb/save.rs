@@ -1,6 +1,7 @@
 //! Writing values, in the simplest encoding that Redis has for their type.
 
 use quorate_keyspace::{HashValue, StringValue, Value};
+use quorate_resp::parse_i64;
 
 use super::kind::{HASH, HASH_METADATA, LIST, SET, SORTED_SET_2, STREAM_2, STRING};
 use super::{field_expiry, streams};
@@ -102,7 +103,7 @@ pub fn length(length: u64, out: &mut Vec<u8>) {
 pub fn string(bytes: &[u8], out: &mut Vec<u8>) {
     // The length of the longest 32-bit integer.
     const TEXT_BYTES_MAX: usize = 11;
-    let number = if bytes.len() <= TEXT_BYTES_MAX { crate::args::parse_integer(bytes) } else { None };
+    let number = if bytes.len() <= TEXT_BYTES_MAX { parse_i64(bytes) } else { None };
     match number {
         Some(number) => integer(number, out),
         None => {

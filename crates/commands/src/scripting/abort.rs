@@ -24,8 +24,8 @@ impl Checkpoint {
     /// Starts the keyspace's journal. The caller ends it with [`Checkpoint::commit`] or [`Checkpoint::roll_back`].
     pub(super) fn new(write: &mut Write<'_>) -> Checkpoint {
         write.state.keyspace.begin_journal();
-        let hand_overs = write.state.hand_overs.capture();
-        Checkpoint { notifications: write.events.len(), rng: write.rng.clone(), deliveries: hand_overs }
+        let deliveries = write.state.hand_overs.capture();
+        Checkpoint { notifications: write.events.len(), rng: write.rng.clone(), deliveries }
     }
 
     pub(super) fn commit(self, write: &mut Write<'_>) {

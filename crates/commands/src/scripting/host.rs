@@ -70,7 +70,7 @@ impl<'w, 'a> WriteHost<'w, 'a> {
         if declared.is_some() && writes && !may_add {
             return Err(rules.out_of_memory());
         }
-        let tally = ScriptStats::new(write.node);
+        let stats = ScriptStats::new(write.node);
         let before_bytes = write.state.used_bytes();
         let checkpoint =
             (write.state.feature_level >= State::SCRIPT_ROLLBACK).then(|| Checkpoint::new(write));
@@ -79,7 +79,7 @@ impl<'w, 'a> WriteHost<'w, 'a> {
             write,
             rules,
             rng_after: None,
-            stats: tally,
+            stats,
             replies,
             before_bytes,
             db,
@@ -182,14 +182,14 @@ impl Host for WriteHost<'_, '_> {
         if command.stateless {
             self.mark_version_dependent();
         }
-        let WriteHost { write, stats: tally, replies, has_written, .. } = self;
+        let WriteHost { write, stats, replies, has_written, .. } = self;
         if command.is_write() {
             replies.retain(notification_bytes(command, args, write.events.is_wanted()));
         }
         write.state.memory.script_bytes = replies.occupied_bytes();
         let bytes_max = write.state.buffer_bytes_max();
         let mut failure = None;
-        let value = tally.run_counted(write.db, command, args, || {
+        let value = stats.run_counted(write.db, command, args, || {
             let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => {
                     run_session_command(write.state, command, &mut write.db, write.now, args, reply)
@@ -258,16 +258,16 @@ impl Host for ReadHost<'_> {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let meter = Meter::default();
         let args = Args::new(&slices).with_meter(&meter);
-        let ReadHost { read, stats: tally, replies, .. } = self;
+        let ReadHost { read, stats, replies, .. } = self;
         let command = match callable(args, Permissions::READ_ONLY, read.state.feature_level) {
             Ok(command) => command,
-            Err((command, error)) => return tally.rejected(command, &error),
+            Err((command, error)) => return stats.rejected(command, &error),
         };
         if let Err(denied) = permitted(read.state, read.user, command, args) {
-            return tally.denied(read.user, denied, command, args);
+            return stats.denied(read.user, denied, command, args);
         }
         let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
-        let value = tally.run_counted(read.db, command, args, || {
+        let value = stats.run_counted(read.db, command, args, || {
             let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => run_session_command(
                     read.state,

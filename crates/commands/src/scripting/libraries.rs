@@ -86,16 +86,11 @@ pub(crate) fn flush(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
         2 => {}
         3 if args.is(2, "sync") || args.is(2, "async") => {}
         3 => return Err(failed("FUNCTION FLUSH only supports SYNC|ASYNC option")),
-        _ => return Err(subcommand_syntax(args)),
+        _ => return Err(Error::subcommand_syntax("FUNCTION", args)),
     }
     write.state.scripts.flush_libraries();
     reply.ok();
     Ok(())
-}
-
-fn subcommand_syntax(args: Args<'_>) -> Error {
-    let sub = String::from_utf8_lossy(&args[1]).into_owned();
-    failed(format!("unknown subcommand or wrong number of arguments for '{sub}'. Try FUNCTION HELP."))
 }
 
 /// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
@@ -177,7 +172,7 @@ pub(crate) fn dump(read: &Read<'_>, _: Args<'_>, reply: &mut Reply) -> Result<()
 /// `FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]`
 pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     if args.len() > 4 {
-        return Err(subcommand_syntax(args));
+        return Err(Error::subcommand_syntax("FUNCTION", args));
     }
     let (flush, replace) = match args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
         None | Some(b"append") => (false, false),

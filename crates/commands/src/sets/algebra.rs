@@ -62,7 +62,7 @@ pub(crate) fn sintercard(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
 
 /// `SINTERSTORE destination key [key ...]`
 pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let (limits, seed) = (write.set_limits(), write.state.keyspace.seed());
+    let (limits, seed) = (write.state.settings.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
     let mut result = SetValue::new();
     if let Some(sets) = by_size(&sets) {
@@ -97,7 +97,7 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 
 /// `SUNIONSTORE destination key [key ...]`
 pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let (limits, seed) = (write.set_limits(), write.state.keyspace.seed());
+    let (limits, seed) = (write.state.settings.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
     let result = union(args, SetValue::new(), &sets, limits, seed, write.state.growth_bytes_max())?;
     store(write, &args[1], result, "sunionstore", reply);
@@ -126,7 +126,7 @@ pub(crate) fn sdiff(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
 
 /// `SDIFFSTORE destination key [key ...]`
 pub(crate) fn sdiffstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let (limits, seed) = (write.set_limits(), write.state.keyspace.seed());
+    let (limits, seed) = (write.state.settings.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
     let mut digits = itoa::Buffer::new();
     let mut result = SetValue::new();

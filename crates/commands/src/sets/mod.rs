@@ -9,7 +9,7 @@ pub(crate) mod reading;
 pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, SetLimits, SetValue};
+use quorate_keyspace::{Entry, SetValue};
 
 use crate::{Error, Read, Write};
 
@@ -34,15 +34,5 @@ impl Write<'_> {
     /// The set at a key, if there is one.
     fn set_at(&self, key: &[u8]) -> Result<Option<&SetValue>, Error> {
         self.get(key).map(as_set).transpose()
-    }
-
-    /// Returns the limits of the intset and listpack encodings.
-    fn set_limits(&self) -> SetLimits {
-        let settings = &self.state.settings;
-        SetLimits {
-            ints_max: settings.set_max_intset_entries(),
-            entries_max: settings.set_max_listpack_entries(),
-            value_bytes_max: settings.set_max_listpack_value(),
-        }
     }
 }

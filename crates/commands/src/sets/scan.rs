@@ -2,7 +2,7 @@
 
 use quorate_resp::Reply;
 
-use crate::scan::{Options, ScanReply, cursor_format, parse_cursor};
+use crate::scan::{ExtraOption, Options, ScanReply, cursor_format, parse_cursor};
 use crate::{Args, Error, Read};
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
@@ -15,7 +15,7 @@ pub(crate) fn sscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
         ScanReply::new(reply).finish(0, reply);
         return Ok(());
     };
-    let options = Options::parse(args, 3, false)?;
+    let options = Options::parse(args, 3, ExtraOption::Nothing)?;
     let mut found = ScanReply::new(reply);
     let mut digits = itoa::Buffer::new();
     let next = set.scan(cursor, options.count, cursor_format(read), |member| {

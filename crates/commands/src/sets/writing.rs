@@ -41,7 +41,7 @@ pub(crate) fn smove(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 impl Write<'_> {
     /// Adds members, creating the set if needed, and returns the number of new ones.
     fn add_to_set(&mut self, key: &[u8], members: &[&[u8]]) -> Result<usize, Error> {
-        let (limits, seed) = (self.set_limits(), self.state.keyspace.seed());
+        let (limits, seed) = (self.state.settings.set_limits(), self.state.keyspace.seed());
         let add_to =
             |set: &mut SetValue| members.iter().filter(|member| set.insert(member, limits, seed)).count();
         let added = match self.set_at(key)? {

@@ -2,12 +2,12 @@
 //!
 //! [`Kind::parse`] reads the output of [`Kind::render`] back to the same value. Snapshots rely on that.
 
-use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
 use quorate_resp::parse_i64;
 
+use self::ValueError::Malformed;
 use crate::EventClasses;
 
 /// The maximum length of a setting's value.
@@ -74,24 +74,39 @@ pub type OutputLimits = [OutputLimit; 3];
 /// Classes of clients, as `client-output-buffer-limit` names them.
 const CLIENT_CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
 
-type Reason = Cow<'static, str>;
+/// An invalid value of a setting, with Redis' message where it has one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "each variant's message describes it")]
+pub enum ValueError {
+    #[error("argument must not be longer than {TEXT_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("argument must not be longer than {TEXT_BYTES_MAX} bytes after normalization")]
+    TooLongNormalized,
+    #[error("argument must be between {min} and {max} inclusive")]
+    OutOfRange { min: i64, max: i64 },
+    #[error("argument(s) must be one of the following: {}", .0.join(", "))]
+    UnknownChoice(&'static [&'static str]),
+    #[error("{0}")]
+    Malformed(&'static str),
+}
 
 impl Kind {
     /// Parses a value, with Redis' error messages. A partial value modifies `current`.
-    pub fn parse(self, text: &[u8], current: Option<&Value>) -> Result<Value, Reason> {
+    pub fn parse(self, text: &[u8], current: Option<&Value>) -> Result<Value, ValueError> {
         if text.len() > TEXT_BYTES_MAX {
-            return Err(format!("argument must not be longer than {TEXT_BYTES_MAX} bytes").into());
+            return Err(ValueError::TooLong);
         }
         match self {
             Kind::Switch if text.eq_ignore_ascii_case(b"yes") => Ok(Value::Switch(true)),
             Kind::Switch if text.eq_ignore_ascii_case(b"no") => Ok(Value::Switch(false)),
-            Kind::Switch => Err("argument must be 'yes' or 'no'".into()),
+            Kind::Switch => Err(Malformed("argument must be 'yes' or 'no'")),
             Kind::Integer(min, max) => {
-                let number = parse_i64(text).ok_or("argument couldn't be parsed into an integer")?;
+                let number =
+                    parse_i64(text).ok_or(Malformed("argument couldn't be parsed into an integer"))?;
                 within(number, min, max).map(Value::Number)
             }
             Kind::Memory(min, max) => {
-                let bytes = parse_memory(text).ok_or("argument must be a memory value")?;
+                let bytes = parse_memory(text).ok_or(Malformed("argument must be a memory value"))?;
                 within(bytes, min, max).map(Value::Number)
             }
             Kind::MemoryOrPercent => parse_memory_or_percent(text),
@@ -99,15 +114,13 @@ impl Kind {
                 .iter()
                 .position(|word| word.as_bytes().eq_ignore_ascii_case(text))
                 .map(|at| Value::Number(at as i64))
-                .ok_or_else(|| {
-                    format!("argument(s) must be one of the following: {}", words.join(", ")).into()
-                }),
+                .ok_or(ValueError::UnknownChoice(words)),
             Kind::Text | Kind::Secret => std::str::from_utf8(text)
                 .map(|text| Value::Text(text.into()))
-                .map_err(|_| "argument must be valid UTF-8".into()),
+                .map_err(|_| Malformed("argument must be valid UTF-8")),
             Kind::Events => EventClasses::parse(text)
                 .map(Value::Events)
-                .ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".into()),
+                .ok_or(Malformed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")),
             Kind::Percentiles => parse_percentiles(text),
             Kind::SavePoints => parse_save_points(text),
             Kind::OutputLimits => parse_output_limits(text, current),
@@ -155,12 +168,8 @@ impl Kind {
     }
 }
 
-fn within(number: i64, min: i64, max: i64) -> Result<i64, Reason> {
-    if (min..=max).contains(&number) {
-        Ok(number)
-    } else {
-        Err(format!("argument must be between {min} and {max} inclusive").into())
-    }
+fn within(number: i64, min: i64, max: i64) -> Result<i64, ValueError> {
+    if (min..=max).contains(&number) { Ok(number) } else { Err(ValueError::OutOfRange { min, max }) }
 }
 
 /// Parses a byte count with an optional unit. Rejects negative numbers and unknown units.
@@ -182,23 +191,25 @@ pub(crate) fn parse_memory(text: &[u8]) -> Option<i64> {
     number.checked_mul(factor)
 }
 
-fn parse_memory_or_percent(text: &[u8]) -> Result<Value, Reason> {
+fn parse_memory_or_percent(text: &[u8]) -> Result<Value, ValueError> {
     let number = match text.strip_suffix(b"%").map(parse_i64) {
-        Some(Some(101..)) => return Err("percentage argument must be less or equal to 100".into()),
+        Some(Some(101..)) => return Err(Malformed("percentage argument must be less or equal to 100")),
         Some(percent) => percent.filter(|percent| *percent >= 0).map(Value::Percent),
         None => parse_memory(text).map(Value::Number),
     };
-    number.ok_or_else(|| "argument must be a memory or percent value".into())
+    number.ok_or(Malformed("argument must be a memory or percent value"))
 }
 
 /// Parses percentiles and stores them as normalised text.
-fn parse_percentiles(text: &[u8]) -> Result<Value, Reason> {
+fn parse_percentiles(text: &[u8]) -> Result<Value, ValueError> {
     let mut shown = Vec::new();
     for word in text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()) {
-        let percent =
-            quorate_resp::parse_f64(word).ok_or("Invalid latency-tracking-info-percentiles parameters")?;
+        let percent = quorate_resp::parse_f64(word)
+            .ok_or(Malformed("Invalid latency-tracking-info-percentiles parameters"))?;
         if !(0.0..=100.0).contains(&percent) {
-            return Err("latency-tracking-info-percentiles parameters should sit between [0.0,100.0]".into());
+            return Err(Malformed(
+                "latency-tracking-info-percentiles parameters should sit between [0.0,100.0]",
+            ));
         }
         let digits = format!("{percent:.6}");
         shown.push(digits.trim_end_matches('0').trim_end_matches('.').to_owned());
@@ -206,16 +217,14 @@ fn parse_percentiles(text: &[u8]) -> Result<Value, Reason> {
     let shown = shown.join(" ");
     // Snapshots hold the normalised text, which may be longer than the input.
     if shown.len() > TEXT_BYTES_MAX {
-        return Err(
-            format!("argument must not be longer than {TEXT_BYTES_MAX} bytes after normalization").into()
-        );
+        return Err(ValueError::TooLongNormalized);
     }
     Ok(Value::Text(shown.into()))
 }
 
 /// Validates save points and stores them as text.
-fn parse_save_points(text: &[u8]) -> Result<Value, Reason> {
-    let invalid = "Invalid save parameters";
+fn parse_save_points(text: &[u8]) -> Result<Value, ValueError> {
+    let invalid = Malformed("Invalid save parameters");
     let text = std::str::from_utf8(text).map_err(|_| invalid)?;
     let numbers: Vec<Option<i64>> = match text {
         "" => Vec::new(),
@@ -223,14 +232,14 @@ fn parse_save_points(text: &[u8]) -> Result<Value, Reason> {
     };
     let (pairs, rest) = numbers.as_chunks();
     let valid = pairs.iter().all(|pair| matches!(pair, [Some(1..), Some(0..)])) && rest.is_empty();
-    if valid { Ok(Value::Text(text.into())) } else { Err(invalid.into()) }
+    if valid { Ok(Value::Text(text.into())) } else { Err(invalid) }
 }
 
-fn parse_output_limits(text: &[u8], current: Option<&Value>) -> Result<Value, Reason> {
+fn parse_output_limits(text: &[u8], current: Option<&Value>) -> Result<Value, ValueError> {
     let words: Vec<&[u8]> = text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect();
     let (groups, rest) = words.as_chunks::<4>();
     if !rest.is_empty() {
-        return Err("Wrong number of arguments in buffer limit configuration.".into());
+        return Err(Malformed("Wrong number of arguments in buffer limit configuration."));
     }
     let mut limits = match current {
         Some(Value::OutputLimits(limits)) => *limits,
@@ -241,8 +250,8 @@ fn parse_output_limits(text: &[u8], current: Option<&Value>) -> Result<Value, Re
         let index = CLIENT_CLASSES
             .iter()
             .position(|known| known.as_bytes().eq_ignore_ascii_case(class))
-            .ok_or("Invalid client class specified in buffer limit configuration.")?;
-        let bad = "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
+            .ok_or(Malformed("Invalid client class specified in buffer limit configuration."))?;
+        let bad = Malformed("Error in hard, soft or soft_seconds setting in buffer limit configuration.");
         limits[index] = OutputLimit {
             hard_bytes: parse_memory(hard).ok_or(bad)?,
             soft_bytes: parse_memory(soft).ok_or(bad)?,

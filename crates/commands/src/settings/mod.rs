@@ -9,12 +9,13 @@ mod gated;
 mod kind;
 mod node;
 
-use std::borrow::Cow;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use quorate_keyspace::{HashLimits, SetLimits, SortedSetLimits};
+
 pub(crate) use self::gated::check_level;
-pub use self::kind::{Kind, OutputLimit, OutputLimits, TEXT_BYTES_MAX, Value};
+pub use self::kind::{Kind, OutputLimit, OutputLimits, TEXT_BYTES_MAX, Value, ValueError};
 use crate::{Error, EventClasses, glob};
 
 /// One row of the settings table.
@@ -72,12 +73,8 @@ impl Setting {
         self.names().any(|known| known.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    fn parse(&self, text: &[u8], current: Option<&Value>) -> Result<Value, Cow<'static, str>> {
-        self.kind.parse(text, current)
-    }
-
     fn default_value(&self) -> Value {
-        self.parse(self.default.as_bytes(), None).expect("defaults are valid, a test reads them all")
+        self.kind.parse(self.default.as_bytes(), None).expect("defaults are valid, a test reads them all")
     }
 }
 
@@ -230,7 +227,7 @@ impl Settings {
         let mut values = Vec::clone(&self.values);
         for ((name, text), id) in pairs.iter().zip(ids) {
             let value = &mut values[id.0];
-            *value = id.row().parse(text, Some(value)).map_err(|reason| rejected(name, &reason))?;
+            *value = id.row().kind.parse(text, Some(value)).map_err(|reason| rejected(name, reason))?;
         }
         self.values = Arc::new(values);
         Ok(())
@@ -392,6 +389,28 @@ impl Settings {
         self.size(ZSET_MAX_LISTPACK_VALUE)
     }
 
+    pub(crate) fn hash_limits(&self) -> HashLimits {
+        HashLimits {
+            entries_max: self.hash_max_listpack_entries(),
+            value_bytes_max: self.hash_max_listpack_value(),
+        }
+    }
+
+    pub(crate) fn set_limits(&self) -> SetLimits {
+        SetLimits {
+            ints_max: self.set_max_intset_entries(),
+            entries_max: self.set_max_listpack_entries(),
+            value_bytes_max: self.set_max_listpack_value(),
+        }
+    }
+
+    pub(crate) fn sorted_set_limits(&self) -> SortedSetLimits {
+        SortedSetLimits {
+            entries_max: self.zset_max_listpack_entries(),
+            value_bytes_max: self.zset_max_listpack_value(),
+        }
+    }
+
     /// Longest HyperLogLog in the sparse form, in bytes.
     pub fn hll_sparse_max_bytes(&self) -> usize {
         self.size(HLL_SPARSE_MAX_BYTES)
@@ -446,7 +465,7 @@ fn unknown(name: &[u8]) -> Error {
     Error::text(format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'"))
 }
 
-pub(crate) fn rejected(name: &[u8], reason: &str) -> Error {
+pub(crate) fn rejected(name: &[u8], reason: impl fmt::Display) -> Error {
     let name = String::from_utf8_lossy(name);
     Error::text(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
 }

@@ -7,6 +7,7 @@ use quorate_keyspace::{Blob, Item, Value};
 use quorate_resp::parse_f64;
 
 use crate::Error;
+use crate::args::c_string;
 
 /// Returns the length of a list, set or sorted set.
 pub(super) fn len(value: &Value) -> Result<usize, Error> {
@@ -90,7 +91,7 @@ fn directed(order: Ordering, descending: bool) -> Ordering {
 
 /// Parses a whole string like C's `strtod`: empty is 0, leading whitespace is skipped, and a NUL ends it.
 fn number(text: &[u8]) -> Option<f64> {
-    let text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
+    let text = c_string(text);
     if text.is_empty() {
         return Some(0.0);
     }

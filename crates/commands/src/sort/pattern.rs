@@ -3,6 +3,7 @@
 use quorate_keyspace::Blob;
 
 use crate::Read;
+use crate::args::c_string;
 
 /// What a pattern names.
 #[derive(Clone, Copy)]
@@ -23,7 +24,7 @@ impl<'a> Pattern<'a> {
             return Pattern::Element;
         }
         // Redis uses C string functions, which ignore `*` and `->` after a NUL.
-        let seen = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
+        let seen = c_string(text);
         let Some(star) = memchr::memchr(b'*', seen) else { return Pattern::Constant };
         let before = &text[..star];
         let arrow = memchr::memmem::find(&seen[star + 1..], b"->").map(|at| star + 1 + at);

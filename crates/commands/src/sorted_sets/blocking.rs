@@ -67,7 +67,7 @@ impl Write<'_> {
             Err(_) => return,
         };
         if !is_new {
-            let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
+            let (limits, seed) = (self.state.settings.sorted_set_limits(), self.state.keyspace.seed());
             let mut entry = self.get_mut(key).expect("the members were found");
             let set = sorted_set_mut(&mut entry);
             for (member, score) in members {

@@ -7,6 +7,7 @@ use quorate_keyspace::{SortedSetEncoding, SortedSetValue};
 use quorate_resp::parse_f64;
 
 use crate::Error;
+use crate::args::c_string;
 
 /// Scores between two bounds.
 #[derive(Debug, Clone, Copy)]
@@ -77,7 +78,7 @@ fn score_bound(text: &[u8]) -> Option<Bound<f64>> {
         [b'(', text @ ..] => (true, text),
         text => (false, text),
     };
-    let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
+    let text = c_string(text);
     if text.is_empty() {
         return Some(Bound { at: 0.0, exclusive });
     }

@@ -4,10 +4,9 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_keyspace::{Entry, Item, SetValue, SortedSetValue, Value};
-use quorate_resp::{Reply, parse_f64};
+use quorate_resp::{Reply, parse_f64, parse_i64};
 
 use super::output;
-use crate::args::parse_integer;
 use crate::{Args, Error, Read, Write};
 
 /// `ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`
@@ -165,7 +164,7 @@ impl Query {
                 query.with_scores = true;
             } else if purpose == Purpose::Count && left >= 2 && args.is(i, "LIMIT") {
                 i += 1;
-                let limit = parse_integer(&args[i]).and_then(|limit| usize::try_from(limit).ok());
+                let limit = parse_i64(&args[i]).and_then(|limit| usize::try_from(limit).ok());
                 query.limit = limit.ok_or(Error::text("ERR LIMIT can't be negative"))?;
             } else {
                 return Err(Error::Syntax);

@@ -15,7 +15,7 @@ pub(crate) mod removing;
 pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, Scope, SortedSetLimits, SortedSetValue, Value};
+use quorate_keyspace::{Entry, Scope, SortedSetValue, Value};
 
 use crate::blocking::Popped;
 use crate::{Error, EventClass, Read, Write};
@@ -48,7 +48,7 @@ impl Write<'_> {
         &self,
         members: impl IntoIterator<Item = (M, f64)>,
     ) -> SortedSetValue {
-        let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
+        let (limits, seed) = (self.state.settings.sorted_set_limits(), self.state.keyspace.seed());
         let mut set = SortedSetValue::new();
         for (member, score) in members {
             set.insert(member.as_ref(), score, limits, seed);
@@ -62,7 +62,7 @@ impl Write<'_> {
         members: impl IntoIterator<Item = (M, f64)>,
         buffer_bytes: usize,
     ) -> Result<SortedSetValue, Error> {
-        let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
+        let (limits, seed) = (self.state.settings.sorted_set_limits(), self.state.keyspace.seed());
         let bytes_max =
             self.state.growth_bytes_max().min(self.state.free_bytes().saturating_sub(buffer_bytes));
         let mut set = SortedSetValue::new();
@@ -113,15 +113,6 @@ impl Write<'_> {
             let members = set.range(ranks).map(|(member, score)| (member.into(), score)).collect();
             let expires = self.expiry_of(key);
             self.record_delivery(Popped::Members { key: key.into(), expires, members });
-        }
-    }
-
-    /// Returns the limits of the listpack encoding.
-    fn sorted_set_limits(&self) -> SortedSetLimits {
-        let settings = &self.state.settings;
-        SortedSetLimits {
-            entries_max: settings.zset_max_listpack_entries(),
-            value_bytes_max: settings.zset_max_listpack_value(),
         }
     }
 }

@@ -3,9 +3,8 @@
 use std::ops::Range;
 
 use quorate_keyspace::SortedSetValue;
-use quorate_resp::{Protocol, Reply};
+use quorate_resp::{Protocol, Reply, parse_i64};
 
-use crate::args::parse_integer;
 use crate::{Args, Error, Write};
 
 /// Which end of a sorted set to take from.
@@ -46,7 +45,7 @@ impl MultiPop {
     /// Parses the arguments starting at `numkeys`.
     pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
         let positive =
-            |i: usize| parse_integer(&args[i]).and_then(|n| usize::try_from(n).ok()).filter(|n| *n > 0);
+            |i: usize| parse_i64(&args[i]).and_then(|n| usize::try_from(n).ok()).filter(|n| *n > 0);
         let keys = positive(at).ok_or(Error::text("ERR numkeys should be greater than 0"))?;
         let end_at = keys.checked_add(at + 1).filter(|end_at| *end_at < args.len()).ok_or(Error::Syntax)?;
         let end = match () {
@@ -95,7 +94,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
     }
     let count = match args.get(2) {
         Some(count) => {
-            let count = parse_integer(count).and_then(|count| usize::try_from(count).ok());
+            let count = parse_i64(count).and_then(|count| usize::try_from(count).ok());
             Some(count.ok_or(Error::NotPositive)?)
         }
         None => None,

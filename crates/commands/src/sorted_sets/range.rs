@@ -7,6 +7,7 @@ use quorate_resp::Reply;
 
 use super::bounds::{LexRange, ScoreRange};
 use super::output;
+use crate::args::index_range;
 use crate::{Args, Error, Read, Write};
 
 /// `ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`
@@ -177,13 +178,4 @@ impl<'a> Query<'a> {
             start..start + taken
         }
     }
-}
-
-/// Converts inclusive indexes, negative from the end, to a half-open range within `len`.
-pub(super) fn index_range(first: i64, last: i64, len: usize) -> Range<usize> {
-    let len = len as i64;
-    let from_end = |index: i64| if index < 0 { index + len } else { index };
-    let first = from_end(first).max(0);
-    let last = from_end(last).min(len - 1);
-    if first > last { 0..0 } else { first as usize..last as usize + 1 }
 }

@@ -6,7 +6,7 @@ use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;
 
 use super::bounds::{LexRange, ScoreRange};
-use super::range::index_range;
+use crate::args::index_range;
 use crate::{Args, Error, Write};
 
 /// `ZREMRANGEBYRANK key start stop`

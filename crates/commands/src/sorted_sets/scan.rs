@@ -16,7 +16,7 @@ pub(crate) fn zscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
         ScanReply::new(reply).finish(0, reply);
         return Ok(());
     };
-    let options = Options::parse_with(args, 3, ExtraOption::NamesOnly("NOSCORES"))?;
+    let options = Options::parse(args, 3, ExtraOption::NamesOnly("NOSCORES"))?;
     if options.names_only {
         check_option_level(read.state, "zscan", "NOSCORES")?;
     }

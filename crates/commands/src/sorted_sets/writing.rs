@@ -35,8 +35,7 @@ pub(crate) fn zrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     };
     write.notify(EventClass::SortedSet, "zrem", key);
     if empty {
-        write.remove(key);
-        write.notify(EventClass::Generic, "del", key);
+        write.remove_emptied(key);
     }
     reply.integer(removed as i64);
     Ok(())
@@ -208,7 +207,7 @@ impl AddStats {
 impl Write<'_> {
     /// Adds to the sorted set at a key, which is created if need be.
     fn add_members(&mut self, key: &[u8], options: Options, members: &[(f64, &[u8])]) -> AddStats {
-        let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
+        let (limits, seed) = (self.state.settings.sorted_set_limits(), self.state.keyspace.seed());
         let add_to = |set: &mut SortedSetValue| {
             let mut tally = AddStats::default();
             for (given, member) in members {

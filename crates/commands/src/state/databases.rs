@@ -5,7 +5,7 @@
 
 use quorate_keyspace::{DATABASES_MAX, DbIndex};
 
-use crate::settings::rejected;
+use crate::settings::{ValueError, rejected};
 use crate::{Error, Settings, State};
 
 impl Settings {
@@ -25,8 +25,7 @@ impl State {
     /// Checks that `databases` may be set to `count`.
     pub(super) fn check_databases(&self, count: usize) -> Result<(), Error> {
         if count > DATABASES_MAX {
-            let reason = format!("argument must be between 1 and {DATABASES_MAX} inclusive");
-            return Err(rejected(b"databases", &reason));
+            return Err(rejected(b"databases", ValueError::OutOfRange { min: 1, max: DATABASES_MAX as i64 }));
         }
         if count >= self.settings.databases() {
             return Ok(());
@@ -39,7 +38,7 @@ impl State {
                 let reason = format!(
                     "database {db} has keys or blocked clients; flush it and disconnect its clients first"
                 );
-                Err(rejected(b"databases", &reason))
+                Err(rejected(b"databases", reason))
             }
             _ => Ok(()),
         }

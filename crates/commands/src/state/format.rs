@@ -129,11 +129,6 @@ impl StateEncoder {
             None => self.keyspace.next_block(out),
         }
     }
-
-    /// Returns the number of keys started so far, for progress reports.
-    pub fn keys(&self) -> u64 {
-        self.keyspace.keys()
-    }
 }
 
 impl Iterator for StateEncoder {
@@ -333,11 +328,6 @@ impl StateDecoder {
         let mut state = self.finish()?;
         state.put_back_all();
         Ok(state)
-    }
-
-    /// How many keys were read so far, for progress.
-    pub fn keys(&self) -> u64 {
-        self.keyspace.keys()
     }
 
     fn read_users(&mut self, mut records: &[u8]) -> Result<(), DecodeError> {

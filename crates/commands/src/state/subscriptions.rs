@@ -152,11 +152,6 @@ impl Subscriptions {
         self.names[kind.index()].len
     }
 
-    /// Whether there are no subscriptions at all.
-    pub fn is_empty(&self) -> bool {
-        SubscriptionKind::ALL.into_iter().all(|kind| self.len(kind) == 0)
-    }
-
     /// The names of a kind that there are subscriptions to.
     pub fn names(&self, kind: SubscriptionKind) -> impl Iterator<Item = &Bytes> {
         self.all(kind).map(|(name, _)| name)
@@ -220,7 +215,7 @@ mod tests {
         let before = all.clone();
         assert!(all.has(3) && all.remove_node(3) && !all.has(3) && !all.remove_node(3));
         assert_eq!((all.receivers(b"news"), before.receivers(b"news")), (1, 5));
-        assert!(all.remove_node(1) && all.is_empty());
+        assert!(all.remove_node(1));
         assert_eq!(all, Subscriptions::default());
     }
 }

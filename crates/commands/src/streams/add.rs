@@ -34,7 +34,7 @@ impl<'a> Options<'a> {
         let mut limit = None;
         let mut no_create = false;
         let mut references = None;
-        let mut sender = None;
+        let mut idempotency = None;
         let mut i = 2;
         while i < args.len() {
             let more = args.len() - 1 - i;
@@ -60,7 +60,7 @@ impl<'a> Options<'a> {
                 no_create = true;
             } else if adds && let Some((found, values)) = Idempotency::from_option(args, i)? {
                 check_option_level(state, "xadd", "IDMP")?;
-                if sender.replace(found).is_some() {
+                if idempotency.replace(found).is_some() {
                     return Err(Error::text("ERR IDMP/IDMPAUTO specified multiple times"));
                 }
                 i += values;
@@ -79,7 +79,7 @@ impl<'a> Options<'a> {
         if adds && i < args.len() && &args[i] != b"*" {
             // An invalid ID is reported before errors in the options.
             id::new(&args[i], 0)?;
-            if sender.is_some() {
+            if idempotency.is_some() {
                 return Err(Error::text("ERR IDMP/IDMPAUTO can be used only with auto-generated IDs"));
             }
         }
@@ -99,7 +99,7 @@ impl<'a> Options<'a> {
             Some(_) => {}
         }
         let references = references.unwrap_or(DeletePolicy::Keep);
-        Ok(Options { trim, references, no_create, idempotency: sender, next: i })
+        Ok(Options { trim, references, no_create, idempotency, next: i })
     }
 }
 
@@ -151,7 +151,7 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         reply.null();
         return Ok(());
     }
-    let message = options.idempotency.map(|sender| (sender.producer, sender.message(pairs)));
+    let message = options.idempotency.map(|idempotency| (idempotency.producer, idempotency.message(pairs)));
     if let Some((producer, message)) = &message
         && let Some(known) = stream.and_then(|stream| stream.producers()?.find(producer, message, write.now))
     {

@@ -1,10 +1,9 @@
 //! `XCLAIM` and `XAUTOCLAIM`.
 
 use quorate_keyspace::{Group, Millis, StreamEntries, StreamId};
-use quorate_resp::Reply;
+use quorate_resp::{Reply, parse_i64};
 
 use super::{id, no_group, write_entry, write_id};
-use crate::args::parse_integer;
 use crate::{Args, Error, Write};
 
 /// `XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-ms] [RETRYCOUNT count] [FORCE]
@@ -47,7 +46,7 @@ pub(crate) fn xclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 }
 
 fn min_idle(text: &[u8], command: &str) -> Result<i64, Error> {
-    let number = parse_integer(text)
+    let number = parse_i64(text)
         .ok_or_else(|| Error::text(format!("ERR Invalid min-idle-time argument for {command}")))?;
     Ok(number.max(0))
 }
@@ -67,7 +66,7 @@ impl Claim {
             Claim { delivered: now, deliveries: None, force: false, just_id: false, last_id: StreamId::MIN };
         let number = |i: usize, option: &str| {
             let invalid = || Error::text(format!("ERR Invalid {option} option argument for XCLAIM"));
-            parse_integer(&args[i]).ok_or_else(invalid)
+            parse_i64(&args[i]).ok_or_else(invalid)
         };
         while i < args.len() {
             let more = i + 1 < args.len();

@@ -30,16 +30,11 @@ impl Options {
                 };
                 i += 2;
             } else {
-                return Err(wrong_arguments(args));
+                return Err(Error::subcommand_syntax("XGROUP", args));
             }
         }
         Ok(options)
     }
-}
-
-fn wrong_arguments(args: Args<'_>) -> Error {
-    let sub = String::from_utf8_lossy(&args[1]);
-    Error::text(format!("ERR unknown subcommand or wrong number of arguments for '{sub}'. Try XGROUP HELP."))
 }
 
 fn no_stream() -> Error {
@@ -70,7 +65,7 @@ pub(crate) fn create(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     }
     // Each option may appear only once.
     if args.len() > 8 {
-        return Err(wrong_arguments(args));
+        return Err(Error::subcommand_syntax("XGROUP", args));
     }
     let last_id = match args.at(4) {
         b"$" => stream.map_or(StreamId::MIN, |stream| stream.entries().last_id()),
@@ -92,7 +87,7 @@ pub(crate) fn setid(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     let (key, name) = (&args[2], &args[3]);
     group_at(write, key, name)?;
     if args.len() > 7 {
-        return Err(wrong_arguments(args));
+        return Err(Error::subcommand_syntax("XGROUP", args));
     }
     let last_id = match args.at(4) {
         b"$" => write.stream(key)?.map_or(StreamId::MIN, |stream| stream.entries().last_id()),

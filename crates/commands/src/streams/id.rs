@@ -3,6 +3,7 @@
 use quorate_keyspace::StreamId;
 
 use crate::Error;
+use crate::args::c_string;
 
 /// Longest text that Redis reads as an id.
 const TEXT_BYTES_MAX: usize = 127;
@@ -33,8 +34,7 @@ pub(super) fn new(text: &[u8], seq: u64) -> Result<(StreamId, bool), Error> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(invalid());
     }
-    // Redis ignores everything after a NUL.
-    let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
+    let text = c_string(text);
     let (ms, seq) = match memchr::memchr(b'-', text) {
         None => (text, Some(seq)),
         Some(at) if &text[at + 1..] == b"*" => (&text[..at], None),

@@ -21,10 +21,7 @@ pub(crate) fn stream(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
             Some(usize::try_from(args.integer(5)?).unwrap_or(COUNT_DEFAULT))
         }
         _ => {
-            let sub = String::from_utf8_lossy(&args[1]);
-            return Err(Error::text(format!(
-                "ERR unknown subcommand or wrong number of arguments for '{sub}'. Try XINFO HELP."
-            )));
+            return Err(Error::subcommand_syntax("XINFO", args));
         }
     };
     let of_producers = if stream.producers().is_some() { 6 } else { 0 };

@@ -1,10 +1,10 @@
 //! Rows of users (ACL).
 
+use super::shared::help_row;
 use crate::Flag::{Admin, Loading, NoScript, Stale};
 use crate::SessionCommand::{AclCat, AclGenpass, AclLog};
 use crate::acl::commands as acl;
 use crate::command::ArgumentKind::{Integer, String};
-use crate::introspection;
 use crate::{Argument, Command, Flags, Group, ImmediateCommand, Redaction, Route};
 
 const ROW: Command = Command { group: Group::Server, ..Command::ROW };
@@ -82,17 +82,7 @@ const ACL: &[Command] = &[
         route: Route::Read(acl::getuser),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("acl"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "6.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("acl", "6.0.0", ROW),
     Command {
         name: "list",
         parent: Some("acl"),

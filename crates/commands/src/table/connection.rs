@@ -1,5 +1,6 @@
 //! Rows of the connection group.
 
+use super::shared::help_row;
 use crate::Flag::{Admin, AllowBusy, Fast, Loading, NoAuth, NoScript, Stale};
 use crate::Growth::Found;
 use crate::SessionCommand::{
@@ -7,7 +8,6 @@ use crate::SessionCommand::{
     ClientUnpause, Hello, Quit, Reset,
 };
 use crate::command::ArgumentKind::{Integer, String};
-use crate::introspection;
 use crate::{
     Argument, Categories, Category, Command, Cost, Flags, Group, ImmediateCommand, InMulti, Redaction, Route,
     scripting,
@@ -150,17 +150,7 @@ const CLIENT: &[Command] = &[
         route: Route::immediate(ImmediateCommand::ClientGetredir),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("client"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "5.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("client", "5.0.0", ROW),
     Command {
         name: "id",
         parent: Some("client"),

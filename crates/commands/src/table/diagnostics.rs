@@ -1,5 +1,6 @@
 //! Rows of LATENCY, MEMORY and SLOWLOG.
 
+use super::shared::help_row;
 use crate::Flag::{Admin, Loading, NoScript, Readonly, Stale};
 use crate::Growth::Found;
 use crate::KeyFlag::Ro;
@@ -8,7 +9,6 @@ use crate::SessionCommand::{
     MemoryMallocStats, MemoryPurge, MemoryStats, SlowlogGet, SlowlogLen, SlowlogReset,
 };
 use crate::command::ArgumentKind::{Integer, String};
-use crate::introspection;
 use crate::memory;
 use crate::{Argument, Command, Cost, Flags, Group, KeySpec, Route};
 
@@ -68,17 +68,7 @@ const LATENCY: &[Command] = &[
         route: Route::Session(LatencyGraph),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("latency"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "2.8.13",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("latency", "2.8.13", ROW),
     Command {
         name: "histogram",
         parent: Some("latency"),
@@ -140,17 +130,7 @@ const MEMORY: &[Command] = &[
         route: Route::Session(MemoryDoctor),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("memory"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "4.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("memory", "4.0.0", ROW),
     Command {
         name: "malloc-stats",
         parent: Some("memory"),
@@ -208,17 +188,7 @@ const SLOWLOG: &[Command] = &[
         route: Route::Session(SlowlogGet),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("slowlog"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "6.2.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("slowlog", "6.2.0", ROW),
     Command {
         name: "len",
         parent: Some("slowlog"),

@@ -1,5 +1,6 @@
 //! Rows of the hash field expiry commands, from Redis 7.4 and 8.0 and Valkey 9.0.
 
+use super::shared::{EXPIRY_CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST};
 use crate::Flag::{DenyOom, Fast, Readonly, Write};
 use crate::Growth::Given;
 use crate::KeyFlag::{Access, Delete, Ro, Rw, Update};
@@ -40,29 +41,23 @@ const FIELDS: Argument = Argument::block(
 )
 .token("FIELDS");
 
-const CONDITION: Argument = Argument::one_of(
-    "condition",
-    &[
-        Argument::word("nx", "NX"),
-        Argument::word("xx", "XX"),
-        Argument::word("gt", "GT"),
-        Argument::word("lt", "LT"),
-    ],
-)
-.optional();
-
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "hexpire",
         summary: "Sets the TTL of fields in seconds.",
-        arguments: &[Argument::key("key"), Argument::new("seconds", Integer), CONDITION, FIELDS],
+        arguments: &[Argument::key("key"), Argument::new("seconds", Integer), EXPIRY_CONDITION, FIELDS],
         route: Route::Write(expiry::hexpire),
         ..SETS
     },
     Command {
         name: "hexpireat",
         summary: "Sets fields to expire at a Unix time in seconds.",
-        arguments: &[Argument::key("key"), Argument::new("unix-time-seconds", UnixTime), CONDITION, FIELDS],
+        arguments: &[
+            Argument::key("key"),
+            Argument::new("unix-time-seconds", UnixTime),
+            EXPIRY_CONDITION,
+            FIELDS,
+        ],
         route: Route::Write(expiry::hexpireat),
         ..SETS
     },
@@ -88,21 +83,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         since: "8.0.0",
         summary: "Returns the values of fields and changes their expiry.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::one_of(
-                "expiration",
-                &[
-                    Argument::new("seconds", Integer).token("EX"),
-                    Argument::new("milliseconds", Integer).token("PX"),
-                    Argument::new("unix-time-seconds", UnixTime).token("EXAT"),
-                    Argument::new("unix-time-milliseconds", UnixTime).token("PXAT"),
-                    Argument::word("persist", "PERSIST"),
-                ],
-            )
-            .optional(),
-            FIELDS,
-        ],
+        arguments: &[Argument::key("key"), EXPIRY_OR_PERSIST, FIELDS],
         route: Route::Write(combined::hgetex),
         ..SETS
     },
@@ -117,7 +98,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "hpexpire",
         summary: "Sets the TTL of fields in milliseconds.",
-        arguments: &[Argument::key("key"), Argument::new("milliseconds", Integer), CONDITION, FIELDS],
+        arguments: &[Argument::key("key"), Argument::new("milliseconds", Integer), EXPIRY_CONDITION, FIELDS],
         route: Route::Write(expiry::hpexpire),
         ..SETS
     },
@@ -127,7 +108,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[
             Argument::key("key"),
             Argument::new("unix-time-milliseconds", UnixTime),
-            CONDITION,
+            EXPIRY_CONDITION,
             FIELDS,
         ],
         route: Route::Write(expiry::hpexpireat),
@@ -157,17 +138,7 @@ pub(super) const COMMANDS: &[Command] = &[
                 .optional(),
             Argument::one_of("condition", &[Argument::word("fnx", "FNX"), Argument::word("fxx", "FXX")])
                 .optional(),
-            Argument::one_of(
-                "expiration",
-                &[
-                    Argument::new("seconds", Integer).token("EX"),
-                    Argument::new("milliseconds", Integer).token("PX"),
-                    Argument::new("unix-time-seconds", UnixTime).token("EXAT"),
-                    Argument::new("unix-time-milliseconds", UnixTime).token("PXAT"),
-                    Argument::word("keepttl", "KEEPTTL"),
-                ],
-            )
-            .optional(),
+            EXPIRY_OR_KEEPTTL,
             Argument::block(
                 "fields",
                 &[

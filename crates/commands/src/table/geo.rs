@@ -62,6 +62,16 @@ const BY: Argument = Argument::one_of(
         ),
     ],
 );
+const STORE: Argument = Argument::one_of(
+    "store",
+    &[
+        Argument::key("storekey").spec(1).token("STORE"),
+        Argument::key("storedistkey").spec(2).token("STOREDIST"),
+    ],
+)
+.optional();
+const SEARCH: Cost =
+    Cost::of(Sum(&[Found("members around the area"), Log("members of the index")])).with(Work::Values);
 
 pub(super) const COMMANDS: &[Command] = &[
     Command {
@@ -141,8 +151,7 @@ pub(super) const COMMANDS: &[Command] = &[
         parsed_keys: Some(|args| destinations_of_georadius(args, 6)),
         since: "3.2.0",
         deprecated: Some(("6.2.0", "GEOSEARCH and GEOSEARCHSTORE")),
-        cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
-            .with(Work::Values),
+        cost: SEARCH,
         summary: "Finds, and optionally stores, the members within a radius of a point.",
         arguments: &[
             Argument::key("key"),
@@ -155,14 +164,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::word("withhash", "WITHHASH").optional(),
             COUNT,
             ORDER,
-            Argument::one_of(
-                "store",
-                &[
-                    Argument::key("storekey").spec(1).token("STORE"),
-                    Argument::key("storedistkey").spec(2).token("STOREDIST"),
-                ],
-            )
-            .optional(),
+            STORE,
         ],
         route: Route::Write(search::georadius),
         ..ROW
@@ -174,8 +176,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "3.2.10",
         deprecated: Some(("6.2.0", "GEOSEARCH")),
-        cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
-            .with(Work::Values),
+        cost: SEARCH,
         summary: "Finds the members within a radius of a point.",
         arguments: &[
             Argument::key("key"),
@@ -204,8 +205,7 @@ pub(super) const COMMANDS: &[Command] = &[
         parsed_keys: Some(|args| destinations_of_georadius(args, 5)),
         since: "3.2.0",
         deprecated: Some(("6.2.0", "GEOSEARCH and GEOSEARCHSTORE")),
-        cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
-            .with(Work::Values),
+        cost: SEARCH,
         summary: "Finds, and optionally stores, the members within a radius of a member.",
         arguments: &[
             Argument::key("key"),
@@ -217,14 +217,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::word("withhash", "WITHHASH").optional(),
             COUNT,
             ORDER,
-            Argument::one_of(
-                "store",
-                &[
-                    Argument::key("storekey").spec(1).token("STORE"),
-                    Argument::key("storedistkey").spec(2).token("STOREDIST"),
-                ],
-            )
-            .optional(),
+            STORE,
         ],
         route: Route::Write(search::georadiusbymember),
         ..ROW
@@ -236,8 +229,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "3.2.10",
         deprecated: Some(("6.2.0", "GEOSEARCH")),
-        cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
-            .with(Work::Values),
+        cost: SEARCH,
         summary: "Finds the members within a radius of a member.",
         arguments: &[
             Argument::key("key"),
@@ -259,8 +251,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly]),
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "6.2.0",
-        cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
-            .with(Work::Values),
+        cost: SEARCH,
         summary: "Finds the members within a circle, a box or a polygon.",
         arguments: &[
             Argument::key("key"),
@@ -281,8 +272,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Ow, Update]), KeySpec::at(2, &[Ro, Access])],
         since: "6.2.0",
-        cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
-            .with(Work::Values),
+        cost: SEARCH,
         summary: "Stores the members within a circle, a box or a polygon.",
         arguments: &[
             Argument::key("destination"),

@@ -1,5 +1,6 @@
 //! Rows of COMMAND and CONFIG.
 
+use super::shared::help_row;
 use crate::Flag::{Admin, Loading, NoScript, Stale};
 use crate::Growth::{Found, Given};
 use crate::SessionCommand::{ConfigResetstat, ConfigRewrite};
@@ -89,18 +90,7 @@ const COMMAND: &[Command] = &[
         route: Route::Read(introspection::getkeysandflags),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("command"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
-        since: "5.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    Command { categories: Categories::of(&[Category::Connection]), ..help_row("command", "5.0.0", ROW) },
     Command {
         name: "info",
         parent: Some("command"),
@@ -155,17 +145,7 @@ const CONFIG: &[Command] = &[
         route: Route::Read(config::get),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("config"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "5.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("config", "5.0.0", ROW),
     Command {
         name: "resetstat",
         parent: Some("config"),

@@ -1,6 +1,7 @@
 //! Rows of the generic group.
 
-use crate::Flag::{Blocking, DenyOom, Fast, Loading, MovableKeys, NoScript, Readonly, Stale, Write};
+use super::shared::{EXPIRY_CONDITION, help_row};
+use crate::Flag::{Blocking, DenyOom, Fast, MovableKeys, NoScript, Readonly, Write};
 use crate::Growth::{Constant, Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Incomplete, Insert, Ow, Rm, Ro, Rw, Update};
 use crate::SessionCommand::{Migrate, Wait, Waitaof};
@@ -77,20 +78,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
         summary: "Sets a key's TTL in seconds.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::new("seconds", Integer),
-            Argument::one_of(
-                "condition",
-                &[
-                    Argument::word("nx", "NX"),
-                    Argument::word("xx", "XX"),
-                    Argument::word("gt", "GT"),
-                    Argument::word("lt", "LT"),
-                ],
-            )
-            .optional(),
-        ],
+        arguments: &[Argument::key("key"), Argument::new("seconds", Integer), EXPIRY_CONDITION],
         route: Route::Write(expire::expire),
         ..ROW
     },
@@ -101,20 +89,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "1.2.0",
         summary: "Sets a key to expire at a Unix time in seconds.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::new("unix-time-seconds", UnixTime),
-            Argument::one_of(
-                "condition",
-                &[
-                    Argument::word("nx", "NX"),
-                    Argument::word("xx", "XX"),
-                    Argument::word("gt", "GT"),
-                    Argument::word("lt", "LT"),
-                ],
-            )
-            .optional(),
-        ],
+        arguments: &[Argument::key("key"), Argument::new("unix-time-seconds", UnixTime), EXPIRY_CONDITION],
         route: Route::Write(expire::expireat),
         ..ROW
     },
@@ -226,20 +201,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.6.0",
         summary: "Sets a key's TTL in milliseconds.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::new("milliseconds", Integer),
-            Argument::one_of(
-                "condition",
-                &[
-                    Argument::word("nx", "NX"),
-                    Argument::word("xx", "XX"),
-                    Argument::word("gt", "GT"),
-                    Argument::word("lt", "LT"),
-                ],
-            )
-            .optional(),
-        ],
+        arguments: &[Argument::key("key"), Argument::new("milliseconds", Integer), EXPIRY_CONDITION],
         route: Route::Write(expire::pexpire),
         ..ROW
     },
@@ -253,16 +215,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[
             Argument::key("key"),
             Argument::new("unix-time-milliseconds", UnixTime),
-            Argument::one_of(
-                "condition",
-                &[
-                    Argument::word("nx", "NX"),
-                    Argument::word("xx", "XX"),
-                    Argument::word("gt", "GT"),
-                    Argument::word("lt", "LT"),
-                ],
-            )
-            .optional(),
+            EXPIRY_CONDITION,
         ],
         route: Route::Write(expire::pexpireat),
         ..ROW
@@ -542,17 +495,7 @@ const OBJECT: &[Command] = &[
         route: Route::Read(object::object_freq),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("object"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "6.2.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(object::object_help),
-        ..ROW
-    },
+    Command { route: Route::Read(object::object_help), ..help_row("object", "6.2.0", ROW) },
     Command {
         name: "idletime",
         parent: Some("object"),

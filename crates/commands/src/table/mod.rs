@@ -19,11 +19,13 @@ mod pubsub;
 mod scripting;
 mod server;
 mod sets;
+mod shared;
 mod sorted_sets;
 mod streams;
 mod strings;
 mod transactions;
 
+use crate::args::c_string;
 use crate::{Args, Command, Error};
 
 /// The rows by group. The index identifies a command by (group, row).
@@ -59,6 +61,19 @@ static INDEX: [(u8, u8); SLOTS] = build_index();
 /// All top-level commands, in the table's order.
 pub fn commands() -> impl Iterator<Item = &'static Command> {
     GROUPS.iter().flat_map(|group| group.iter())
+}
+
+/// All commands and subcommands, in the table's order.
+pub fn all_commands() -> impl Iterator<Item = &'static Command> {
+    commands().flat_map(|command| std::iter::once(command).chain(command.subcommands))
+}
+
+/// Looks up a full name such as `get` or `config|get`.
+pub(crate) fn lookup_full_name(name: &[u8]) -> Option<&'static Command> {
+    match memchr::memchr(b'|', name) {
+        Some(bar) => lookup(&name[..bar])?.subcommand(&name[bar + 1..]),
+        None => lookup(name),
+    }
 }
 
 /// The top-level command of that name, in any case.
@@ -138,8 +153,7 @@ fn unknown_subcommand(args: Args<'_>) -> Error {
 
 /// What C's `%.*s` prints: up to `max` bytes, ending at a NUL.
 fn printed(bytes: &[u8], max: usize) -> &[u8] {
-    let bytes = &bytes[..bytes.len().min(max)];
-    &bytes[..memchr::memchr(0, bytes).unwrap_or(bytes.len())]
+    c_string(&bytes[..bytes.len().min(max)])
 }
 
 /// Error replies are one line of text.

@@ -1,13 +1,13 @@
 //! Rows of the pubsub group.
 
+use super::shared::help_row;
 use crate::Flag::{Fast, Loading, MayReplicate, NoScript, Pubsub, Stale};
 use crate::Growth::{Few, Found, Given};
 use crate::KeyFlag::NotKey;
 use crate::command::ArgumentKind::{Pattern, String};
 use crate::work_estimate::matches_few_patterns;
 use crate::{
-    Argument, Command, Cost, Flags, Group, KeySpec, Route, SessionCommand, SubscriptionKind, introspection,
-    pubsub,
+    Argument, Command, Cost, Flags, Group, KeySpec, Route, SessionCommand, SubscriptionKind, pubsub,
 };
 
 const ROW: Command = Command { group: Group::Pubsub, ..Command::ROW };
@@ -130,17 +130,7 @@ const PUBSUB: &[Command] = &[
         route: Route::Read(pubsub::channels),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("pubsub"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "6.2.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("pubsub", "6.2.0", ROW),
     Command {
         name: "numpat",
         parent: Some("pubsub"),

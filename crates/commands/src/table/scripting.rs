@@ -1,15 +1,15 @@
 //! Rows of the scripting group.
 
+use super::shared::help_row;
 use crate::Flag::{
-    AllowBusy, DenyOom, Loading, MayReplicate, MovableKeys, NoMandatoryKeys, NoScript, Readonly, SkipMonitor,
-    Stale, Write,
+    AllowBusy, DenyOom, MayReplicate, MovableKeys, NoMandatoryKeys, NoScript, Readonly, SkipMonitor, Stale,
+    Write,
 };
 use crate::Growth::{Found, Program};
 use crate::KeyFlag::{Access, Ro, Rw, Update};
 use crate::command::ArgumentKind::String;
 use crate::{
-    Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Work, introspection,
-    scripting,
+    Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Work, scripting,
 };
 
 const ROW: Command =
@@ -153,17 +153,7 @@ const FUNCTION: &[Command] = &[
         route: Route::Write(scripting::flush_functions),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("function"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "7.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("function", "7.0.0", ROW),
     Command {
         name: "kill",
         parent: Some("function"),
@@ -257,17 +247,7 @@ const SCRIPT: &[Command] = &[
         route: Route::Write(scripting::flush),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("script"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "5.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(introspection::help),
-        ..ROW
-    },
+    help_row("script", "5.0.0", ROW),
     Command {
         name: "kill",
         parent: Some("script"),

@@ -1,6 +1,7 @@
 //! Rows of the stream group.
 
-use crate::Flag::{Blocking, DenyOom, Fast, Loading, MovableKeys, Readonly, Stale, Write};
+use super::shared::help_row;
+use crate::Flag::{Blocking, DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, String, UnixTime};
@@ -406,17 +407,7 @@ const XGROUP: &[Command] = &[
         route: Route::Write(group::destroy),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("xgroup"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "5.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(group::help),
-        ..ROW
-    },
+    Command { route: Route::Read(group::help), ..help_row("xgroup", "5.0.0", ROW) },
     Command {
         name: "setid",
         parent: Some("xgroup"),
@@ -460,17 +451,7 @@ const XINFO: &[Command] = &[
         route: Route::Read(info::groups),
         ..ROW
     },
-    Command {
-        name: "help",
-        parent: Some("xinfo"),
-        arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        since: "5.0.0",
-        summary: "Lists the subcommands.",
-        stateless: true,
-        route: Route::Read(info::help),
-        ..ROW
-    },
+    Command { route: Route::Read(info::help), ..help_row("xinfo", "5.0.0", ROW) },
     Command {
         name: "stream",
         parent: Some("xinfo"),

@@ -1,26 +1,16 @@
 //! Rows of the string group.
 
+use super::shared::{EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST};
 use crate::Flag::{DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Product};
 use crate::KeyFlag::{Access, Delete, Insert, Ow, Rm, Ro, Rw, Update, VariableFlags};
-use crate::command::ArgumentKind::{Double, Integer, String, UnixTime};
+use crate::command::ArgumentKind::{Double, Integer, String};
 use crate::strings::{comparison, get, increment, lcs, multi_key, range, removal, set};
 use crate::{
     Argument, BeginSearch, Categories, Category, Command, Cost, FindKeys, Flags, Group, KeyFlags, KeySpec,
     Route, State, Work,
 };
 
-const EXPIRATION: Argument = Argument::one_of(
-    "expiration",
-    &[
-        Argument::new("seconds", Integer).token("EX"),
-        Argument::new("milliseconds", Integer).token("PX"),
-        Argument::new("unix-time-seconds", UnixTime).token("EXAT"),
-        Argument::new("unix-time-milliseconds", UnixTime).token("PXAT"),
-        Argument::word("keepttl", "KEEPTTL"),
-    ],
-)
-.optional();
 const IFEQ: Argument = Argument::new("ifeq-value", String).token("IFEQ");
 const IFNE: Argument = Argument::new("ifne-value", String).token("IFNE");
 const IFDEQ: Argument = Argument::new("ifdeq-digest", String).token("IFDEQ");
@@ -132,20 +122,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         since: "6.2.0",
         summary: "Returns the string at a key and changes its expiry.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::one_of(
-                "expiration",
-                &[
-                    Argument::new("seconds", Integer).token("EX"),
-                    Argument::new("milliseconds", Integer).token("PX"),
-                    Argument::new("unix-time-seconds", UnixTime).token("EXAT"),
-                    Argument::new("unix-time-milliseconds", UnixTime).token("PXAT"),
-                    Argument::word("persist", "PERSIST"),
-                ],
-            )
-            .optional(),
-        ],
+        arguments: &[Argument::key("key"), EXPIRY_OR_PERSIST],
         route: Route::Write(get::getex),
         ..ROW
     },
@@ -268,7 +245,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::block("data", &[Argument::key("key"), Argument::new("value", String)]).multiple(),
             Argument::one_of("condition", &[Argument::word("nx", "NX"), Argument::word("xx", "XX")])
                 .optional(),
-            EXPIRATION,
+            EXPIRY_OR_KEEPTTL,
         ],
         level: State::NEWER_COMMANDS,
         route: Route::Write(multi_key::msetex),
@@ -319,7 +296,7 @@ pub(super) const COMMANDS: &[Command] = &[
             )
             .optional(),
             Argument::word("get", "GET").optional(),
-            EXPIRATION,
+            EXPIRY_OR_KEEPTTL,
         ],
         narrow_key_flags: Some(set::key_flags),
         route: Route::Write(set::set),

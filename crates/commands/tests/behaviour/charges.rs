@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_commands::{Args, Flag, Route, Work, commands, resolve};
+use quorate_commands::{Args, Flag, Route, Work, all_commands, resolve};
 
 use crate::node::Node;
 
@@ -128,7 +128,7 @@ fn every_command_whose_work_depends_on_the_data_has_a_case() {
         resolve(Args::new(&words)).expect("a command").full_name()
     };
     let covered: BTreeSet<String> = lines(CHEAP).chain(lines(EXPENSIVE)).map(name).collect();
-    let all = commands().flat_map(|command| std::iter::once(command).chain(command.subcommands));
+    let all = all_commands();
     let missing: Vec<String> = all
         .filter(|command| matches!(command.route, Route::Read(_) | Route::Write(_)))
         .filter(|command| !command.flags.has(Flag::NoScript))

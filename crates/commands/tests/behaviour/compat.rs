@@ -132,7 +132,7 @@ fn an_rdb_file_of_every_type_is_that_of_the_released_version() {
     for db in DbIndex::all().filter(|db| keyspace.db_len(*db) > 0) {
         rdb::file::database(db, keyspace.db_len(db), &mut file);
         for (key, entry) in keyspace.entries(db) {
-            rdb::file::key(key, entry.value(), entry.expires(), &mut file);
+            rdb::file::key_with(key, entry.value(), entry.expires(), rdb::FieldExpiries::Dropped, &mut file);
             dumps.push((key.escape_ascii().to_string(), rdb::dump(entry.value())));
         }
     }

@@ -429,8 +429,7 @@ fn every_command_on_data_is_among_the_templates() {
             covered.insert(command.full_name());
         }
     }
-    let all = quorate_commands::commands();
-    let all = all.flat_map(|command| std::iter::once(command).chain(command.subcommands));
+    let all = quorate_commands::all_commands();
     // A script's effects are those of its commands, and scripts have their own property tests.
     let all = all.filter(|command| command.group != quorate_commands::Group::Scripting);
     let on_data = all.filter(|command| match command.route {

@@ -4,7 +4,7 @@
 
 use quorate_commands::{
     Args, BlockContext, EventClasses, Events, Flag, Group, MemoryCeiling, PendingDelivery, PubsubEvent,
-    State, Ticket, WriteContext, commands, resolve, write_or_block,
+    State, Ticket, WriteContext, all_commands, resolve, write_or_block,
 };
 use quorate_conformance::random::{Chance, Generator, Known, Request, values};
 use quorate_keyspace::{Changes, DATABASES, DbIndex, Millis, Rng, Seed, Version};
@@ -196,7 +196,7 @@ fn random_scripts_that_are_aborted_at_random_steps_have_no_effect() {
 /// A checkpoint covers the keyspace, pending deliveries and notifications. It does not cover settings, users or scripts.
 #[test]
 fn scripts_can_only_call_writes_of_data_and_messages() {
-    for command in commands().flat_map(|command| std::iter::once(command).chain(command.subcommands)) {
+    for command in all_commands() {
         let has = |flag| command.flags.has(flag);
         let is_on_data = !matches!(command.group, Group::Server | Group::Scripting | Group::Connection);
         let is_covered = is_on_data || has(Flag::Write) && !has(Flag::Admin);

@@ -6,7 +6,7 @@ use quorate_keyspace::DbIndex;
 
 use super::*;
 use crate::fuzzing::Machine;
-use crate::{State, commands, resolve};
+use crate::{State, all_commands, resolve};
 
 fn machine() -> Machine {
     Machine::new(State::new(quorate_keyspace::Seed([7; 16])))
@@ -130,7 +130,7 @@ fn script_costs_never_change() {
             if costs_something { steps.map(|steps| format!(" {steps}")).concat() } else { String::new() };
         format!("{}{steps}\n", command.full_name())
     };
-    let rows = commands().flat_map(|command| std::iter::once(command).chain(command.subcommands));
+    let rows = all_commands();
     let table: BTreeSet<String> = rows.map(line).collect();
 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/costs.txt");
