@@ -65,11 +65,6 @@ impl Decoder {
         }
     }
 
-    /// How many keys were read so far, for progress.
-    pub fn keys(&self) -> u64 {
-        self.keys
-    }
-
     fn header(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         if bytes.array::<4>("the header")? != *MAGIC {
             return Err(Error::Magic);

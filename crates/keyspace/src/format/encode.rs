@@ -84,11 +84,6 @@ impl Encoder {
         true
     }
 
-    /// How many keys were begun so far, for progress.
-    pub fn keys(&self) -> u64 {
-        self.keys
-    }
-
     fn database(&mut self, index: usize, out: &mut Vec<u8>) {
         let Some((db, map, removals)) = self.snapshot.dbs.get(index) else {
             self.stage = Stage::End;
