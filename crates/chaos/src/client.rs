@@ -6,11 +6,11 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
+use quorate_client::Connection;
 use quorate_history::{Action, Operation, Outcome, Reply};
 
 use crate::Run;
 use crate::commands::{RequestError, execute};
-use crate::connection::Connection;
 use crate::final_reads::RecordingClient;
 
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);

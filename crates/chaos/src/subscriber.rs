@@ -1,6 +1,5 @@
 //! A client that subscribes to a channel until the run ends, and resubscribes after every disconnect.
 
-use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -19,18 +18,10 @@ pub(crate) fn listen(mut client: Client<'_>) -> Vec<Operation> {
             continue;
         }
         let Some(mut open) = client.take_open() else { continue };
-        if open.connection.set_read_timeout(POLL_INTERVAL).is_err() {
-            continue;
-        }
         while !client.run.final_reads_done.load(Ordering::Relaxed) {
-            match open.connection.received() {
-                Ok(value) => {
-                    if let Some(message) = value.as_ref().and_then(message_payload) {
-                        client.record_message(&open, &channel, message);
-                    }
-                }
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-                Err(_) => break,
+            let Ok(value) = open.connection.receive_within(POLL_INTERVAL) else { break };
+            if let Some(message) = value.as_ref().and_then(message_payload) {
+                client.record_message(&open, &channel, message);
             }
         }
     }

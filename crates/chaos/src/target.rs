@@ -4,11 +4,12 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_client::Connection;
 use quorate_resp::Value;
 use quorate_tls::Client as Tls;
 
 use crate::commands::RequestError;
-use crate::connection::Connection;
+use crate::connection::{call, open};
 use crate::lock;
 
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,7 +80,7 @@ impl Target {
                 known.get(preferred % known.len().max(1)).cloned().ok_or(io::ErrorKind::NotFound)?
             }
         };
-        let connection = Connection::open(&address, &self.login, self.timeout)?;
+        let connection = open(&address, &self.login, self.timeout)?;
         let mut known = lock(&self.known);
         let number = known.iter().position(|known| *known == address).unwrap_or_else(|| {
             known.push(address);
@@ -93,9 +94,9 @@ impl Target {
         let count = sentinels.addresses.len();
         for address in (0..count).map(|i| &sentinels.addresses[(preferred + i) % count]) {
             let login = Login { user: None, password: None, tls: self.login.tls.clone() };
-            let asked = Connection::open(address, &login, SENTINEL_TIMEOUT).map_err(RequestError::from);
+            let asked = open(address, &login, SENTINEL_TIMEOUT).map_err(RequestError::from);
             let asked = asked.and_then(|mut sentinel| {
-                sentinel.call(&["SENTINEL", "get-master-addr-by-name", &sentinels.name])
+                call(&mut sentinel, &["SENTINEL", "get-master-addr-by-name", &sentinels.name])
             });
             match asked.as_ref().map(Value::as_array) {
                 Ok(Some([host, port])) => {
@@ -132,7 +133,7 @@ impl Target {
     /// Checks that a server answers a read.
     pub(crate) fn check_server(&self, index: usize) -> io::Result<()> {
         let (mut connection, _) = self.connect(index)?;
-        match connection.call(&["EXISTS", "quorate-chaos"]) {
+        match call(&mut connection, &["EXISTS", "quorate-chaos"]) {
             Ok(_) => Ok(()),
             Err(RequestError::Rejected(text)) => Err(io::Error::other(text)),
             Err(RequestError::Lost(error)) => Err(error),

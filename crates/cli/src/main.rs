@@ -28,7 +28,6 @@ mod logging;
 mod memory;
 mod password;
 mod recover;
-mod resp;
 mod serve;
 mod servers;
 mod settings;

@@ -21,15 +21,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("settings", &[]),
     ("storage", &["mutations", "settings"]),
     ("tls", &[]),
+    ("client", &["resp", "tls"]),
     ("raft", &["mutations", "settings", "storage", "tls"]),
     ("node", &["commands", "keyspace", "mutations", "raft", "resp", "settings", "storage", "tls"]),
-    ("migrate", &["commands", "keyspace", "resp", "settings", "tls"]),
-    ("server", &["commands", "node", "resp", "settings", "tls"]),
-    ("load", &["resp", "tls"]),
-    ("chaos", &["history", "resp", "tls"]),
-    ("cli", &["chaos", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"]),
+    ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
+    ("server", &["client", "commands", "node", "resp", "settings", "tls"]),
+    ("load", &["client", "resp", "tls"]),
+    ("chaos", &["client", "history", "resp", "tls"]),
+    ("cli", &["chaos", "client", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"]),
     ("conformance", &["commands", "keyspace", "resp"]),
-    ("testkit", &["cli", "commands", "keyspace", "node", "raft", "resp", "server", "storage"]),
+    ("testkit", &["cli", "client", "commands", "keyspace", "node", "raft", "resp", "server", "storage"]),
 ];
 
 /// The only crates that may depend on each of these external libraries.

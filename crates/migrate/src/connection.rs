@@ -1,74 +1,42 @@
-//! A blocking connection to a server that speaks RESP.
-//!
-//! For: requests in a row and their replies in order. Leaves to others: what is asked.
-//! Invariant: the caller reads replies before too many are open; a server that cannot write does not read either.
+//! A connection to a source or a target, whose errors name the server and the request.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::ErrorKind;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
-use quorate_resp::{Value, ValueDecoder, ValueLimits, encode_request};
+use quorate_client::{Handshake, Options, Socket};
+use quorate_resp::Value;
 use quorate_tls::{Client, ClientOptions};
 
 use crate::error::quoted;
-use crate::stream::Stream;
 use crate::{Address, Error};
 
-/// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an answer may take: longer than any election and any large value.
+/// Longer than any election and the transfer of any large value.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Queued bytes from which on they are sent.
+/// Queued requests are sent once they reach this size.
 const SEND_BYTES: usize = 64 * 1024;
-/// How much is read at once.
-const READ_BYTES: usize = 64 * 1024;
 
-/// A connection.
+/// A blocking connection. The caller bounds its pipelines: a server that cannot write replies stops reading.
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     name: String,
-    stream: Stream,
-    received: BytesMut,
-    decoder: ValueDecoder,
-    outgoing: BytesMut,
+    inner: quorate_client::Connection,
 }
 
 impl Connection {
-    /// Connects, and authenticates where the address says as whom.
-    ///
-    /// # Errors
-    /// The server is not reached, or refuses.
-    pub fn open(address: &Address) -> Result<Connection, Error> {
-        let name = address.name();
-        let connecting = || Error::lost(format!("connecting to {name}"));
-        let mut last = None;
-        for address in (address.host.as_str(), address.port).to_socket_addrs().map_err(connecting())? {
-            match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
-                Ok(stream) => {
-                    last = Some(Ok(stream));
-                    break;
-                }
-                Err(error) => last = Some(Err(error)),
-            }
-        }
-        let nowhere = || Err(std::io::Error::from(ErrorKind::NotFound));
-        let stream = last.unwrap_or_else(nowhere).map_err(connecting())?;
-        let set = |stream: &TcpStream| {
-            stream.set_nodelay(true)?;
-            stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
-            stream.set_write_timeout(Some(REPLY_TIMEOUT))
-        };
-        set(&stream).map_err(connecting())?;
-        let stream = if address.tls { secured(address, stream)? } else { Stream::Plain(stream) };
-        let mut connection = Connection {
-            name,
-            stream,
-            received: BytesMut::new(),
-            decoder: ValueDecoder::new(ValueLimits::default()),
-            outgoing: BytesMut::new(),
-        };
-        connection.greet(address).map_err(with_wrong_port_hint)?;
+    /// Connects, authenticates if the address has a password, and checks that the server answers `PING`.
+    pub(crate) fn open(address: &Address) -> Result<Connection, Error> {
+        let (name, host) = (address.name(), address.host.as_str());
+        let tls = address
+            .tls
+            .then(|| address.tls_client.clone().map_or_else(|| Client::load(&ClientOptions::default()), Ok));
+        let tls = tls.transpose().map_err(|error| Error::Usage(error.to_string()))?;
+        let tls = tls.as_ref().map(|client| (client, host));
+        let options = Options { connect_timeout: CONNECT_TIMEOUT, tls, ..Options::new(REPLY_TIMEOUT) };
+        let inner = quorate_client::Connection::connect((host, address.port), options);
+        let inner = inner.map_err(Error::lost(format!("connecting to {name}")))?;
+        let mut connection = Connection { name, inner };
+        connection.handshake(address).map_err(with_wrong_port_hint)?;
         Ok(connection)
     }
 
@@ -84,137 +52,97 @@ impl Connection {
         Err(last)
     }
 
-    fn greet(&mut self, address: &Address) -> Result<(), Error> {
-        if let Some(password) = &address.password {
-            let user = address.user.as_deref();
-            let args: Vec<&[u8]> =
-                [Some("AUTH"), user, Some(password)].into_iter().flatten().map(str::as_bytes).collect();
-            self.call(&args)?;
+    fn handshake(&mut self, address: &Address) -> Result<(), Error> {
+        let [user, password] =
+            [&address.user, &address.password].map(|text| text.as_deref().map(str::as_bytes));
+        if self.inner.codec().queue_handshake(&Handshake { user, password, ..Handshake::default() }) > 0 {
+            self.flush()?;
+            self.receive_checked(|| "AUTH".into())?;
         }
         self.call(&[b"PING"]).map(drop)
     }
 
-    /// The server, for people.
-    pub fn name(&self) -> &str {
+    /// The server's `host:port`, for messages.
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// Queues a request; sends what is queued when that is much.
-    ///
-    /// # Errors
-    /// The connection broke.
-    pub fn queue(&mut self, args: &[&[u8]]) -> Result<(), Error> {
-        encode_request(args, &mut self.outgoing);
-        if self.outgoing.len() >= SEND_BYTES { self.flush() } else { Ok(()) }
+    /// Queues a request, and sends the queue if it has reached [`SEND_BYTES`].
+    pub(crate) fn queue(&mut self, args: &[&[u8]]) -> Result<(), Error> {
+        self.inner.queue(args);
+        if self.inner.codec().output().len() >= SEND_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Sends what is queued.
-    ///
-    /// # Errors
-    /// The connection broke.
-    pub fn flush(&mut self) -> Result<(), Error> {
-        let sent = self.stream.write_all(&self.outgoing).and_then(|()| self.stream.flush());
-        sent.map_err(Error::lost(format!("sending to {}", self.name)))?;
-        self.outgoing.clear();
-        if self.outgoing.capacity() > 4 * SEND_BYTES {
-            self.outgoing = BytesMut::new();
-        }
-        Ok(())
+    /// Sends the queued requests.
+    pub(crate) fn flush(&mut self) -> Result<(), Error> {
+        self.inner.flush().map_err(Error::lost(format!("sending to {}", self.name)))
     }
 
-    /// Waits for the next reply, which may be an error's.
-    ///
-    /// # Errors
-    /// The connection broke, or what came is no reply.
-    pub fn receive(&mut self) -> Result<Value, Error> {
-        loop {
-            let value = self.decoder.decode(&mut self.received);
-            let value =
-                value.map_err(|error| Error::Protocol { who: self.name.clone(), what: error.to_string() })?;
-            if let Some(value) = value {
-                return Ok(value);
+    /// Sends a request without waiting for its reply.
+    pub(crate) fn send(&mut self, args: &[&[u8]]) -> Result<(), Error> {
+        self.inner.queue(args);
+        self.flush()
+    }
+
+    /// Waits for the next reply, which may be an error reply.
+    pub(crate) fn receive(&mut self) -> Result<Value, Error> {
+        self.inner.receive().map_err(|error| self.read_error(error))
+    }
+
+    /// Waits for the next reply, and fails if it is an error reply to `request`.
+    pub(crate) fn receive_checked(&mut self, request: impl FnOnce() -> String) -> Result<Value, Error> {
+        let reply = self.receive()?;
+        self.checked(reply, request)
+    }
+
+    /// Waits for the next message of a subscription. Returns `None` after `timeout`, which must not be zero.
+    pub(crate) fn receive_within(&mut self, timeout: Duration) -> Result<Option<Value>, Error> {
+        self.inner.receive_within(timeout).map_err(|error| self.read_error(error))
+    }
+
+    pub(crate) fn read_error(&self, error: impl Into<quorate_client::Error>) -> Error {
+        match error.into() {
+            quorate_client::Error::Io(source) => {
+                Error::Lost { what: format!("reading from {}", self.name), source }
             }
-            self.read_more()?;
+            error => Error::Protocol { who: self.name.clone(), what: error.to_string() },
         }
     }
 
-    /// The next value of a server that speaks unasked, if one comes within this time, which is more than none.
-    pub(crate) fn receive_within(&mut self, time: Duration) -> Result<Option<Value>, Error> {
-        self.wait_at_most(time)?;
-        let value = self.receive();
-        self.wait_at_most(REPLY_TIMEOUT)?;
-        match value {
-            Err(Error::Lost { source, .. })
-                if matches!(source.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
-            {
-                Ok(None)
-            }
-            value => value.map(Some),
-        }
+    /// Sends a request and returns its successful reply. No other reply may be pending.
+    pub(crate) fn call(&mut self, args: &[&[u8]]) -> Result<Value, Error> {
+        self.send(args)?;
+        self.receive_checked(|| request_name(args))
     }
 
-    fn wait_at_most(&self, time: Duration) -> Result<(), Error> {
-        let set = self.stream.set_read_timeout(Some(time));
-        set.map_err(Error::lost(format!("reading from {}", self.name)))
+    pub(crate) fn select(&mut self, db: u32) -> Result<(), Error> {
+        self.call(&[b"SELECT", db.to_string().as_bytes()]).map(drop)
     }
 
-    fn read_more(&mut self) -> Result<(), Error> {
-        let at = self.received.len();
-        self.received.resize(at + READ_BYTES, 0);
-        let read = self.stream.read(&mut self.received[at..]);
-        self.received.truncate(at + *read.as_ref().unwrap_or(&0));
-        match read {
-            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
-            read => read.map(drop),
-        }
-        .map_err(Error::lost(format!("reading from {}", self.name)))
+    /// Turns an error reply to `request` into [`Error::Rejected`].
+    pub(crate) fn checked(&self, reply: Value, request: impl FnOnce() -> String) -> Result<Value, Error> {
+        quorate_client::checked(reply).map_err(|text| Error::Rejected {
+            who: self.name.clone(),
+            request: request(),
+            text: text.to_string(),
+        })
     }
 
-    /// Sends one request and waits for its reply, with none open before.
-    ///
-    /// # Errors
-    /// The connection broke, or the reply is an error.
-    pub fn call(&mut self, args: &[&[u8]]) -> Result<Value, Error> {
-        self.queue(args)?;
-        self.flush()?;
-        let value = self.receive()?;
-        self.checked(value, || request_name(args))
-    }
-
-    /// The reply, unless it is an error.
-    pub(crate) fn checked(&self, value: Value, request: impl FnOnce() -> String) -> Result<Value, Error> {
-        match value.as_error() {
-            None => Ok(value),
-            Some(text) => Err(Error::Rejected {
-                who: self.name.clone(),
-                request: request(),
-                text: String::from_utf8_lossy(text).into_owned(),
-            }),
-        }
-    }
-
-    /// The section of `INFO`, as pairs.
-    ///
-    /// # Errors
-    /// As of [`Connection::call`].
-    pub fn info(&mut self, section: &str) -> Result<Vec<(String, String)>, Error> {
+    /// Returns the fields of a section of `INFO`.
+    pub(crate) fn info(&mut self, section: &str) -> Result<Vec<(String, String)>, Error> {
         let value = self.call(&[b"INFO", section.as_bytes()])?;
         let text = String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned();
         let pairs = text.lines().filter_map(|line| line.split_once(':'));
         Ok(pairs.map(|(name, value)| (name.to_owned(), value.trim_end().to_owned())).collect())
     }
 
-    /// The first number of the version of Redis that the server says it is.
+    /// Returns the major version of Redis that the server reports.
     pub(crate) fn major_version(&mut self) -> Result<Option<u32>, Error> {
-        let version = self.info("server")?.into_iter().find(|(name, _)| name == "redis_version");
-        Ok(version.and_then(|(_, version)| version.split('.').next()?.parse().ok()))
+        Ok(major_version(&self.info("server")?, "redis_version"))
     }
 
-    /// Databases with keys, and how many keys each has.
-    ///
-    /// # Errors
-    /// As of [`Connection::call`].
-    pub fn databases(&mut self) -> Result<Vec<(u32, u64)>, Error> {
+    /// Returns the non-empty databases with their numbers of keys.
+    pub(crate) fn databases(&mut self) -> Result<Vec<(u32, u64)>, Error> {
         let pairs = self.info("keyspace")?.into_iter();
         Ok(pairs
             .filter_map(|(name, value)| {
@@ -225,34 +153,40 @@ impl Connection {
             .collect())
     }
 
-    /// A line up to its end, without it.
+    /// Reads a raw line without its terminator. The replies to `PSYNC` are not valid RESP.
     pub(crate) fn line(&mut self) -> Result<Vec<u8>, Error> {
         const LINE_BYTES_MAX: usize = 64 * 1024;
         loop {
-            if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
-                let mut line = self.received.split_to(end + 1);
-                line.truncate(end);
-                if line.last() == Some(&b'\r') {
-                    line.truncate(end - 1);
-                }
-                return Ok(line.to_vec());
+            let input = self.inner.codec().input();
+            if let Some(end) = input.iter().position(|byte| *byte == b'\n') {
+                let line = &input.split_to(end + 1)[..end];
+                return Ok(line.strip_suffix(b"\r").unwrap_or(line).to_vec());
             }
-            if self.received.len() > LINE_BYTES_MAX {
-                let what = format!("a line longer than 64 KiB, starting with {}", quoted(&self.received));
+            if input.len() > LINE_BYTES_MAX {
+                let what = format!("a line longer than 64 KiB, starting with {}", quoted(input));
                 return Err(Error::Protocol { who: self.name.clone(), what });
             }
-            self.read_more()?;
+            self.inner.fill().map_err(|error| self.read_error(error))?;
         }
     }
 
-    /// The bare stream, and what was read ahead of it.
-    pub(crate) fn into_parts(mut self) -> (Stream, Vec<u8>) {
-        let ahead = self.received.copy_to_bytes(self.received.len()).to_vec();
-        (self.stream, ahead)
+    /// Returns the socket, with a new read timeout, and the unread input.
+    pub(crate) fn into_parts(self, read_timeout: Duration) -> Result<(Socket, Vec<u8>), Error> {
+        self.inner
+            .socket()
+            .tcp()
+            .set_read_timeout(Some(read_timeout))
+            .map_err(|error| self.read_error(error))?;
+        Ok(self.inner.into_parts())
     }
 }
 
-/// Of a server that has not answered the first request as a Redis does.
+/// Parses the major version in a field of `INFO server`.
+pub(crate) fn major_version(info: &[(String, String)], field: &str) -> Option<u32> {
+    info.iter().find(|(name, _)| name == field)?.1.split('.').next()?.parse().ok()
+}
+
+/// Adds advice to the error of a server whose first reply is not that of a Redis.
 fn with_wrong_port_hint(error: Error) -> Error {
     const ADVICE: &str =
         "check that this is the port for Redis clients, and whether it needs TLS (rediss://)";
@@ -268,22 +202,12 @@ fn with_wrong_port_hint(error: Error) -> Error {
     }
 }
 
-/// The socket with TLS around it.
-fn secured(address: &Address, socket: TcpStream) -> Result<Stream, Error> {
-    let client = match &address.tls_client {
-        Some(client) => client.clone(),
-        None => Client::load(&ClientOptions::default()).map_err(|error| Error::Usage(error.to_string()))?,
-    };
-    let made = client.connect_blocking(&address.host, socket);
-    made.map(Stream::Tls).map_err(Error::lost(format!("connecting to {}", address.name())))
-}
-
-/// A request as errors name it: the command, and the key where it has one.
+/// Formats a request for an error: the command, and its key if it has one.
 pub(crate) fn request_name(args: &[&[u8]]) -> String {
     let name =
         args.first().copied().unwrap_or_default().escape_ascii().take(80).map(char::from).collect::<String>();
     match args.get(1) {
-        // What follows may be a secret.
+        // Its arguments are secret.
         Some(_) if name.eq_ignore_ascii_case("AUTH") => name,
         Some(key) => format!("{name} {}", quoted(key)),
         None => name,

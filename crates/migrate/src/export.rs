@@ -3,11 +3,11 @@
 //! Invariant: the file gets its final name only once it is complete, verified and fsynced.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::live::{SnapshotStream, request_snapshot};
+use crate::live::request_snapshot;
 use crate::rdb::{Item, Reader};
 use crate::{Address, Error, Observer, Progress, Stage};
 
@@ -98,21 +98,4 @@ fn check(path: &Path, bytes: u64, observer: &mut dyn Observer) -> Result<Exporte
         return Err(Error::Corrupt { offset: reader.offset(), what });
     }
     Ok(exported)
-}
-
-impl SnapshotStream {
-    /// Returns the next bytes of the snapshot, or `None` at its end.
-    fn next_bytes(&mut self, max: usize) -> Result<Option<Vec<u8>>, Error> {
-        loop {
-            if let Some(bytes) = self.take_known(max) {
-                return Ok((!bytes.is_empty()).then_some(bytes));
-            }
-            let mut buffer = vec![0; max];
-            match self.stream().read(&mut buffer) {
-                Ok(count) => self.received(&buffer[..count]),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.read_error(error)),
-            }
-        }
-    }
 }

@@ -44,13 +44,13 @@ pub mod rdb;
 mod rejection;
 pub mod scan;
 mod sink;
-mod stream;
 mod target;
 mod unsupported;
 
 pub use address::Address;
-pub use compare::{Comparison, compare_file};
-pub use connection::Connection;
+pub use compare::Comparison;
+use compare::compare_file;
+use connection::Connection;
 pub use databases::Databases;
 pub use deferral::restore_expiries;
 pub use error::Error;

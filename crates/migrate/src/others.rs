@@ -32,8 +32,8 @@ pub(crate) fn target_only_keys(
         if !occupied.iter().any(|(db, _)| *db == to) {
             continue;
         }
-        source.call(&[b"SELECT", from.to_string().as_bytes()])?;
-        target.call(&[b"SELECT", to.to_string().as_bytes()])?;
+        source.select(from)?;
+        target.select(to)?;
         let mut cursor = b"0".to_vec();
         loop {
             let (next, mut keys) =

@@ -158,7 +158,7 @@ impl Target {
     ///
     /// # Errors
     /// The connection broke, or the server rejected an earlier request.
-    pub fn connection(&mut self) -> Result<&mut Connection, Error> {
+    pub(crate) fn connection(&mut self) -> Result<&mut Connection, Error> {
         self.finish()?;
         // The caller may choose another database.
         self.db = u32::MAX;

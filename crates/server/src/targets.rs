@@ -7,13 +7,12 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate::session::{Answers, Lost, Target, Targets};
-use quorate_resp::encode_request;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
+use quorate_client::{AsyncConnection, Codec, Handshake};
+use quorate_resp::{Value, ValueLimits};
 use tokio::time::{Instant, timeout};
 
 /// Size and idle timeout of the pool, as in Redis.
@@ -23,8 +22,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Each chunk of this size must be written within the timeout.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Longest reply, which is a line.
-const LINE_BYTES_MAX: usize = 4096;
+/// Every valid reply is a single line, of at most 4096 bytes with its CRLF.
+const LIMITS: ValueLimits =
+    ValueLimits { line_bytes_max: 4094, bulk_bytes_max: 0, depth_max: 0, elements_max: 1 };
 
 /// All connections to other servers of one node.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ struct Pool {
 #[derive(Debug)]
 struct Connection {
     target: Target,
-    stream: BufReader<TcpStream>,
+    stream: AsyncConnection,
     idle_since: Instant,
 }
 
@@ -98,7 +98,8 @@ impl Connections {
                 done => return done.map(|()| connection),
             }
         }
-        let connecting = TcpStream::connect((target.host.as_str(), target.port));
+        let codec = Codec::with_limits(LIMITS, usize::MAX);
+        let connecting = AsyncConnection::connect((target.host.as_str(), target.port), None, codec);
         let stream = timeout(target.timeout, connecting).await.map_err(io::Error::from).flatten();
         let stream = stream.map_err(|error| match error.kind() {
             // Redis finds out only when it writes.
@@ -107,9 +108,6 @@ impl Connections {
             }
             _ => OpenError::Lost(Lost::Connecting),
         })?;
-        // A failure only adds latency.
-        let _as_it_is = stream.set_nodelay(true);
-        let stream = BufReader::new(stream);
         let mut connection = Connection { target: target.clone(), stream, idle_since: Instant::now() };
         connection.log_in(target).await?;
         Ok(connection)
@@ -153,16 +151,18 @@ async fn close_idle(kept: Weak<Mutex<Pool>>) {
 
 impl Connection {
     async fn log_in(&mut self, target: &Target) -> Result<(), OpenError> {
-        let mut requests = BytesMut::new();
-        if !target.credentials.is_empty() {
-            let name = Bytes::from_static(b"AUTH");
-            let args: Vec<&Bytes> = std::iter::once(&name).chain(&target.credentials).collect();
-            encode_request(args, &mut requests);
-        }
-        encode_request([b"SELECT", target.db.to_string().as_bytes()], &mut requests);
+        let mut credentials = target.credentials.iter().map(|text| &text[..]);
+        let (password, user) = (credentials.next_back(), credentials.next());
+        let count = self.stream.codec().queue_handshake(&Handshake {
+            user,
+            password,
+            resp3: false,
+            db: Some(target.db),
+        });
         let lost = |lost: Lost| move |_: io::Error| OpenError::Lost(lost);
-        self.write(&requests, target.timeout).await.map_err(lost(Lost::Writing))?;
-        for _ in 0..1 + usize::from(!target.credentials.is_empty()) {
+        let sent = timeout(target.timeout, self.stream.flush()).await;
+        sent.map_err(io::Error::from).flatten().map_err(lost(Lost::Writing))?;
+        for _ in 0..count {
             let reply = self.reply(target.timeout).await.map_err(lost(Lost::Reading))?;
             reply.map_err(OpenError::Rejected)?;
         }
@@ -171,19 +171,16 @@ impl Connection {
 
     async fn write(&mut self, bytes: &[u8], step_max: Duration) -> io::Result<()> {
         for piece in bytes.chunks(CHUNK_BYTES) {
-            timeout(step_max, self.stream.write_all(piece)).await??;
+            timeout(step_max, self.stream.send_encoded(piece)).await??;
         }
         Ok(())
     }
 
     /// The next reply, which is a word or an error.
     async fn reply(&mut self, step_max: Duration) -> io::Result<Result<(), String>> {
-        let mut line = Vec::new();
-        let mut limited = (&mut self.stream).take(LINE_BYTES_MAX as u64);
-        timeout(step_max, limited.read_until(b'\n', &mut line)).await??;
-        match line.strip_suffix(b"\r\n") {
-            Some([b'+', ..]) => Ok(Ok(())),
-            Some([b'-', text @ ..]) => Ok(Err(String::from_utf8_lossy(text).into_owned())),
+        match timeout(step_max, self.stream.receive()).await?? {
+            Value::Simple(_) => Ok(Ok(())),
+            Value::Error(text) => Ok(Err(String::from_utf8_lossy(&text).into_owned())),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }

@@ -1,14 +1,16 @@
 //! Smoke test of a new cluster: a write on one node is immediately visible on the others.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{Context, anyhow, ensure};
+use quorate_client::{Connection, Error, Options, checked};
+use quorate_resp::Value;
 
 use super::event::Event;
 use super::plan::Plan;
-use crate::resp::{Client, Refused};
 
 /// Longer than a node holds requests during an election.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
@@ -19,7 +21,7 @@ const KEY: &str = "quorate:dev:check";
 pub(super) fn write_and_read(plan: &Plan) -> anyhow::Result<Event> {
     let addresses: Vec<(u32, SocketAddr)> = plan.nodes.iter().map(|node| (node.number, node.resp)).collect();
     match run(&addresses) {
-        Err(error) if error.downcast_ref::<Refused>().is_some_and(Refused::wants_password) => {
+        Err(error) if matches!(error.downcast_ref(), Some(Error::Rejected(text)) if text.starts_with("NOAUTH")) => {
             Ok(Event::CheckSkipped { reason: "the cluster requires a password".into() })
         }
         result => result,
@@ -30,18 +32,18 @@ fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
     let [(first, address), others @ ..] = nodes else {
         anyhow::bail!("the cluster has no nodes");
     };
-    let mut writer = Client::connect(*address, REPLY_TIMEOUT)?;
+    let mut writer = connect(*address)?;
     let mut readers = Vec::new();
     for (node, address) in others {
-        readers.push((*node, Client::connect(*address, REPLY_TIMEOUT)?));
+        readers.push((*node, connect(*address)?));
     }
     // A fresh value, so that a stale read cannot pass.
     let value = RandomState::new().build_hasher().finish().to_string();
     let start = Instant::now();
-    writer.call(&["SET", KEY, &value])?;
+    call(&mut writer, &["SET", KEY, &value])?;
     let mut read = Vec::new();
     for (node, reader) in &mut readers {
-        let reply = reader.call(&["GET", KEY])?;
+        let reply = call(reader, &["GET", KEY])?;
         ensure!(
             reply.as_bytes() == Some(value.as_bytes()),
             "node {node} did not return the value written on node {first}"
@@ -49,15 +51,30 @@ fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
         read.push(*node);
     }
     if read.is_empty() {
-        let reply = writer.call(&["GET", KEY])?;
+        let reply = call(&mut writer, &["GET", KEY])?;
         ensure!(
             reply.as_bytes() == Some(value.as_bytes()),
             "node {first} did not return the value written on it"
         );
     }
     let elapsed_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-    writer.call(&["DEL", KEY])?;
+    call(&mut writer, &["DEL", KEY])?;
     Ok(Event::Checked { wrote: *first, read, elapsed_ms })
+}
+
+fn connect(address: SocketAddr) -> anyhow::Result<Connection> {
+    let options = Options { reply_bytes_max: 1 << 20, ..Options::new(REPLY_TIMEOUT) };
+    Connection::connect(address, options).with_context(|| format!("cannot connect to {address}"))
+}
+
+fn call(node: &mut Connection, args: &[&str]) -> anyhow::Result<Value> {
+    let reply = node.call(args).map_err(|error| match error {
+        Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            anyhow!("the node closed the connection")
+        }
+        error => error.into(),
+    })?;
+    checked(reply).with_context(|| args[0].to_owned())
 }
 
 #[cfg(test)]
@@ -114,7 +131,7 @@ mod tests {
             ("-CLUSTERDOWN no leader\r\n", "GET: CLUSTERDOWN no leader"),
         ] {
             let nodes = [(1, node(&shared, None)), (2, node(&shared, Some(fixed)))];
-            let error = run(&nodes).expect_err("not as written").to_string();
+            let error = crate::exit::in_one_line(&run(&nodes).expect_err("not as written"));
             assert!(error.contains(expected), "{error}");
         }
     }

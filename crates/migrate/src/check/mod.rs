@@ -314,12 +314,11 @@ impl Sink for Check<'_> {
         let keys = std::mem::take(&mut self.unchecked);
         let Some(target) = &mut self.target else { return Ok(()) };
         for keys in keys.chunk_by(|a, b| a.0 == b.0) {
-            target.call(&[b"SELECT", keys[0].0.to_string().as_bytes()])?;
+            target.select(keys[0].0)?;
             keys.iter().try_for_each(|(_, key)| target.queue(&[b"EXISTS", key]))?;
             target.flush()?;
             for (db, key) in keys {
-                let reply = target.receive()?;
-                if target.checked(reply, || format!("EXISTS {}", quoted(key)))?.as_integer() == Some(1) {
+                if target.receive_checked(|| format!("EXISTS {}", quoted(key)))?.as_integer() == Some(1) {
                     return Err(Error::Conflict(format!("key {} in database {db}", quoted(key))));
                 }
             }

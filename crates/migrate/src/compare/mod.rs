@@ -97,7 +97,7 @@ impl Comparison {
 ///
 /// # Errors
 /// The file cannot be read, or the server rejects a request.
-pub fn compare_file(
+pub(crate) fn compare_file(
     reader: &mut Reader<impl Read>,
     server: &mut Connection,
     databases: &Databases,
@@ -165,8 +165,7 @@ fn compare_batch(
     for (key, _) in &*batch {
         let db = databases.to(key.db).unwrap_or_default();
         if selected != Some(db) {
-            let reply = server.receive()?;
-            server.checked(reply, || "SELECT".into())?;
+            server.receive_checked(|| "SELECT".into())?;
             selected = Some(db);
         }
         sides.push(read_fetch(server, &key.name, false, None)?);
@@ -196,10 +195,8 @@ fn read_fetch(
 ) -> Result<Side, Error> {
     let original = |scope, at| deferral.map_or(at, |deferral| deferral.original(scope, at));
     let request = || format!("{} {}", if uses_pttl { "PTTL" } else { "PEXPIRETIME" }, quoted(key));
-    let expires = server.receive()?;
-    let expires = server.checked(expires, request)?.as_integer().filter(|at| *at >= 0);
-    let payload = server.receive()?;
-    let payload = server.checked(payload, || format!("DUMP {}", quoted(key)))?;
+    let expires = server.receive_checked(request)?.as_integer().filter(|at| *at >= 0);
+    let payload = server.receive_checked(|| format!("DUMP {}", quoted(key)))?;
     let Value::Bulk(payload) = payload else { return Ok(None) };
     let digest = of_payload_with(&payload, &|at| Some(original(Scope::Field, at)));
     let digest = digest.map_err(|error| match error {
@@ -214,8 +211,7 @@ fn read_fetch(
 
 /// Reads the reply to a queued `TIME`, in milliseconds.
 pub(crate) fn read_time(server: &mut Connection) -> Result<i64, Error> {
-    let reply = server.receive()?;
-    let reply = server.checked(reply, || "TIME".into())?;
+    let reply = server.receive_checked(|| "TIME".into())?;
     let number = |i: usize| reply.as_array()?.get(i)?.as_str()?.parse::<i64>().ok();
     Ok(number(0).unwrap_or_default() * 1000 + number(1).unwrap_or_default() / 1000)
 }

@@ -40,8 +40,8 @@ pub(crate) fn compare_servers(
             let mut cursor = b"0".to_vec();
             loop {
                 on_page(source)?;
-                source.call(&[b"SELECT", from.to_string().as_bytes()])?;
-                target.call(&[b"SELECT", to.to_string().as_bytes()])?;
+                source.select(from)?;
+                target.select(to)?;
                 let walked = if is_reverse { &mut *target } else { &mut *source };
                 let count = KEYS_PER_PIPELINE.to_string();
                 let reply = walked.call(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
@@ -82,8 +82,7 @@ pub(crate) fn only_in_target(source: &mut Connection, keys: Vec<Vec<u8>>) -> Res
     source.flush()?;
     let mut only = Vec::new();
     for key in keys {
-        let reply = source.receive()?;
-        if source.checked(reply, || "EXISTS".into())?.as_integer() == Some(0) {
+        if source.receive_checked(|| "EXISTS".into())?.as_integer() == Some(0) {
             only.push(key);
         }
     }

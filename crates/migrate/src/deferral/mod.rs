@@ -92,7 +92,7 @@ pub(crate) struct Deferral {
 impl Deferral {
     /// Reads the marker that an earlier run or connection left. Selects database 0.
     pub(crate) fn load(target: &mut Connection) -> Result<Deferral, Error> {
-        target.call(&[b"SELECT", b"0"])?;
+        target.select(0)?;
         let reply = target.call(&[b"SMEMBERS", MARKER_KEY])?;
         let members = reply.as_array().unwrap_or_default().iter().filter_map(|member| member.as_str());
         Ok(Deferral { members: members.map(str::to_owned).collect(), unsaved: Vec::new() })

@@ -76,7 +76,7 @@ impl Pass<'_> {
         let found: Vec<u32> = self.target.databases()?.into_iter().map(|(db, _)| db).collect();
         let imported = database_pairs(databases, found.iter().copied());
         for &db in found.iter().filter(|db| imported.iter().any(|(_, to)| to == *db)) {
-            self.target.call(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.target.select(db)?;
             if self.deferral.members.contains(HAS_KEYS) {
                 self.scan(&[b"COUNT", KEYS_PER_PAGE], |pass, keys| pass.keys(db, keys, on_page))?;
             }
@@ -86,14 +86,14 @@ impl Pass<'_> {
                 })?;
             }
         }
-        self.target.call(&[b"SELECT", b"0"])?;
+        self.target.select(0)?;
         // A live import can still be resumed, and has to know that expiries were restored. It deletes both keys at its end.
         if self.target.call(&[b"EXISTS", PROGRESS_KEY])?.as_integer() == Some(1) {
             return Ok(());
         }
         // `SWAPDB` may have left copies in other databases.
         for db in found.into_iter().rev() {
-            self.target.call(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.target.select(db)?;
             self.target.call(&[b"DEL", MARKER_KEY])?;
         }
         Ok(())
@@ -198,8 +198,7 @@ impl Pass<'_> {
             chunk.iter().try_for_each(|args| self.target.queue(args))?;
             self.target.flush()?;
             for args in &chunk {
-                let reply = self.target.receive()?;
-                replies.push(self.target.checked(reply, || request_name(args))?);
+                replies.push(self.target.receive_checked(|| request_name(args))?);
             }
         }
         Ok(replies)

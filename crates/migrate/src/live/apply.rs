@@ -302,7 +302,7 @@ fn check_retry(error: Error, tries: usize, observer: &mut dyn Observer) -> Resul
 /// Returns the position stored in the target, if any, and leaves the connection watching it. Rewriting the key aborts
 /// any batch from a lost connection that has not taken effect yet.
 pub(super) fn settle_progress(target: &mut Connection) -> Result<Option<Position>, Error> {
-    target.call(&[b"SELECT", b"0"])?;
+    target.select(0)?;
     for _ in 0..SETTLE_TRIES_MAX {
         target.call(&[b"WATCH", PROGRESS_KEY])?;
         let reply = target.call(&[b"GET", PROGRESS_KEY])?;
@@ -331,7 +331,7 @@ fn concurrent_import_error() -> Error {
 /// Stores the position, and leaves the connection watching it.
 pub(super) fn write_progress(target: &mut Connection, position: &Position) -> Result<(), Error> {
     target.call(&[b"UNWATCH"])?;
-    target.call(&[b"SELECT", b"0"])?;
+    target.select(0)?;
     target.call(&[b"SET", PROGRESS_KEY, position.to_text().as_bytes()])?;
     target.call(&[b"WATCH", PROGRESS_KEY]).map(drop)
 }
@@ -339,7 +339,7 @@ pub(super) fn write_progress(target: &mut Connection, position: &Position) -> Re
 /// Deletes the import's own keys from every database, since a replicated `SWAPDB` may have moved them.
 pub(crate) fn delete_progress(target: &mut Connection) -> Result<(), Error> {
     for (db, _) in target.databases()? {
-        target.call(&[b"SELECT", db.to_string().as_bytes()])?;
+        target.select(db)?;
         target.call(&[b"DEL", PROGRESS_KEY, EXCLUDED_SET_KEY, MARKER_KEY])?;
     }
     Ok(())

@@ -260,7 +260,7 @@ impl CutOverState<'_> {
 
 /// Corrects expiries that arrived as relative times, and are therefore late by the replication lag.
 fn correct_expiries(source: &mut Connection, db: u32, keys: &mut KeyExpiries) -> Result<(), Error> {
-    source.call(&[b"SELECT", db.to_string().as_bytes()])?;
+    source.select(db)?;
     source.queue(&[b"TIME"])?;
     keys.iter().try_for_each(|(key, _)| source.queue(&[b"PTTL", key]))?;
     source.queue(&[b"TIME"])?;

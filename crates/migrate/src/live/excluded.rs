@@ -66,7 +66,7 @@ impl ExcludedKeys {
 
     /// Loads the set that an earlier connection stored in the target.
     pub(super) fn load(&mut self, target: &mut Connection) -> Result<(), Error> {
-        target.call(&[b"SELECT", b"0"])?;
+        target.select(0)?;
         let reply = target.call(&[b"SMEMBERS", EXCLUDED_SET_KEY])?;
         let found = reply.as_array().unwrap_or_default().iter().filter_map(|key| {
             let text = key.as_bytes()?;
@@ -233,7 +233,7 @@ impl ExcludedKeys {
             let Some(to) = options.databases.to(db) else { continue };
             if options.skip_unsupported && self.unsupported_type(db, &key)?.is_some() {
                 // The target may still hold an earlier value.
-                target.call(&[b"SELECT", to.to_string().as_bytes()])?;
+                target.select(to)?;
                 target.call(&[b"DEL", &key])?;
             } else {
                 keys.entry(db).or_default().push(key);

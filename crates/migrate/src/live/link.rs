@@ -10,11 +10,11 @@ use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use quorate_client::Socket;
 use quorate_resp::{Decoder, Limits, Request, encode_request};
 
 use crate::error::quoted;
 use crate::rdb::Reader;
-use crate::stream::Stream;
 use crate::{Address, Connection, Error};
 
 /// The port to announce. It is invalid on purpose, so that Sentinels, which discover replicas through their master, do
@@ -32,7 +32,7 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 /// starts the stream only at the next.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
 /// Read timeout during the RDB transfer.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A position in a source's replication stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub(super) enum Resync {
 
 /// A snapshot, and the stream that follows it.
 pub(super) struct Dump {
-    pub(super) reader: Reader<Stream>,
+    pub(super) reader: Reader<Socket>,
     end: TransferEnd,
     position: Position,
     name: String,
@@ -87,7 +87,7 @@ pub(super) struct Dump {
 
 /// The replication stream.
 pub(super) struct Link {
-    stream: Stream,
+    stream: Socket,
     received: BytesMut,
     decoder: Decoder,
     /// The position after the last command that was returned.
@@ -101,14 +101,13 @@ pub(super) struct Link {
 
 /// Starts replication at `from`, or with a full resync.
 pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync, Error> {
-    let (connection, bound, place) = match psync(source, from)? {
+    let (connection, end, position) = match psync(source, from)? {
         PsyncReply::Continue(link) => return Ok(Resync::Continue(link)),
-        PsyncReply::Full { connection, end: bound, position: place } => (connection, bound, place),
+        PsyncReply::Full { connection, end, position } => (connection, end, position),
     };
     let name = connection.name().to_owned();
-    let (stream, ahead) = connection.into_parts();
-    stream.set_read_timeout(Some(TRANSFER_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
-    Ok(Resync::Full(Dump { reader: Reader::with_ahead(stream, ahead)?, end: bound, position: place, name }))
+    let (stream, ahead) = connection.into_parts(TRANSFER_TIMEOUT)?;
+    Ok(Resync::Full(Dump { reader: Reader::with_ahead(stream, ahead)?, end, position, name }))
 }
 
 /// Performs the handshake, and leaves the snapshot unread.
@@ -128,33 +127,28 @@ pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncRe
         }
     }
     let (id, next) = match from {
-        Some(place) => (place.id.clone(), (place.offset + 1).to_string()),
+        Some(position) => (position.id.clone(), (position.offset + 1).to_string()),
         None => ("?".to_owned(), "-1".to_owned()),
     };
-    connection.queue(&[b"PSYNC", id.as_bytes(), next.as_bytes()])?;
-    connection.flush()?;
+    connection.send(&[b"PSYNC", id.as_bytes(), next.as_bytes()])?;
     let line = text_line(&mut connection)?;
     let mut words = line.split(' ');
     let unexpected = |line: &str| Error::Protocol {
         who: name.clone(),
-        what: format!(
-            "expected +FULLRESYNC or +CONTINUE in reply \
-                                                                         to PSYNC, got {}",
-            quoted(line.as_bytes())
-        ),
+        what: format!("expected +FULLRESYNC or +CONTINUE in reply to PSYNC, got {}", quoted(line.as_bytes())),
     };
     match (words.next(), words.next(), words.next()) {
         (Some("+FULLRESYNC"), Some(id), Some(offset)) => {
             let offset = offset.parse().map_err(|_| unexpected(&line))?;
-            let place = Position { id: id.to_owned(), offset, db: 0 };
-            let bound = read_transfer_header(&mut connection)?;
-            Ok(PsyncReply::Full { connection, end: bound, position: place })
+            let position = Position { id: id.to_owned(), offset, db: 0 };
+            let end = read_transfer_header(&mut connection)?;
+            Ok(PsyncReply::Full { connection, end, position })
         }
         (Some("+CONTINUE"), id, _) => {
-            let place = from.ok_or_else(|| unexpected(&line))?;
-            let id = id.unwrap_or(&place.id).to_owned();
-            let (stream, ahead) = connection.into_parts();
-            Link::new(stream, ahead, Position { id, ..place.clone() }, name).map(PsyncReply::Continue)
+            let position = from.ok_or_else(|| unexpected(&line))?;
+            let id = id.unwrap_or(&position.id).to_owned();
+            let (stream, ahead) = connection.into_parts(POLL_TIMEOUT)?;
+            Link::new(stream, ahead, Position { id, ..position.clone() }, name).map(PsyncReply::Continue)
         }
         _ if line.starts_with('-') => {
             Err(Error::Rejected { who: name.clone(), request: "PSYNC".into(), text: line[1..].to_owned() })
@@ -176,12 +170,12 @@ fn text_line(connection: &mut Connection) -> Result<String, Error> {
 /// Reads the header of the RDB transfer.
 fn read_transfer_header(connection: &mut Connection) -> Result<TransferEnd, Error> {
     let line = text_line(connection)?;
-    let bound = match line.strip_prefix("$EOF:") {
+    let end = match line.strip_prefix("$EOF:") {
         Some(mark) if mark.len() == MARK_BYTES => Some(TransferEnd::Mark(mark.as_bytes().to_vec())),
         Some(_) => None,
         None => line.strip_prefix('$').and_then(|len| len.parse().ok()).map(TransferEnd::Len),
     };
-    bound.ok_or_else(|| Error::Protocol {
+    end.ok_or_else(|| Error::Protocol {
         who: connection.name().to_owned(),
         what: format!("expected the header of an RDB transfer, got {}", quoted(line.as_bytes())),
     })
@@ -198,11 +192,11 @@ impl Dump {
 
     /// Returns the stream that follows the snapshot, which must have been read to its end.
     pub(super) fn finish(self) -> Result<Link, Error> {
-        let Dump { reader, end: bound, position: place, name } = self;
+        let Dump { reader, end, position, name } = self;
         let read = reader.offset();
         let (mut stream, mut ahead) = reader.into_parts();
         let unexpected = |what: String| Error::Protocol { who: name.clone(), what };
-        match bound {
+        match end {
             TransferEnd::Len(len) if len != read => {
                 return Err(unexpected(format!("the RDB transfer has {read} bytes, expected {len}")));
             }
@@ -219,20 +213,23 @@ impl Dump {
                 }
             }
         }
-        Link::new(stream, ahead, place, name)
+        Link::new(stream, ahead, position, name)
     }
 }
 
 impl Link {
-    fn new(stream: Stream, ahead: Vec<u8>, place: Position, name: String) -> Result<Link, Error> {
-        stream.set_read_timeout(Some(POLL_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
-        let base = place.offset;
+    fn new(stream: Socket, ahead: Vec<u8>, position: Position, name: String) -> Result<Link, Error> {
+        stream
+            .tcp()
+            .set_read_timeout(Some(POLL_TIMEOUT))
+            .map_err(Error::lost(format!("reading from {name}")))?;
+        let base = position.offset;
         let received = BytesMut::from(&ahead[..]);
         Ok(Link {
             stream,
             received,
             decoder: Decoder::new(Limits::default()),
-            position: place,
+            position,
             base,
             acknowledged: None,
             name,

@@ -1,19 +1,17 @@
 //! Receives the raw bytes of a full resync, and finds their end by the announced length or by the EOF mark.
 
-use std::io;
-use std::time::Duration;
+use std::io::{ErrorKind, Read};
 
-use super::link::{MARK_BYTES, PsyncReply, TransferEnd, psync};
-use crate::stream::Stream;
+use quorate_client::Socket;
+
+use super::link::{MARK_BYTES, PsyncReply, TRANSFER_TIMEOUT, TransferEnd, psync};
 use crate::{Address, Error};
-
-const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A snapshot that is being received.
 pub(crate) struct SnapshotStream {
-    stream: Stream,
+    stream: Socket,
     name: String,
-    bound: TransferEnd,
+    end: TransferEnd,
     /// Bytes received but not yet returned.
     buffered: Vec<u8>,
     ended: bool,
@@ -24,46 +22,48 @@ pub(crate) struct SnapshotStream {
 /// # Errors
 /// The source is unreachable or rejects the request.
 pub(crate) fn request_snapshot(source: &Address) -> Result<SnapshotStream, Error> {
-    let PsyncReply::Full { connection, end: bound, .. } = psync(source, None)? else {
+    let PsyncReply::Full { connection, end, .. } = psync(source, None)? else {
         return Err(Error::Protocol {
             who: source.name(),
             what: "+CONTINUE in reply to a request for a full sync".into(),
         });
     };
     let name = connection.name().to_owned();
-    let (stream, buffered) = connection.into_parts();
-    stream.set_read_timeout(Some(READ_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
-    Ok(SnapshotStream { stream, name, bound, buffered, ended: false })
+    let (stream, buffered) = connection.into_parts(TRANSFER_TIMEOUT)?;
+    Ok(SnapshotStream { stream, name, end, buffered, ended: false })
 }
 
 impl SnapshotStream {
     /// The snapshot's length, if the source announced it.
     pub(crate) fn bytes_total(&self) -> Option<u64> {
-        match self.bound {
+        match self.end {
             TransferEnd::Len(len) => Some(len),
             TransferEnd::Mark(_) => None,
         }
     }
 
-    pub(crate) fn stream(&mut self) -> &mut Stream {
-        &mut self.stream
-    }
-
-    pub(crate) fn received(&mut self, bytes: &[u8]) {
-        self.buffered.extend_from_slice(bytes);
-    }
-
-    pub(crate) fn read_error(&self, error: io::Error) -> Error {
-        Error::lost(format!("reading from {}", self.name))(error)
+    /// Returns the next bytes of the snapshot, or `None` at its end.
+    pub(crate) fn next_bytes(&mut self, max: usize) -> Result<Option<Vec<u8>>, Error> {
+        loop {
+            if let Some(bytes) = self.take_known(max) {
+                return Ok((!bytes.is_empty()).then_some(bytes));
+            }
+            let mut buffer = vec![0; max];
+            match self.stream.read(&mut buffer) {
+                Ok(count) => self.buffered.extend_from_slice(&buffer[..count]),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(Error::lost(format!("reading from {}", self.name))(error)),
+            }
+        }
     }
 
     /// Takes buffered bytes that are known to belong to the snapshot. Returns `None` if more input is needed, and an
     /// empty vector at the end.
-    pub(crate) fn take_known(&mut self, max: usize) -> Option<Vec<u8>> {
+    fn take_known(&mut self, max: usize) -> Option<Vec<u8>> {
         if self.ended {
             return Some(Vec::new());
         }
-        let known = match &mut self.bound {
+        let known = match &mut self.end {
             TransferEnd::Len(0) => {
                 self.ended = true;
                 return Some(Vec::new());
@@ -93,11 +93,11 @@ mod tests {
 
     use super::*;
 
-    fn copy(bound: TransferEnd) -> SnapshotStream {
+    fn copy(end: TransferEnd) -> SnapshotStream {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let stream = TcpStream::connect(listener.local_addr().expect("an address")).expect("a connection");
-        let stream = Stream::Plain(stream);
-        SnapshotStream { stream, name: "x".into(), bound, buffered: Vec::new(), ended: false }
+        let stream = Socket::Plain(stream);
+        SnapshotStream { stream, name: "x".into(), end, buffered: Vec::new(), ended: false }
     }
 
     #[test]
@@ -106,12 +106,12 @@ mod tests {
         let data: Vec<u8> = (0..200u8).flat_map(|byte| [byte, b'm']).collect();
         let sent = [&data[..], &mark, b"behind"].concat();
         for step in [1, 7, 39, 40, 41, 1000] {
-            for bound in [TransferEnd::Mark(mark.to_vec()), TransferEnd::Len(data.len() as u64)] {
-                let mut copy = copy(bound);
+            for end in [TransferEnd::Mark(mark.to_vec()), TransferEnd::Len(data.len() as u64)] {
+                let mut copy = copy(end);
                 let (mut taken, mut rest) = (Vec::new(), &sent[..]);
                 while !copy.ended {
                     let count = step.min(rest.len());
-                    copy.received(&rest[..count]);
+                    copy.buffered.extend_from_slice(&rest[..count]);
                     rest = &rest[count..];
                     while let Some(bytes) = copy.take_known(16).filter(|bytes| !bytes.is_empty()) {
                         taken.extend(bytes);

@@ -6,6 +6,7 @@
 
 use quorate_resp::Value;
 
+use crate::connection::major_version;
 use crate::rdb::{Key, describe_type};
 use crate::{Connection, Databases, Error, Event, Observer, Progress, Stage, Unsupported};
 
@@ -43,10 +44,7 @@ pub(super) fn check(
 
 fn may_have_others(source: &mut Connection) -> Result<bool, Error> {
     let server = source.info("server")?;
-    let major = |name: &str| {
-        let version = server.iter().find(|(field, _)| field == name).map(|(_, version)| version);
-        version.and_then(|version| version.split('.').next()?.parse::<u32>().ok())
-    };
+    let major = |field| major_version(&server, field);
     if major("redis_version").is_some_and(|major| major > PLAIN_REDIS)
         || major("valkey_version").is_some_and(|major| major > PLAIN_VALKEY)
     {
@@ -65,7 +63,7 @@ fn walk(
     let mut found = Unsupported::default();
     let mut progress = Progress { stage: Stage::Check, ..Progress::default() };
     for (db, _) in source.databases()?.into_iter().filter(|(db, _)| databases.to(*db).is_some()) {
-        source.call(&[b"SELECT", db.to_string().as_bytes()])?;
+        source.select(db)?;
         let mut cursor = b"0".to_vec();
         loop {
             let page = source.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])?;
@@ -77,8 +75,7 @@ fn walk(
             }
             source.flush()?;
             for key in &keys {
-                let reply = source.receive()?;
-                let reply = source.checked(reply, || "TYPE".into())?;
+                let reply = source.receive_checked(|| "TYPE".into())?;
                 let kind = reply.as_bytes().unwrap_or_default();
                 if !KNOWN.contains(&kind) {
                     let key = Key { db, name: key.to_vec(), ..Key::default() };

@@ -12,16 +12,14 @@
 //! compared. `FLUSHALL`, `FLUSHDB` and `SWAPDB` send no events.
 
 use std::collections::{HashMap, HashSet};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
-use quorate_resp::{Value, ValueDecoder, ValueLimits, encode_request};
+use quorate_resp::Value;
 
 use super::pieces::{bytes_of, items};
-use crate::stream::Stream;
 use crate::{Address, Connection, Error};
 
 /// Limit on tracked keys.
@@ -40,7 +38,6 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long the listener may take to catch up, and how often that is checked.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-const READ_BYTES: usize = 64 * 1024;
 
 /// Listens until it is dropped.
 pub(super) struct Events {
@@ -230,10 +227,7 @@ fn probe(control: &mut Connection, subscriber: &mut EventSubscriber) -> Result<b
 
 /// A connection that is subscribed to keyspace notifications.
 struct EventSubscriber {
-    stream: Stream,
-    name: String,
-    received: BytesMut,
-    decoder: ValueDecoder,
+    connection: Connection,
     last_received: Instant,
     is_pinged: bool,
     /// The number of the last numbered `PING` that was sent, and of the last one that was answered.
@@ -244,21 +238,8 @@ struct EventSubscriber {
 impl EventSubscriber {
     fn open(source: &Address) -> Result<EventSubscriber, Error> {
         let mut connection = Connection::open(source)?;
-        let name = connection.name().to_owned();
-        let patterns: [&[u8]; 2] = [b"__keyevent@*__:*", b"__keyspace@*__:*"];
-        connection.call(&[b"PSUBSCRIBE", patterns[0], patterns[1]])?;
-        let (stream, ahead) = connection.into_parts();
-        stream.set_read_timeout(Some(POLL_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
-        Ok(EventSubscriber {
-            stream,
-            name,
-            received: BytesMut::from(&ahead[..]),
-            decoder: ValueDecoder::new(ValueLimits::default()),
-            last_received: Instant::now(),
-            is_pinged: false,
-            ping: 0,
-            pong: 0,
-        })
+        connection.call(&[b"PSUBSCRIBE", b"__keyevent@*__:*", b"__keyspace@*__:*"])?;
+        Ok(EventSubscriber { connection, last_received: Instant::now(), is_pinged: false, ping: 0, pong: 0 })
     }
 
     /// Sends a numbered `PING`, unless it has been sent. Its reply follows all earlier events.
@@ -266,64 +247,29 @@ impl EventSubscriber {
         if std::mem::replace(&mut self.ping, number) == number {
             return Ok(());
         }
-        let mut out = BytesMut::new();
-        encode_request([&b"PING"[..], number.to_string().as_bytes()], &mut out);
-        let sent = self.stream.write_all(&out).and_then(|()| self.stream.flush());
-        sent.map_err(Error::lost(format!("sending to {}", self.name)))
+        self.connection.send(&[b"PING", number.to_string().as_bytes()])
     }
 
     /// Returns the next event's database, key and name, or `None` after a short wait.
     fn next(&mut self) -> Result<Option<(u32, Vec<u8>, String)>, Error> {
-        loop {
-            let value = self.decoder.decode(&mut self.received);
-            let value =
-                value.map_err(|error| Error::Protocol { who: self.name.clone(), what: error.to_string() })?;
-            match value {
-                Some(value) => {
-                    if let Some(event) = event(&value) {
-                        return Ok(Some(event));
-                    }
-                    if let [_pong, number] = items(&value) {
-                        self.pong =
-                            number.as_str().and_then(|number| number.parse().ok()).unwrap_or(self.pong);
-                        return Ok(None);
-                    }
-                }
-                None if !self.read()? => return Ok(None),
-                None => {}
+        while let Some(value) = self.connection.receive_within(POLL_TIMEOUT)? {
+            (self.last_received, self.is_pinged) = (Instant::now(), false);
+            if let Some(event) = event(&value) {
+                return Ok(Some(event));
+            }
+            if let [_pong, number] = items(&value) {
+                self.pong = number.as_str().and_then(|number| number.parse().ok()).unwrap_or(self.pong);
+                return Ok(None);
             }
         }
-    }
-
-    /// Reads more bytes. Returns false on a timeout.
-    fn read(&mut self) -> Result<bool, Error> {
-        let lost = || Error::lost(format!("reading from {}", self.name));
-        let at = self.received.len();
-        self.received.resize(at + READ_BYTES, 0);
-        let read = self.stream.read(&mut self.received[at..]);
-        self.received.truncate(at + *read.as_ref().unwrap_or(&0));
-        match read {
-            Ok(_) => {
-                (self.last_received, self.is_pinged) = (Instant::now(), false);
-                Ok(true)
-            }
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted
-                ) && self.last_received.elapsed() < IDLE_TIMEOUT =>
-            {
-                if self.last_received.elapsed() >= PING_INTERVAL
-                    && !std::mem::replace(&mut self.is_pinged, true)
-                {
-                    let mut out = BytesMut::new();
-                    encode_request([&b"PING"[..]], &mut out);
-                    self.stream.write_all(&out).and_then(|()| self.stream.flush()).map_err(lost())?;
-                }
-                Ok(false)
-            }
-            Err(error) => Err(lost()(error)),
+        let idle = self.last_received.elapsed();
+        if idle >= IDLE_TIMEOUT {
+            return Err(self.connection.read_error(io::Error::from(ErrorKind::TimedOut)));
         }
+        if idle >= PING_INTERVAL && !std::mem::replace(&mut self.is_pinged, true) {
+            self.connection.send(&[b"PING"])?;
+        }
+        Ok(None)
     }
 }
 

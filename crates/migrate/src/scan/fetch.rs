@@ -8,6 +8,7 @@ use quorate_resp::Value;
 
 use super::pieces::{Details, Piece, PiecesDigest, ValueReader, bytes_of};
 use crate::compare::{Fingerprint, of_payload_with};
+use crate::connection::major_version;
 use crate::error::quoted;
 use crate::rejection::Rejection;
 use crate::{Connection, Error};
@@ -44,8 +45,7 @@ impl Capabilities {
             Error::Rejected { .. } => Ok(Vec::new()),
             error => Err(error),
         })?;
-        let version = version.iter().find(|(name, _)| name == "redis_version");
-        let major = version.and_then(|(_, version)| version.split('.').next()?.parse::<u32>().ok());
+        let major = major_version(&version, "redis_version");
         // Any error other than "unknown command" shows that the server has this command of Redis 7.0.
         let is_new = match server.call(&[b"PEXPIRETIME", PROBE_KEY]) {
             Err(error @ Error::Rejected { .. }) => error.rejection() != Some(Rejection::UnknownCommand),
@@ -159,8 +159,7 @@ pub(super) fn fetch(
                 found.push(Fetched::Large(expires));
                 continue;
             }
-            let reply = server.receive()?;
-            found.push(match server.checked(reply, || format!("DUMP {}", quoted(key)))? {
+            found.push(match server.receive_checked(|| format!("DUMP {}", quoted(key)))? {
                 Value::Bulk(payload) => Fetched::Payload(payload, expires),
                 _ => Fetched::Missing,
             });
@@ -210,9 +209,8 @@ fn query_each<'a>(
     server.flush()?;
     let mut replies = Vec::with_capacity(keys.len());
     for (i, key) in keys.iter().enumerate() {
-        let reply = server.receive()?;
         let name = || format!("{} {}", String::from_utf8_lossy(command(i)[0]), quoted(key));
-        replies.push(server.checked(reply, name)?);
+        replies.push(server.receive_checked(name)?);
     }
     Ok(replies)
 }
@@ -227,9 +225,8 @@ fn expiry(
     key: &[u8],
     now: i64,
 ) -> Result<Option<i64>, Error> {
-    let reply = server.receive()?;
     let name = || format!("{} {}", String::from_utf8_lossy(expiry_command(capabilities)), quoted(key));
-    let millis = server.checked(reply, name)?.as_integer().filter(|millis| *millis >= 0);
+    let millis = server.receive_checked(name)?.as_integer().filter(|millis| *millis >= 0);
     Ok(millis.map(|millis| if capabilities.absolute { millis } else { now + millis }))
 }
 
@@ -255,8 +252,7 @@ fn by_type(
     let mut open = Vec::new();
     for (i, key) in keys.iter().enumerate() {
         let expires = expiry(server, capabilities, key, now)?;
-        let kind = server.receive()?;
-        let kind = bytes_of(&server.checked(kind, || format!("TYPE {}", quoted(key)))?);
+        let kind = bytes_of(&server.receive_checked(|| format!("TYPE {}", quoted(key)))?);
         if &kind[..] == b"none" {
             found.push(Fetched::Missing);
             continue;

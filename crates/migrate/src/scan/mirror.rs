@@ -93,7 +93,7 @@ impl Mirror {
 
     /// Synchronizes the job's keys. Idempotent.
     pub(super) fn sync(&mut self, job: &Job) -> Result<SyncStats, Error> {
-        self.source.call(&[b"SELECT", job.from.to_string().as_bytes()])?;
+        self.source.select(job.from)?;
         let strays;
         let keys = match job.mode {
             SyncMode::TargetOnly => {
@@ -130,7 +130,7 @@ impl Mirror {
         comparison: &mut Comparison,
     ) -> Result<Vec<usize>, Error> {
         let target = &mut self.target.connection;
-        target.call(&[b"SELECT", job.to.to_string().as_bytes()])?;
+        target.select(job.to)?;
         let (in_target, _) = fetch(target, &self.target_capabilities, keys)?;
         // Taken after both reads: whatever has expired on either side has expired by then.
         target.queue(&[b"TIME"])?;

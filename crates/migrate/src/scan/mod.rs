@@ -198,7 +198,7 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     import.follow(observer)?;
     import.cut_over(observer)?;
     let forgotten = import.target.call(|target| {
-        target.call(&[b"SELECT", b"0"])?;
+        target.select(0)?;
         target.call(&[b"DEL", GUARD_KEY])
     });
     // The import has succeeded, even if this cleanup fails.
@@ -264,7 +264,7 @@ fn begin(
 ) -> Result<InitialState, Error> {
     let databases = &options.databases;
     let earlier = target.call(|target| {
-        target.call(&[b"SELECT", b"0"])?;
+        target.select(0)?;
         target.call(&[b"GET", GUARD_KEY])
     })?;
     let name = options.source.name();

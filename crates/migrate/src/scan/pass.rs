@@ -45,7 +45,7 @@ impl Import<'_> {
         loop {
             let server = if is_target { &mut self.target } else { &mut self.source };
             let reply = server.call(|server| {
-                server.call(&[b"SELECT", db.to_string().as_bytes()])?;
+                server.select(db)?;
                 server.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])
             })?;
             if !is_target && server.reconnects > breaks {

@@ -94,8 +94,7 @@ impl Writer {
         }
         let replies = connection.receive()?;
         for request in ["SELECT", "WATCH"] {
-            let reply = connection.receive()?;
-            connection.checked(reply, || request.into())?;
+            connection.receive_checked(|| request.into())?;
         }
         if let Some((command, reply)) = rejected {
             connection.checked(reply, || command.map_or("a transaction".into(), name))?;
