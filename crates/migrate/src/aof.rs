@@ -14,7 +14,7 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Component, Path, PathBuf};
 
-use crate::databases::Mapped;
+use crate::databases::{Mapped, Unmappable};
 use crate::error::quoted;
 use crate::newest::{Newest, newest};
 use crate::sink::Sink;
@@ -312,7 +312,8 @@ pub(crate) fn replay(
             target.replay(&parts).map_err(located)?;
         } else {
             let mapped = map_command(args, db, databases);
-            let mapped = mapped.map_err(|what| Error::Unsupported { offset: commands.offset, what })?;
+            let mapped = mapped
+                .map_err(|what| Error::Unsupported { offset: commands.offset, what: what.to_string() })?;
             if let Some(parts) = &mut transaction {
                 parts.extend(mapped);
             } else {
@@ -343,7 +344,7 @@ pub(crate) fn replay(
 }
 
 /// Applies the database mapping to a command that the source ran in `db`.
-fn map_command(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queued>, String> {
+fn map_command(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queued>, Unmappable> {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     Ok(match databases.map_command(db, &slices)? {
         Mapped::Same(db) => vec![(db, args)],
@@ -358,26 +359,16 @@ mod tests {
 
     use super::*;
     use crate::OnConflict;
+    use crate::fake::Recorder;
     use crate::files::{FileOptions, check_files};
     use crate::sink::Discard;
 
-    struct Quiet(Vec<Event>);
-
-    impl Observer for Quiet {
-        fn progress(&mut self, _: &Progress) -> Result<(), Error> {
-            Ok(())
-        }
-        fn event(&mut self, event: Event) {
-            self.0.push(event);
-        }
-    }
-
     fn read(bytes: &[u8]) -> (Result<u64, Error>, usize) {
-        let mut quiet = Quiet(Vec::new());
+        let mut events = Recorder(Vec::new());
         let (mut commands, mut progress) = (Commands::new(bytes, 0), Progress::default());
         let count =
-            replay(&mut commands, true, &mut Discard, &Databases::default(), &mut progress, &mut quiet);
-        (count, quiet.0.len())
+            replay(&mut commands, true, &mut Discard, &Databases::default(), &mut progress, &mut events);
+        (count, events.0.len())
     }
 
     #[test]
@@ -403,10 +394,10 @@ mod tests {
         for (first, second, is_read) in [(whole, cut, true), (cut, whole, false)] {
             write("a.1", first);
             write("a.2", second);
-            let mut quiet = Quiet(Vec::new());
-            let read = check_files(dir.path(), None, OnConflict::Error, &FileOptions::default(), &mut quiet);
+            let mut events = Recorder(Vec::new());
+            let read = check_files(dir.path(), None, OnConflict::Error, &FileOptions::default(), &mut events);
             match read {
-                Ok(report) => assert!(is_read && report.commands == 1 && quiet.0.len() == 1),
+                Ok(report) => assert!(is_read && report.commands == 1 && events.0.len() == 1),
                 Err(error) => assert!(!is_read && error.to_string().contains("a.1"), "{error}"),
             }
         }

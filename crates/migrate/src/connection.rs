@@ -13,6 +13,8 @@ use crate::{Address, Error};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than any election and the transfer of any large value.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long an import keeps trying to reach a server that it has lost.
+pub(crate) const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Queued requests are sent once they reach this size.
 const SEND_BYTES: usize = 64 * 1024;
 

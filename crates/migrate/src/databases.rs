@@ -17,6 +17,18 @@ pub(crate) enum Mapped {
     Replaced(Vec<(u32, Vec<Vec<u8>>)>),
 }
 
+/// A command that the mapping cannot express. The text is the subject of [`crate::Error::Unsupported`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unmappable {
+    #[error("{0} between a database that --db selects and one that it excludes")]
+    CrossesSelection(&'static str),
+    #[error(
+        "a script that is replicated verbatim (as by Redis before 5.0) and can write to any database, in combination \
+         with --db,"
+    )]
+    Script,
+}
+
 const NOTHING: Mapped = Mapped::Replaced(Vec::new());
 
 impl Databases {
@@ -46,8 +58,8 @@ impl Databases {
     /// Maps a command that the source ran in `db`.
     ///
     /// # Errors
-    /// The command cannot be expressed under this mapping; the error describes it.
-    pub(crate) fn map_command(&self, db: u32, args: &[&[u8]]) -> Result<Mapped, String> {
+    /// The command cannot be expressed under this mapping.
+    pub(crate) fn map_command(&self, db: u32, args: &[&[u8]]) -> Result<Mapped, Unmappable> {
         if self.is_identity() {
             return Ok(Mapped::Same(db));
         }
@@ -63,7 +75,7 @@ impl Databases {
             b"SWAPDB" => match [number(1), number(2)].map(|db| db.and_then(|db| self.to(db))) {
                 [Some(one), Some(other)] => Ok(with_databases(one, args, &[(1, one), (2, other)])),
                 [None, None] => Ok(NOTHING),
-                _ => Err(crosses_selection("SWAPDB")),
+                _ => Err(Unmappable::CrossesSelection("SWAPDB")),
             },
             b"MOVE" => match (here, number(2).and_then(|db| self.to(db))) {
                 (Some(here), Some(there)) => Ok(with_databases(here, args, &[(2, there)])),
@@ -72,7 +84,7 @@ impl Databases {
                     Ok(Mapped::Replaced(vec![(here, vec![b"DEL".to_vec(), key.to_vec()])]))
                 }
                 (None, None) => Ok(NOTHING),
-                (None, Some(_)) => Err(crosses_selection("MOVE")),
+                (None, Some(_)) => Err(Unmappable::CrossesSelection("MOVE")),
             },
             b"COPY" => {
                 let option = args.iter().skip(3).position(|arg| arg.eq_ignore_ascii_case(b"DB"));
@@ -81,15 +93,11 @@ impl Databases {
                     (Some(here), Some(there)) => {
                         Ok(with_databases(here, args, at.map(|at| (at, there)).as_slice()))
                     }
-                    (None, Some(_)) => Err(crosses_selection("COPY")),
+                    (None, Some(_)) => Err(Unmappable::CrossesSelection("COPY")),
                     (_, None) => Ok(NOTHING),
                 }
             }
-            b"EVAL" | b"EVALSHA" => Err(
-                "a script that is replicated verbatim (as by Redis before 5.0) and can write to any database, in \
-                 combination with --db,"
-                    .into(),
-            ),
+            b"EVAL" | b"EVALSHA" => Err(Unmappable::Script),
             _ => Ok(here.map_or(NOTHING, Mapped::Same)),
         }
     }
@@ -104,16 +112,12 @@ fn with_databases(db: u32, args: &[&[u8]], replacements: &[(usize, u32)]) -> Map
     Mapped::Replaced(vec![(db, args)])
 }
 
-fn crosses_selection(name: &str) -> String {
-    format!("{name} between a database that --db selects and one that it excludes")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// What is sent for a line, each command as `db: line`.
-    fn sent(databases: &Databases, db: u32, line: &str) -> Result<Vec<String>, String> {
+    fn sent(databases: &Databases, db: u32, line: &str) -> Result<Vec<String>, Unmappable> {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         Ok(match databases.map_command(db, &args)? {
             Mapped::Same(to) => vec![format!("{to}: {line}")],

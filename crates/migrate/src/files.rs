@@ -270,7 +270,6 @@ fn with_path(error: Error, path: &Path) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::TargetOptions;
     use crate::fake::{Fake, Recorder, bulk};
 
     /// A dump without a key.
@@ -282,7 +281,7 @@ mod tests {
             "INFO keyspace" => bulk("db0:keys=1,expires=0\r\n"),
             _ => "+OK\r\n".into(),
         });
-        let target = Target::open(&[server.address], TargetOptions { on_conflict }).expect("a target");
+        let target = Target::open(&[server.address], on_conflict).expect("a target");
         let mut told = Recorder(Vec::new());
         let options = FileOptions { verify: true, ..FileOptions::default() };
         (import_files(path, target, &options, &mut told), told.0)
@@ -302,7 +301,7 @@ mod tests {
             }
             _ => "+OK\r\n".into(),
         });
-        let target = Target::open(&[server.address], TargetOptions::default()).expect("a target");
+        let target = Target::open(&[server.address], OnConflict::Error).expect("a target");
         let options = FileOptions { verify: true, ..FileOptions::default() };
         let report =
             import_files(&path, target, &options, &mut Recorder(Vec::new())).expect("it is imported");
@@ -331,7 +330,7 @@ mod tests {
             }
             _ => "+OK\r\n".into(),
         });
-        let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
+        let target = Target::open(std::slice::from_ref(&server.address), OnConflict::Error);
         let options = FileOptions { verify: true, ..FileOptions::default() };
         let report = import_files(&folder, target.expect("a target"), &options, &mut Recorder(Vec::new()));
         assert!(!folder.exists());
@@ -351,7 +350,7 @@ mod tests {
             _ => "+OK\r\n".into(),
         });
         let import = |skip_unsupported| {
-            let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
+            let target = Target::open(std::slice::from_ref(&server.address), OnConflict::Error);
             let options = FileOptions { skip_unsupported, ..FileOptions::default() };
             let mut told = Recorder(Vec::new());
             (import_files(&path, target.expect("a target"), &options, &mut told), told.0)

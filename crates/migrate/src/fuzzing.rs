@@ -13,12 +13,12 @@ use crate::{
     sink::Discard,
 };
 
-/// Yields a few bytes per read, so that every item is split somewhere.
-struct ShortReads<'a>(&'a [u8]);
+/// Yields at most the given number of bytes per read, so that every item is split somewhere.
+pub(crate) struct ShortReads<'a>(pub(crate) &'a [u8], pub(crate) usize);
 
 impl Read for ShortReads<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let (given, rest) = self.0.split_at(self.0.len().min(buffer.len()).min(7));
+        let (given, rest) = self.0.split_at(self.0.len().min(buffer.len()).min(self.1));
         buffer[..given.len()].copy_from_slice(given);
         self.0 = rest;
         Ok(given.len())
@@ -45,7 +45,7 @@ pub fn rdb(file: &[u8]) -> bool {
     let Some((rest, _)) = file.split_last_chunk::<8>() else { return false };
     let file = [rest, &values::crc64(rest).to_le_bytes()].concat();
     let whole = items(&file[..]);
-    assert_eq!(format!("{whole:?}"), format!("{:?}", items(ShortReads(&file))));
+    assert_eq!(format!("{whole:?}"), format!("{:?}", items(ShortReads(&file, 7))));
     let settings = Settings::default();
     let shape = values::LoadOptions { seed: Seed([7; 16]), settings: &settings };
     for item in &whole.0 {
@@ -73,7 +73,7 @@ impl Observer for NullObserver {
 pub fn log(file: &[u8]) -> bool {
     let databases = Databases::default();
     let replay = |is_last| {
-        let mut commands = aof::Commands::new(ShortReads(file), 0);
+        let mut commands = aof::Commands::new(ShortReads(file, 7), 0);
         aof::replay(
             &mut commands,
             is_last,

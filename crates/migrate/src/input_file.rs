@@ -67,9 +67,7 @@ impl InputFile {
             InputFile { path: path.to_owned(), format: Format::Empty, file, bytes, is_gzip: false };
         input.is_gzip = input.head().map_err(failed())?.starts_with(GZIP);
         let head = input.head().map_err(failed())?;
-        input.format = format_of(&head).map_err(|cause| {
-            Error::WrongFormat(format!("{name} is neither an RDB file nor an append-only file: {cause}"))
-        })?;
+        input.format = format_of(path, &head)?;
         Ok(input)
     }
 
@@ -98,7 +96,13 @@ pub(crate) fn starts_with_command(bytes: &[u8]) -> bool {
     matches!(bytes, [b'*' | b'#', ..])
 }
 
-fn format_of(head: &[u8]) -> Result<Format, String> {
+fn format_of(path: &Path, head: &[u8]) -> Result<Format, Error> {
+    let other = |cause: &str| {
+        Error::WrongFormat(format!(
+            "{} is neither an RDB file nor an append-only file: {cause}",
+            path.display()
+        ))
+    };
     if head.is_empty() {
         Ok(Format::Empty)
     } else if head.starts_with(b"REDIS") || head.starts_with(b"VALKEY") {
@@ -106,14 +110,12 @@ fn format_of(head: &[u8]) -> Result<Format, String> {
     } else if starts_with_command(head) {
         Ok(Format::Commands)
     } else if head.get(TAR_MAGIC_OFFSET..) == Some(b"ustar") {
-        Err("it is a tar archive; extract it with `tar -xf` and import the extracted directory".into())
+        Err(other("it is a tar archive; extract it with `tar -xf` and import the extracted directory"))
     } else if let Some((_, cause)) = OTHER_FORMATS.iter().find(|(magic, _)| head.starts_with(magic)) {
-        Err((*cause).into())
+        Err(other(cause))
     } else {
-        Err(format!(
-            "it starts with {}, expected REDIS, VALKEY or a RESP command",
-            quoted(&head[..head.len().min(16)])
-        ))
+        let start = quoted(&head[..head.len().min(16)]);
+        Err(other(&format!("it starts with {start}, expected REDIS, VALKEY or a RESP command")))
     }
 }
 

@@ -56,5 +56,5 @@ pub use deferral::restore_expiries;
 pub use error::Error;
 pub use export::{Exported, export};
 pub use observer::{Event, Observer, Progress, Stage};
-pub use target::{OnConflict, Target, TargetOptions};
+pub use target::{OnConflict, Target};
 pub use unsupported::Unsupported;

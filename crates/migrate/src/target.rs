@@ -46,13 +46,6 @@ impl OnConflict {
     }
 }
 
-/// Options of a [`Target`].
-#[derive(Debug, Clone, Default)]
-pub struct TargetOptions {
-    /// What to do about keys that already exist.
-    pub on_conflict: OnConflict,
-}
-
 /// The expected reply to a request in flight.
 enum Expected {
     /// The reply to `RESTORE`: `OK`, or `BUSYKEY`.
@@ -70,7 +63,7 @@ enum Expected {
 /// The server that data is written to.
 pub struct Target {
     connection: Connection,
-    options: TargetOptions,
+    on_conflict: OnConflict,
     db: u32,
     in_flight: VecDeque<(Expected, usize)>,
     in_flight_bytes: usize,
@@ -96,10 +89,10 @@ impl Target {
     ///
     /// # Errors
     /// No node accepts the connection.
-    pub fn open(addresses: &[Address], options: TargetOptions) -> Result<Target, Error> {
+    pub fn open(addresses: &[Address], on_conflict: OnConflict) -> Result<Target, Error> {
         Ok(Target {
             connection: Connection::open_any(addresses)?,
-            options,
+            on_conflict,
             db: 0,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
@@ -151,7 +144,7 @@ impl Target {
 
     /// Returns the policy for existing keys.
     pub fn on_conflict(&self) -> OnConflict {
-        self.options.on_conflict
+        self.on_conflict
     }
 
     /// Waits for all outstanding replies and returns the connection.
@@ -255,7 +248,7 @@ impl Target {
     }
 
     fn conflict(&mut self, key: &[u8]) -> Result<(), Error> {
-        if self.options.on_conflict == OnConflict::Error {
+        if self.on_conflict == OnConflict::Error {
             return Err(Error::Conflict(format!("key {}", quoted(key))));
         }
         self.skipped += 1;
@@ -271,7 +264,7 @@ impl Sink for Target {
         let payload = deferred.as_deref().unwrap_or(payload);
         self.save_marker()?;
         let mut args: Vec<&[u8]> = vec![b"RESTORE", &key.name, expires.as_bytes(), payload, b"ABSTTL"];
-        if self.options.on_conflict == OnConflict::Replace {
+        if self.on_conflict == OnConflict::Replace {
             args.push(b"REPLACE");
         }
         let number = key
@@ -290,7 +283,7 @@ impl Sink for Target {
         self.finish()?;
         let exists = self.connection.call(&[b"EXISTS", &key.name])?.as_integer() == Some(1);
         self.staging = None;
-        match self.options.on_conflict {
+        match self.on_conflict {
             OnConflict::Error if exists => return Err(Error::Conflict(format!("key {}", quoted(&key.name)))),
             OnConflict::Skip if exists => {
                 self.skipped += 1;
@@ -359,7 +352,7 @@ impl Sink for Target {
             self.save_marker()?;
             self.command(&[b"PEXPIREAT", &name, expires.as_bytes()])?;
         }
-        if self.options.on_conflict == OnConflict::Replace {
+        if self.on_conflict == OnConflict::Replace {
             // Delete the old value even if the new one has expired.
             self.command(&[b"UNLINK", &key.name])?;
         }
@@ -368,9 +361,9 @@ impl Sink for Target {
 
     fn function(&mut self, code: &[u8]) -> Result<(), Error> {
         self.finish()?;
-        match self.connection.call(&self.options.on_conflict.function_load(code)) {
+        match self.connection.call(&self.on_conflict.function_load(code)) {
             Err(error)
-                if self.options.on_conflict == OnConflict::Skip
+                if self.on_conflict == OnConflict::Skip
                     && error.rejection() == Some(Rejection::LibraryExists) =>
             {
                 self.skipped += 1;

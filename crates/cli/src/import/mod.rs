@@ -10,9 +10,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use quorate_migrate::files::{self, FileOptions};
-use quorate_migrate::{
-    Address, Databases, Error, Event, Observer, OnConflict, Target, TargetOptions, Unsupported,
-};
+use quorate_migrate::{Address, Databases, Error, Event, Observer, OnConflict, Target, Unsupported};
 use quorate_settings::printable;
 use serde_json::json;
 
@@ -138,7 +136,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         None => return live::run(args, databases, screen),
     };
     let on_conflict = args.on_conflict.into();
-    let open = |addresses: &[Address]| Target::open(addresses, TargetOptions { on_conflict });
+    let open = |addresses: &[Address]| Target::open(addresses, on_conflict);
     let options = FileOptions { databases, verify: !args.no_verify, skip_unsupported: args.skip_unsupported };
     let report = if args.dry_run {
         let addresses = targets(args)?;

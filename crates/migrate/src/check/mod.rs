@@ -190,7 +190,7 @@ impl<'a> Check<'a> {
             return other_databases.into_iter().flatten().try_for_each(|db| self.database(db));
         }
         match self.run(args) {
-            Err(text) if !Rejection::of(text.as_bytes()).depends_on_data() => {
+            Some(text) if !Rejection::of(text.as_bytes()).depends_on_data() => {
                 let what = format!("the command {} ({})", request_name(args), text.escape_debug());
                 // The reader knows the offset.
                 Err(Error::Unsupported { offset: 0, what })
@@ -199,14 +199,17 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Runs a command on the scratch keyspace and empties that again. The error is the text of the reply.
-    fn run(&mut self, args: &[&[u8]]) -> Result<(), String> {
-        let command = resolve(Args::new(args)).map_err(|error| error.to_string())?;
+    /// Runs a command on the scratch keyspace and empties that again. Returns the text of an error reply.
+    fn run(&mut self, args: &[&[u8]]) -> Option<String> {
+        let command = match resolve(Args::new(args)) {
+            Ok(command) => command,
+            Err(error) => return Some(error.to_string()),
+        };
         // On an empty keyspace, each of these could allocate 512 MiB.
         let takes_offset =
             ["setbit", "setrange", "bitfield"].iter().any(|name| command.name.eq_ignore_ascii_case(name));
         if !matches!(command.route, Route::Write(_)) || command.runs_script || takes_offset {
-            return Ok(());
+            return None;
         }
         let (now, version) = (Millis(1), Version(1));
         let context = WriteContext {
@@ -223,10 +226,7 @@ impl<'a> Check<'a> {
         write(&mut self.scratch, context, command, Args::new(args), &mut reply);
         self.scratch.keyspace.flush_all(now, version);
         drop(self.scratch.keyspace.take_garbage());
-        match reply.as_bytes().strip_prefix(b"-") {
-            Some(text) => Err(String::from_utf8_lossy(text).trim_end().to_owned()),
-            None => Ok(()),
-        }
+        reply.as_bytes().strip_prefix(b"-").map(|text| String::from_utf8_lossy(text).trim_end().to_owned())
     }
 }
 
@@ -270,7 +270,7 @@ impl Sink for Check<'_> {
 
     fn function(&mut self, code: &[u8]) -> Result<(), Error> {
         self.load_target_libraries()?;
-        let Err(text) = self.run(&self.on_conflict.function_load(code)) else { return Ok(()) };
+        let Some(text) = self.run(&self.on_conflict.function_load(code)) else { return Ok(()) };
         let library = format!(
             "the function library {}",
             quoted(code.split(|byte| *byte == b'\n').next().unwrap_or(code))

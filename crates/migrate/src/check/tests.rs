@@ -7,10 +7,10 @@ use flate2::write::GzEncoder;
 use quorate_keyspace::{StreamId, StreamLimits, StreamValue, Value};
 
 use super::*;
+use crate::Target;
 use crate::fake::{Fake, Recorder, bulk};
 use crate::files::{FileOptions, Report, check_files, import_files};
 use crate::rdb::repair_stream;
-use crate::{Target, TargetOptions};
 
 /// An RDB file without a checksum, whose first key is valid.
 fn rdb_file(items: &[u8]) -> Vec<u8> {
@@ -47,8 +47,7 @@ fn import(bytes: &[u8], reply: fn(&str) -> Option<String>) -> (Result<Report, Er
         "SELECT 16" => "-ERR DB index is out of range\r\n".into(),
         _ => reply(request).unwrap_or_else(|| "+OK\r\n".into()),
     });
-    let target =
-        Target::open(std::slice::from_ref(&server.address), TargetOptions::default()).expect("a target");
+    let target = Target::open(std::slice::from_ref(&server.address), OnConflict::Error).expect("a target");
     let result = import_files(file.path(), target, &FileOptions::default(), &mut Recorder(Vec::new()));
     let reads = ["SELECT", "EXISTS", "SMEMBERS", "FUNCTION LIST"];
     let mut writes = server.changes();

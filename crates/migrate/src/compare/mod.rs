@@ -13,7 +13,7 @@ use quorate_resp::Value;
 
 use self::digest::Digest;
 pub(crate) use self::digest::{Fingerprint, of_payload_with};
-pub(crate) use self::servers::{compare_servers, only_in_target, parse_scan_page};
+pub(crate) use self::servers::{PTTL_TOLERANCE_MILLIS, compare_servers, only_in_target, parse_scan_page};
 use crate::deferral::{Deferral, Scope};
 use crate::error::quoted;
 use crate::rdb::{Item, Key, Reader};

@@ -11,7 +11,7 @@ use crate::live::PROGRESS_KEY;
 use crate::{Connection, Databases, Error, Observer, Progress};
 
 /// Tolerance for an expiry that is computed from `PTTL`, which is read slightly earlier or later.
-const PTTL_TOLERANCE_MILLIS: u64 = 2000;
+pub(crate) const PTTL_TOLERANCE_MILLIS: u64 = 2000;
 
 /// Compares all keys of the source's databases with the target's, and the target's with the source's. The import's own
 /// keys are left out, and the target's expiries are compared as they will be once they are restored.

@@ -17,7 +17,7 @@ use quorate_resp::{Request, Value};
 use super::excluded::{EXCLUDED_SET_KEY, ExcludedKeys};
 use super::large::{LargeString, is_staged_rename};
 use super::link::Position;
-use crate::connection::request_name;
+use crate::connection::{RECONNECT_TIMEOUT, request_name};
 use crate::databases::Mapped;
 use crate::deferral::{Deferral, MARKER_KEY};
 use crate::rejection::Rejection;
@@ -28,8 +28,6 @@ pub(crate) const PROGRESS_KEY: &[u8] = b"quorate:import:progress";
 /// A batch is sent once it reaches either size.
 const BATCH_BYTES: usize = 512 * 1024;
 const BATCH_COMMANDS: usize = 1000;
-/// How long the target may be unreachable.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// Attempts per batch, in case the target accepts connections but fails on this batch every time.
 const TRIES_MAX: usize = 10;
@@ -376,7 +374,7 @@ pub(super) fn route(
             let rewritten = deferral.rewrite(&request.args().collect::<Vec<_>>());
             batch.push(db, rewritten.map_or(request, Request::from_args));
         };
-        match mapped.map_err(|what| Error::Unsupported { offset: position.offset, what })? {
+        match mapped.map_err(|what| Error::Unsupported { offset: position.offset, what: what.to_string() })? {
             Mapped::Same(db) => push(db, request),
             Mapped::Replaced(others) => {
                 others.into_iter().for_each(|(db, args)| push(db, Request::from_args(args)))
@@ -395,19 +393,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::Progress;
-    use crate::fake::{Fake, bulk};
-
-    struct Warnings(usize);
-
-    impl Observer for Warnings {
-        fn progress(&mut self, _: &Progress) -> Result<(), Error> {
-            Ok(())
-        }
-        fn event(&mut self, _: Event) {
-            self.0 += 1;
-        }
-    }
+    use crate::fake::{Fake, Recorder, bulk};
 
     fn position(offset: u64) -> Position {
         Position { id: "x".into(), offset, db: 0 }
@@ -423,9 +409,9 @@ mod tests {
         for args in commands {
             batch.push(0, Request::from_args(args.iter().copied()));
         }
-        let mut warnings = Warnings(0);
+        let mut warnings = Recorder(Vec::new());
         let result = applier.apply(&mut batch, &position(20), &mut warnings);
-        (result, warnings.0)
+        (result, warnings.0.len())
     }
 
     /// Applies one command; gives the result, what was sent, and how many warnings there were.

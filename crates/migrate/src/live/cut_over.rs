@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use super::apply::Applier;
-use super::fence::{Fence, pause, release};
+use super::fence::{FINAL_PAUSE_DURATION, Fence, PAUSE_DURATION, pause, release};
 use super::link::Link;
 use super::sentinels::Sentinels;
 use super::{LiveOptions, drain, source_offset};
@@ -16,10 +16,6 @@ use crate::deferral::{KeyExpiries, restore};
 use crate::others::database_pairs;
 use crate::{Address, Comparison, Connection, Error, Event, Observer, Progress, Stage};
 
-/// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
-const PAUSE_DURATION: Duration = Duration::from_secs(60);
-/// The final pause of a source that cannot be fenced completely.
-const FINAL_PAUSE_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a source that cannot be paused must go without writes.
 const QUIET_DURATION: Duration = Duration::from_secs(3);
 /// Time limit for applying the rest of the stream.

@@ -9,6 +9,10 @@ use std::time::Duration;
 use super::with_retries;
 use crate::{Address, Connection, Error, Event, Observer};
 
+/// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
+pub(crate) const PAUSE_DURATION: Duration = Duration::from_secs(60);
+/// The final pause of a source that cannot be fenced completely.
+pub(crate) const FINAL_PAUSE_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
 /// More replicas than any source has, so that it rejects every write. If a source already has this value, a killed
 /// import left it.
 const FENCE_REPLICAS: &str = "1000000";
@@ -96,19 +100,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::*;
-    use crate::Progress;
-    use crate::fake::{Fake, bulk};
-
-    struct Silent;
-
-    impl Observer for Silent {
-        fn progress(&mut self, _: &Progress) -> Result<(), Error> {
-            Ok(())
-        }
-        fn event(&mut self, event: Event) {
-            panic!("{event:?}");
-        }
-    }
+    use crate::fake::{Fake, Recorder, bulk};
 
     #[test]
     fn leftover_fence_is_not_restored_as_a_setting() {
@@ -123,7 +115,9 @@ mod tests {
         let mut control = Connection::open(&source.address).expect("a connection");
         let fence = Fence::new(&mut control).expect("the settings");
         fence.set(&mut control).expect("a fence");
-        release(&source.address, Some(&fence), &mut Silent);
+        let mut events = Recorder(Vec::new());
+        release(&source.address, Some(&fence), &mut events);
+        assert_eq!(events.0, [""; 0]);
         let expected = [
             "CONFIG SET min-replicas-max-lag 10",
             "CONFIG SET min-replicas-to-write 1000000",

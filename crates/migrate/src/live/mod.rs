@@ -32,17 +32,14 @@ use self::excluded::ExcludedKeys;
 use self::link::{Link, Position, Resync, resync};
 pub(crate) use self::snapshot::request_snapshot;
 use crate::check::require_databases;
+use crate::connection::RECONNECT_TIMEOUT;
 use crate::deferral::{ADVICE, Deferral};
 use crate::load::{Loaded, OnUnsupported, load};
 use crate::sink::Sink;
-use crate::{
-    Address, Connection, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target,
-    TargetOptions,
-};
+use crate::{Address, Connection, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target};
 
 const LAG_POLL_INTERVAL: Duration = Duration::from_millis(1000);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Limit on consecutive full resyncs after lost connections; each one loads the source.
 const FULL_SYNCS_MAX: u32 = 3;
 
@@ -99,8 +96,7 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
     if options.fence {
         cut_over::check_fence(&options.source, &mut control)?;
     }
-    let target_options = TargetOptions { on_conflict: options.on_conflict };
-    let mut target = Target::open(&options.targets, target_options)?;
+    let mut target = Target::open(&options.targets, options.on_conflict)?;
     require_databases(&mut control, target.connection()?, &options.databases)?;
     let earlier = settle_progress(target.connection()?)?;
     let was_empty = earlier.is_none() && target.connection()?.databases()?.is_empty();
@@ -202,10 +198,7 @@ impl Import<'_> {
                     commands = applier.commands;
                     control = with_retries(|| Connection::open(&options.source))?;
                     (target, position) = with_retries(|| {
-                        let mut target = Target::open(
-                            &options.targets,
-                            TargetOptions { on_conflict: options.on_conflict },
-                        )?;
+                        let mut target = Target::open(&options.targets, options.on_conflict)?;
                         let place = applier.settle(target.connection()?)?;
                         Ok((target, place))
                     })?;
@@ -294,7 +287,7 @@ impl Import<'_> {
                          replica` on the source"
                     )));
                     let on_conflict = options.on_conflict;
-                    target = with_retries(|| Target::open(&options.targets, TargetOptions { on_conflict }))?;
+                    target = with_retries(|| Target::open(&options.targets, on_conflict))?;
                     from = None;
                 }
                 Err(error) => return Err(error),

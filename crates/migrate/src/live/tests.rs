@@ -3,15 +3,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::*;
 use crate::fake::{Fake, Recorder, bulk};
 
-struct Quiet;
-
-impl Observer for Quiet {
-    fn progress(&mut self, _: &Progress) -> Result<(), Error> {
-        Ok(())
-    }
-    fn event(&mut self, _: Event) {}
-}
-
 fn options(source: &Address) -> LiveOptions {
     LiveOptions {
         source: source.clone(),
@@ -26,7 +17,7 @@ fn options(source: &Address) -> LiveOptions {
 }
 
 fn usage_error(options: &LiveOptions) -> String {
-    match import_live(options, &mut Quiet) {
+    match import_live(options, &mut Recorder(Vec::new())) {
         Err(Error::Usage(what)) => what,
         other => panic!("it is not refused as a usage: {other:?}"),
     }
@@ -120,7 +111,10 @@ fn psyncs(progress: impl Fn(usize) -> String + Send + Sync + 'static) -> Vec<Str
     });
     let databases = Databases::new(vec![(0, 0)]);
     let targets = vec![target.address.clone()];
-    let result = import_live(&LiveOptions { targets, databases, ..options(&source.address) }, &mut Quiet);
+    let result = import_live(
+        &LiveOptions { targets, databases, ..options(&source.address) },
+        &mut Recorder(Vec::new()),
+    );
     let is_asked_twice =
         matches!(&result, Err(Error::PsyncRejected { text, .. }) if text.contains("that is all"));
     assert!(is_asked_twice, "{result:?}");

@@ -4,8 +4,7 @@
 //! modules (as Redis 8 always does), or is newer than the types that Quorate knows. An unsupported key that is created
 //! after the scan stops the import when it is reached.
 
-use quorate_resp::Value;
-
+use crate::compare::parse_scan_page;
 use crate::connection::major_version;
 use crate::rdb::{Key, describe_type};
 use crate::{Connection, Databases, Error, Event, Observer, Progress, Stage, Unsupported};
@@ -66,10 +65,7 @@ fn walk(
         source.select(db)?;
         let mut cursor = b"0".to_vec();
         loop {
-            let page = source.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])?;
-            let page = page.as_array().unwrap_or_default();
-            let keys = page.get(1).and_then(Value::as_array).unwrap_or_default();
-            let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
+            let (next, keys) = parse_scan_page(&source.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])?);
             for key in &keys {
                 source.queue(&[b"TYPE", key])?;
             }
@@ -84,7 +80,7 @@ fn walk(
             }
             progress.keys += keys.len() as u64;
             observer.progress(&progress)?;
-            cursor = page.first().and_then(Value::as_bytes).unwrap_or_default().to_vec();
+            cursor = next;
             if cursor.is_empty() || cursor == b"0" {
                 break;
             }

@@ -37,7 +37,7 @@ use self::input::Input;
 pub(crate) use self::newer::describe_type;
 use self::newer::{Support, support};
 pub(crate) use self::repair::repair_stream;
-pub(crate) use self::value::FIELD_EXPIRES_MAX;
+pub(crate) use self::value::{FIELD_EXPIRES_MAX, PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER};
 pub use self::value::{Part, Type};
 use crate::Error;
 use crate::error::quoted;
@@ -141,8 +141,6 @@ pub struct Reader<R> {
     /// Modules whose key metadata was skipped.
     modules: BTreeSet<String>,
     open: Option<value::PartReader>,
-    /// Keys that the file has announced so far.
-    announced: u64,
     /// Whether the EOF opcode has been read.
     is_done: bool,
     ended: bool,
@@ -190,25 +188,14 @@ impl<R: Read> Reader<R> {
             template_bytes: 0,
             modules: BTreeSet::new(),
             open: None,
-            announced: 0,
             is_done: false,
             ended: false,
         })
     }
 
-    /// The version of the file.
-    pub fn version(&self) -> u16 {
-        self.version
-    }
-
     /// How many bytes were read.
     pub fn offset(&self) -> u64 {
         self.input.offset()
-    }
-
-    /// How many keys the file has announced so far.
-    pub fn announced(&self) -> u64 {
-        self.announced
     }
 
     /// Returns the source, and the bytes that were read from it past the end of the file.
@@ -249,7 +236,7 @@ impl<R: Read> Reader<R> {
                         .map_err(|_| self.input.corrupt(format!("invalid database number {db}")))?;
                 }
                 RESIZE => {
-                    self.announced = self.announced.saturating_add(self.input.length()?);
+                    self.input.length()?;
                     self.input.length()?;
                 }
                 SLOT => {

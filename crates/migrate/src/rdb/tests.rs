@@ -1,4 +1,3 @@
-use std::io::Read;
 use std::path::Path;
 
 use proptest::prelude::*;
@@ -7,6 +6,7 @@ use quorate_commands::rdb::{LoadOptions, crc64, restore};
 use quorate_keyspace::Seed;
 
 use super::*;
+use crate::fuzzing::ShortReads;
 
 /// A file of this version around these bytes.
 fn file(version: u32, items: &[u8]) -> Vec<u8> {
@@ -20,20 +20,8 @@ fn file(version: u32, items: &[u8]) -> Vec<u8> {
     file
 }
 
-/// Yields a few bytes per read, so that every item is split somewhere.
-struct ShortReads<'a>(&'a [u8]);
-
-impl Read for ShortReads<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let count = self.0.len().min(3).min(buffer.len());
-        buffer[..count].copy_from_slice(&self.0[..count]);
-        self.0 = &self.0[count..];
-        Ok(count)
-    }
-}
-
 fn items(file: &[u8]) -> Result<Vec<Item>, Error> {
-    let mut reader = Reader::new(ShortReads(file))?;
+    let mut reader = Reader::new(ShortReads(file, 3))?;
     let mut items = Vec::new();
     loop {
         items.push(reader.next_item()?);

@@ -26,8 +26,8 @@ pub(super) const MODULE_2: u8 = 7;
 /// The opcode that ends a module value.
 const MODULE_END: u64 = 0;
 /// Payload versions: Redis 7.0, the types added in 7.2, and the streams of Redis 8.8.
-const PAYLOAD_VERSION: u16 = 10;
-const PAYLOAD_VERSION_NEWER: u16 = 11;
+pub(crate) const PAYLOAD_VERSION: u16 = 10;
+pub(crate) const PAYLOAD_VERSION_NEWER: u16 = 11;
 /// Payload versions for hashes with field expiries, in Redis 7.4 and in Valkey 9.
 const PAYLOAD_VERSION_EXPIRIES: u16 = 12;
 const PAYLOAD_VERSION_VALKEY: u16 = 80;

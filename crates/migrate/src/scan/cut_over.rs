@@ -12,14 +12,10 @@ use super::events::Events;
 use super::mirror::{SyncMode, SyncStats};
 use crate::command_stats::WriteCounters;
 use crate::live::cut_over::{cannot_fence_error, fence_rejects_all};
-use crate::live::fence::{Fence, pause, release};
+use crate::live::fence::{FINAL_PAUSE_DURATION, Fence, PAUSE_DURATION, pause, release};
 use crate::live::sentinels::Sentinels;
 use crate::{Address, Comparison, Connection, Error, Event, Observer, Progress, Stage};
 
-/// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
-const PAUSE_DURATION: Duration = Duration::from_secs(60);
-/// The final pause of a source that cannot be fenced completely.
-const FINAL_PAUSE_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long the source's clients may take to stop. At least `PASSES_MIN` passes run in any case.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 const PASSES_MIN: u32 = 3;

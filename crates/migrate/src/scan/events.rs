@@ -39,6 +39,17 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// Why the notifications of a source would not cover every change.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unavailable {
+    #[error("notify-keyspace-events is '{0}' on the source, expected AKE")]
+    Disabled(String),
+    #[error("the source rejected PSUBSCRIBE: {0}")]
+    Rejected(String),
+    #[error("the source did not send one for every test write")]
+    ProbeFailed,
+}
+
 /// Listens until it is dropped.
 pub(super) struct Events {
     shared: Arc<Shared>,
@@ -64,18 +75,16 @@ struct Changed {
 pub(super) type Keys = Vec<(u32, Vec<Vec<u8>>)>;
 
 impl Events {
-    /// Subscribes to a source's events. The inner error says why they would not cover every change.
+    /// Subscribes to a source's events.
     pub(super) fn listen(
         source: &Address,
         control: &mut Connection,
-    ) -> Result<Result<Events, String>, Error> {
+    ) -> Result<Result<Events, Unavailable>, Error> {
         let is_known = match control.call(&[b"CONFIG", b"GET", b"notify-keyspace-events"]) {
             Ok(pair) => {
                 let kinds = pair.as_array().and_then(|pair| pair.get(1)?.as_str()).unwrap_or_default();
                 if !covers_all_changes(kinds) {
-                    return Ok(Err(format!(
-                        "notify-keyspace-events is '{kinds}' on the source, expected AKE"
-                    )));
+                    return Ok(Err(Unavailable::Disabled(kinds.to_owned())));
                 }
                 true
             }
@@ -85,12 +94,12 @@ impl Events {
         let mut subscriber = match EventSubscriber::open(source) {
             Ok(ear) => ear,
             Err(Error::Rejected { text, .. }) => {
-                return Ok(Err(format!("the source rejected PSUBSCRIBE: {text}")));
+                return Ok(Err(Unavailable::Rejected(text)));
             }
             Err(error) => return Err(error),
         };
         if !is_known && !probe(control, &mut subscriber)? {
-            return Ok(Err("the source did not send one for every test write".into()));
+            return Ok(Err(Unavailable::ProbeFailed));
         }
         let shared = Arc::<Shared>::default();
         let (source, listening) = (source.clone(), Arc::clone(&shared));

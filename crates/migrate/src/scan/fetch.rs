@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_resp::Value;
 
 use super::pieces::{Details, Piece, PiecesDigest, ValueReader, bytes_of};
-use crate::compare::{Fingerprint, of_payload_with};
+use crate::compare::{Fingerprint, of_payload_with, read_time};
 use crate::connection::major_version;
 use crate::error::quoted;
 use crate::rejection::Rejection;
@@ -152,7 +152,7 @@ pub(super) fn fetch(
             }
         }
         server.flush()?;
-        now = time(server)?;
+        now = read_time(server)?;
         for (key, size) in keys[group.clone()].iter().zip(&sizes[group]) {
             let expires = expiry(server, capabilities, key, now)?;
             if *size >= LARGE_BYTES {
@@ -230,10 +230,6 @@ fn expiry(
     Ok(millis.map(|millis| if capabilities.absolute { millis } else { now + millis }))
 }
 
-fn time(server: &mut Connection) -> Result<i64, Error> {
-    crate::compare::read_time(server)
-}
-
 /// Fetches values with type-specific commands. Small ones are read concurrently, since each takes at least one round
 /// trip.
 fn by_type(
@@ -247,7 +243,7 @@ fn by_type(
         server.queue(&[b"TYPE", key])?;
     }
     server.flush()?;
-    let now = time(server)?;
+    let now = read_time(server)?;
     let mut found = Vec::with_capacity(keys.len());
     let mut open = Vec::new();
     for (i, key) in keys.iter().enumerate() {

@@ -9,8 +9,8 @@ use quorate_commands::rdb::{crc64, kind};
 use super::fetch::{Capabilities, FOOTER_BYTES, Fetched, digest_in_parts, fetch, read_in_parts};
 use super::pieces::Command;
 use super::write::{Writer, name};
-use crate::compare::{Fingerprint, Side, only_in_target, read_time};
-use crate::rdb::repair_stream;
+use crate::compare::{Fingerprint, PTTL_TOLERANCE_MILLIS, Side, only_in_target, read_time};
+use crate::rdb::{PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER, repair_stream};
 use crate::rejection::Rejection;
 use crate::target::staging_key;
 use crate::{Comparison, Connection, Error};
@@ -19,11 +19,6 @@ use crate::{Comparison, Connection, Error};
 const TRANSACTION_BYTES: usize = 4 << 20;
 /// Limit on the differing keys that are recorded.
 const DIFFERING_MAX: usize = 100_000;
-/// Tolerance for an expiry that is computed from `PTTL`, which is read slightly earlier or later.
-const PTTL_TOLERANCE_MILLIS: u64 = 2000;
-/// Versions of payloads: the one that Redis 7.0 reads, and that of the types that 7.2 added.
-const PAYLOAD_VERSION: u16 = 10;
-const PAYLOAD_VERSION_NEWER: u16 = 11;
 
 /// A batch of keys to synchronize.
 #[derive(Debug, Clone)]

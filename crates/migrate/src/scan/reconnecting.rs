@@ -5,9 +5,9 @@
 use std::time::{Duration, Instant};
 
 use super::workers::is_retryable;
+use crate::connection::RECONNECT_TIMEOUT;
 use crate::{Address, Connection, Error};
 
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A connection to the first of some addresses that answers.

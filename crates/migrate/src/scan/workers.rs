@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use super::fetch::Capabilities;
 use super::mirror::{Job, Mirror, SyncMode, SyncStats};
 use super::write::Writer;
+use crate::connection::RECONNECT_TIMEOUT;
 use crate::rejection::Rejection;
 use crate::target::staging_key;
 use crate::{Address, Connection, Error, Event, Observer, Progress, Stage};
@@ -28,7 +29,6 @@ use crate::{Address, Connection, Error, Event, Observer, Progress, Stage};
 const KEYS_MAX: usize = 128;
 /// Jobs that wait in a lane.
 const JOBS_MAX: usize = 4;
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 
