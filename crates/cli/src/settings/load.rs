@@ -156,28 +156,13 @@ fn unknown(origin: &str, name: &str) -> String {
         return format!("{origin}: unknown node setting; {advice}");
     }
     let spelled = name.to_lowercase().replace('_', "-");
-    let nearest = SETTINGS.iter().map(|s| (distance(s.name, &spelled), s.name)).min();
+    let nearest = SETTINGS.iter().map(|s| (strsim::levenshtein(s.name, &spelled), s.name)).min();
     match nearest {
         Some((distance, near)) if distance <= 3 => {
             format!("{origin}: unknown setting; did you mean {near}?")
         }
         _ => format!("{origin}: unknown setting; see quorate serve --help"),
     }
-}
-
-/// How many characters must be added, removed or changed to make one text the other (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, cb) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(ca != *cb);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
