@@ -224,10 +224,7 @@ fn identify_file(file: &Path) -> Option<&'static str> {
         (b"REDIS", "it is a Redis RDB file; load it with `quorate import`"),
         (b"VALKEY", "it is a Valkey RDB file; load it with `quorate import`"),
         (b"*", "it looks like a Redis append-only file; load it with `quorate import`"),
-        (
-            b"it looks like a Redis AOF manifest; load it with `quorate import`",
-            "it looks like the manifest of a Redis' append-only files, which `quorate import` reads",
-        ),
+        (b"file ", "it looks like a Redis AOF manifest; load it with `quorate import`"),
         (b"\x1f\x8b", "it is compressed; decompress it with gunzip"),
         (b"\x28\xb5\x2f\xfd", "it is compressed; decompress it with unzstd"),
         (b"\xfd7zXZ", "it is compressed; decompress it with unxz"),

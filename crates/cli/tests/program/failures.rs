@@ -137,6 +137,7 @@ fn a_wrong_path_or_file_is_named() {
     std::fs::write(&rdb, b"REDIS0011\xfa\x09redis-ver").expect("writes");
     std::fs::write(at("toml"), "threads = 1\nnode = = 2\n").expect("writes");
     std::fs::write(at("empty"), "").expect("writes");
+    std::fs::write(at("manifest"), "file a.1.base.rdb seq 1 type b\n").expect("writes");
     // Not even root can create a directory below a file.
     let below = at("dump.rdb/below");
     // A socket stands in for a device: it must not be replaced.
@@ -158,6 +159,7 @@ fn a_wrong_path_or_file_is_named() {
             &["dump.rdb is not a Quorate backup", "Redis RDB file", "`quorate import`"],
         ),
         (format!("verify {}", at("empty")), 1, &["is not a Quorate backup", "it is empty"]),
+        (format!("verify {}", at("manifest")), 1, &["is not a Quorate backup", "Redis AOF manifest"]),
         (format!("backup {socket} --force"), 2, &["socket: not a regular file"]),
         (format!("export {socket} --from 127.0.0.1:1"), 2, &["socket: it exists and is not a regular file"]),
         (restore(&missing), 1, gone),
