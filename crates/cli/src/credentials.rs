@@ -51,10 +51,7 @@ impl CredentialArgs {
             }
             (None, None) => {
                 let token = self.token_file.as_deref().map(|path| Secret::read("token-file", path));
-                return Ok(token
-                    .transpose()
-                    .map_err(|error| usage(error.to_string()))?
-                    .map(Credentials::Token));
+                return Ok(token.transpose().map_err(usage)?.map(Credentials::Token));
             }
         };
         let user = self.user.as_deref().unwrap_or("default");

@@ -39,7 +39,7 @@ fn export(args: &ExportArgs, screen: &mut Screen) -> Result<(), Failure> {
     let exported = quorate_migrate::export(&source, &args.file, screen).map_err(failure)?;
     let event = json!({
         "event": "exported", "keys": exported.keys, "functions": exported.functions, "bytes": exported.bytes,
-        "millis": u64::try_from(screen.elapsed().as_millis()).unwrap_or(u64::MAX),
+        "millis": crate::output::millis(screen.elapsed()),
     });
     let text = format!(
         "exported {} keys and {} function libraries ({} bytes) in {:.1} s",

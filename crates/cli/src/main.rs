@@ -5,9 +5,8 @@
 //!
 //! Invariant: every command's exit status follows [`exit::Code`].
 
-// Declared first, so that its `eprintln!` shadows the standard one everywhere.
-#[macro_use]
-mod output;
+// These macros panic on a closed pipe; use `output`.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod advice;
 mod backup;
@@ -26,6 +25,7 @@ mod import;
 mod local;
 mod logging;
 mod memory;
+mod output;
 mod password;
 mod recover;
 mod serve;
@@ -147,8 +147,8 @@ fn write_man_pages(dir: &Path) -> Result<(), Failure> {
 }
 
 /// Returns a usage error (exit status 2).
-fn usage(reason: impl Into<String>) -> Failure {
-    Failure::new(exit::Code::Usage, anyhow::Error::msg(reason.into()))
+fn usage(reason: impl ToString) -> Failure {
+    Failure::new(exit::Code::Usage, anyhow::Error::msg(reason.to_string()))
 }
 
 #[cfg(test)]

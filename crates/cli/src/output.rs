@@ -3,7 +3,6 @@
 //!
 //! Invariant: text may come from files and servers, so its control characters are escaped. Only [`bytes`] is verbatim.
 
-use std::fmt;
 use std::io::Write;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -15,16 +14,6 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 
 const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
-macro_rules! eprintln {
-    () => { $crate::output::say(format_args!("\n")) };
-    ($($text:tt)*) => { $crate::output::say(format_args!("{}\n", format_args!($($text)*))) };
-}
-
-/// Writes to standard error and ignores failures.
-pub(crate) fn say(text: fmt::Arguments<'_>) {
-    let _nobody_reads = std::io::stderr().lock().write_all(escaped(&text.to_string()).as_bytes());
-}
-
 /// Escapes all control characters except those that begin a progress line.
 pub(crate) fn escaped(text: &str) -> String {
     let start = [CLEAR_LINE, "\r"].into_iter().find(|start| text.starts_with(start)).unwrap_or_default();
@@ -35,7 +24,7 @@ pub(crate) fn escaped(text: &str) -> String {
 pub(crate) fn final_error(line: String) {
     let (done, is_done) = mpsc::channel();
     std::thread::spawn(move || {
-        eprintln!("{line}");
+        note(&format!("{line}\n"));
         let _late = done.send(());
     });
     let _in_time = is_done.recv_timeout(FINAL_ERROR_TIMEOUT);
@@ -53,7 +42,7 @@ pub(crate) fn line(line: &str) {
 
 /// Writes to standard error. A failed write affects neither the command nor its exit status.
 pub(crate) fn note(text: &str) {
-    say(format_args!("{text}"));
+    let _nobody_reads = std::io::stderr().lock().write_all(escaped(text).as_bytes());
 }
 
 /// Writes bytes to standard output. Exits quietly if the write fails.
@@ -62,6 +51,11 @@ pub(crate) fn bytes(bytes: &[u8]) {
     if out.write_all(bytes).and_then(|()| out.flush()).is_err() {
         std::process::exit(0);
     }
+}
+
+/// Converts a duration for JSON output.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -39,5 +39,5 @@ impl PasswordArgs {
 
 /// Reads the password from the file that `flag` names.
 pub(crate) fn read_password_file(flag: &'static str, path: &Path) -> Result<String, Failure> {
-    quorate_server::password(flag, path).map_err(|error| usage(error.to_string()))
+    quorate_server::password(flag, path).map_err(usage)
 }

@@ -30,9 +30,9 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     }
     let options = &loaded.settings.options;
     if args.print_config {
-        return options.check().map_err(|e| usage(e.to_string()));
+        return options.check().map_err(usage);
     }
-    options.check_cluster().and_then(|()| options.check()).map_err(|e| usage(e.to_string()))?;
+    options.check_cluster().and_then(|()| options.check()).map_err(usage)?;
     let (log_writer, level) = logging::start(&loaded.settings).map_err(usage)?;
     for name in &loaded.unknown_env {
         tracing::warn!(name, "ignoring an environment variable that is not a known setting");

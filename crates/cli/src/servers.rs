@@ -30,7 +30,7 @@ impl Servers {
         let texts = texts.iter().map(|text| text.trim());
         let is_all_empty = texts.clone().all(str::is_empty);
         let all = texts.filter(|text| is_all_empty || !text.is_empty());
-        let all = all.map(|text| Address::parse(&bracketed(text)).map_err(|error| usage(error.to_string())));
+        let all = all.map(|text| Address::parse(&bracketed(text)).map_err(usage));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let is_secure = tls.tls || all.iter().any(|address| address.tls);
         Ok(Self {

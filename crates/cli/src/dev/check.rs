@@ -57,7 +57,7 @@ fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
             "node {first} did not return the value written on it"
         );
     }
-    let elapsed_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let elapsed_ms = crate::output::millis(start.elapsed());
     call(&mut writer, &["DEL", KEY])?;
     Ok(Event::Checked { wrote: *first, read, elapsed_ms })
 }

@@ -108,7 +108,7 @@ impl<'a> Nodes<'a> {
                 return Err(anyhow!("the cluster did not come up within {bound} s: {reason}").into());
             }
         }
-        let elapsed_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let elapsed_ms = crate::output::millis(start.elapsed());
         screen.emit(&Event::Up { elapsed_ms, hints: self.hints() });
         Ok(())
     }

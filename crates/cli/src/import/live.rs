@@ -1,14 +1,13 @@
 //! `quorate import --from`: imports a running Redis by replication.
 
-use std::time::Duration;
-
 use quorate_migrate::Databases;
 use quorate_migrate::live::{LiveOptions, import_live};
 use serde_json::json;
 
 use super::screen::Screen;
-use super::{ImportArgs, failure, source, targets};
+use super::{ImportArgs, comparison_json, failure, source, targets, verified_line};
 use crate::exit::Failure;
+use crate::output::millis;
 
 pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) -> Result<(), Failure> {
     let options = LiveOptions {
@@ -35,9 +34,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         "pause_millis": millis(cut.pause),
         "fenced": cut.fenced,
         "paused_on_millis": cut.paused_on.map(millis),
-        "compared": cut.comparison.as_ref().map(|found| json!({
-            "keys": found.keys, "same": found.same, "expired": found.expired, "different": found.different,
-        })),
+        "compared": cut.comparison.as_ref().map(comparison_json),
     });
     let mut text = format!(
         "cutover complete: {} keys from the snapshot, {} replicated commands; writes were paused for {} ms, of which \
@@ -48,12 +45,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         cut.caught_up.as_millis(),
     );
     text += &super::skipped_line(&report.loaded.unsupported);
-    if let Some(found) = &cut.comparison {
-        text += &format!(
-            "\nverified {} keys: {} identical, {} expired, {} different",
-            found.keys, found.same, found.expired, found.different
-        );
-    }
+    text.extend(cut.comparison.as_ref().map(verified_line));
     text += match (cut.fenced, cut.paused_on.is_some(), options.fence) {
         (true, ..) => {
             "\nthe source now rejects writes; to undo this, run CONFIG SET min-replicas-to-write 0 on it"
@@ -69,8 +61,4 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     };
     screen.done(&text, &event);
     Ok(())
-}
-
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

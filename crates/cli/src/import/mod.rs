@@ -10,7 +10,9 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use quorate_migrate::files::{self, FileOptions};
-use quorate_migrate::{Address, Databases, Error, Event, Observer, OnConflict, Target, Unsupported};
+use quorate_migrate::{
+    Address, Comparison, Databases, Error, Event, Observer, OnConflict, Target, Unsupported,
+};
 use quorate_settings::printable;
 use serde_json::json;
 
@@ -110,12 +112,9 @@ impl From<Conflict> for OnConflict {
 
 fn database(text: &str) -> Result<(u32, u32), String> {
     let number = |text: &str| {
-        text.trim().parse().map_err(|_| {
-            format!(
-                "invalid database {text:?}: expected a number, as in 0 \
-                                                                or 0=3"
-            )
-        })
+        text.trim()
+            .parse()
+            .map_err(|_| format!("invalid database {text:?}: expected a number, as in 0 or 0=3"))
     };
     let (from, to) = text.split_once('=').unwrap_or((text, text));
     Ok((number(from)?, number(to)?))
@@ -168,10 +167,8 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         "checksum": loaded.checked,
         "commands": report.commands,
         "skipped": report.skipped,
-        "millis": u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
-        "compared": report.comparison.as_ref().map(|found| json!({
-            "keys": found.keys, "same": found.same, "expired": found.expired, "different": found.different,
-        })),
+        "millis": crate::output::millis(took),
+        "compared": report.comparison.as_ref().map(comparison_json),
     });
     let mut text = format!(
         "{} {} keys in {} databases ({} with an expiry), {} function libraries and {} commands in {:.1} s",
@@ -187,12 +184,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         text += &format!("; skipped {} that already existed", report.skipped);
     }
     text += &skipped_line(&loaded.unsupported);
-    if let Some(found) = &report.comparison {
-        text += &format!(
-            "\nverified {} keys: {} identical, {} expired, {} different",
-            found.keys, found.same, found.expired, found.different
-        );
-    }
+    text.extend(report.comparison.as_ref().map(verified_line));
     screen.done(&text, &event);
     Ok(())
 }
@@ -202,6 +194,14 @@ fn restore_expiries(args: &ImportArgs, databases: &Databases, screen: &mut Scree
     let text = format!("restored {count} expiries of keys and hash fields");
     screen.done(&text, &json!({ "event": "restored", "expiries": count }));
     Ok(())
+}
+
+fn comparison_json(found: &Comparison) -> serde_json::Value {
+    json!({ "keys": found.keys, "same": found.same, "expired": found.expired, "different": found.different })
+}
+
+fn verified_line(Comparison { keys, same, expired, different, .. }: &Comparison) -> String {
+    format!("\nverified {keys} keys: {same} identical, {expired} expired, {different} different")
 }
 
 /// Formats the counts of skipped keys by type as an extra line, or returns an empty string.

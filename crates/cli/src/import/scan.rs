@@ -4,10 +4,10 @@ use quorate_migrate::Databases;
 use quorate_migrate::scan::{CONNECTIONS, ScanOptions, import_by_scan};
 use serde_json::json;
 
-use super::live::millis;
 use super::screen::Screen;
-use super::{ImportArgs, failure, source, targets};
+use super::{ImportArgs, comparison_json, failure, source, targets, verified_line};
 use crate::exit::Failure;
+use crate::output::millis;
 
 pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) -> Result<(), Failure> {
     let options = ScanOptions {
@@ -34,9 +34,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         "pause_millis": millis(report.pause),
         "fenced": report.fenced,
         "paused_on_millis": report.paused_on.map(millis),
-        "compared": report.comparison.as_ref().map(|found| json!({
-            "keys": found.keys, "same": found.same, "expired": found.expired, "different": found.different,
-        })),
+        "compared": report.comparison.as_ref().map(comparison_json),
         "unseen": report.caveats,
     });
     let mut text = format!(
@@ -46,12 +44,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         report.passes,
         report.pause.as_millis(),
     );
-    if let Some(found) = &report.comparison {
-        text += &format!(
-            "\nverified {} keys: {} identical, {} expired, {} different",
-            found.keys, found.same, found.expired, found.different
-        );
-    }
+    text.extend(report.comparison.as_ref().map(verified_line));
     if report.fenced {
         text += "\nthe source now rejects writes; to undo this, run CONFIG SET min-replicas-to-write 0 on it";
     } else if report.paused_on.is_some() {
