@@ -1,9 +1,10 @@
 //! A real Redis on a free loopback port, without persistence. Dropping it kills the process.
 
-use std::io::{BufRead, BufReader, BufWriter, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+
+use quorate_client::{Connection, Options, checked};
 
 use crate::cases::Case;
 
@@ -12,8 +13,7 @@ const PIPELINE: usize = 500;
 
 pub(crate) struct Redis {
     server: Child,
-    replies: BufReader<TcpStream>,
-    requests: BufWriter<TcpStream>,
+    connection: Connection,
 }
 
 impl Redis {
@@ -26,24 +26,24 @@ impl Redis {
             .spawn()
             .expect("redis-server is in the path");
         let deadline = Instant::now() + Duration::from_secs(20);
-        let stream = loop {
-            match TcpStream::connect(("127.0.0.1", port)) {
-                Ok(stream) => break stream,
+        let connection = loop {
+            match Connection::connect(("127.0.0.1", port), Options::new(Duration::from_secs(600))) {
+                Ok(connection) => break connection,
                 Err(error) => assert!(Instant::now() < deadline, "redis-server does not answer: {error}"),
             }
             std::thread::yield_now();
         };
-        let copy = stream.try_clone().expect("a socket can be shared");
-        Redis { server, replies: BufReader::new(copy), requests: BufWriter::new(stream) }
+        Redis { server, connection }
     }
 
     /// How many bytes the data of a case adds to `used_memory`.
     pub(crate) fn measure(&mut self, case: &Case) -> u64 {
-        self.ask(&[b"FLUSHALL".to_vec(), b"SYNC".to_vec()]);
+        self.connection.queue(&["FLUSHALL", "SYNC"]);
+        self.receive(1);
         let before = self.used_memory();
         let mut waiting = 0;
         (case.fill)(&mut |request| {
-            self.send(request);
+            self.connection.queue(request);
             waiting += 1;
             if waiting == PIPELINE {
                 self.receive(std::mem::take(&mut waiting));
@@ -54,54 +54,17 @@ impl Redis {
     }
 
     fn used_memory(&mut self) -> u64 {
-        self.send(&[b"INFO".to_vec(), b"memory".to_vec()]);
-        self.requests.flush().expect("redis reads");
-        let mut used = None;
-        // The reply ends with an empty line, whose length is a part of the first line.
-        let mut left =
-            self.line().trim_start_matches('$').parse::<usize>().expect("INFO is a bulk string") + 2;
-        while left > 0 {
-            let line = self.line();
-            left -= line.len() + 2;
-            used = used.or(line.strip_prefix("used_memory:").and_then(|bytes| bytes.parse().ok()));
-        }
-        used.expect("INFO tells used_memory")
+        let info = self.connection.call(&["INFO", "memory"]).expect("redis answers");
+        let mut lines = info.as_str().unwrap_or_default().lines();
+        lines.find_map(|line| line.strip_prefix("used_memory:")?.parse().ok()).expect("INFO has used_memory")
     }
 
-    fn ask(&mut self, request: &[Vec<u8>]) {
-        self.send(request);
-        self.receive(1);
-    }
-
-    fn send(&mut self, request: &[Vec<u8>]) {
-        let mut write = || -> std::io::Result<()> {
-            write!(self.requests, "*{}\r\n", request.len())?;
-            for arg in request {
-                write!(self.requests, "${}\r\n", arg.len())?;
-                self.requests.write_all(arg)?;
-                self.requests.write_all(b"\r\n")?;
-            }
-            Ok(())
-        };
-        write().expect("redis reads");
-    }
-
-    /// Reads so many replies, which are numbers, statuses or ids.
+    /// Sends the queued requests and checks `count` replies.
     fn receive(&mut self, count: usize) {
-        self.requests.flush().expect("redis reads");
+        self.connection.flush().expect("redis reads");
         for _ in 0..count {
-            let line = self.line();
-            assert!(!line.starts_with('-'), "redis says {line}");
-            if line.starts_with('$') {
-                self.line();
-            }
+            self.connection.receive().and_then(checked).expect("a successful reply");
         }
-    }
-
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.replies.read_line(&mut line).expect("redis answers");
-        line.trim_end_matches("\r\n").to_owned()
     }
 }
 

@@ -1,23 +1,17 @@
-//! A plain blocking client that costs little.
+//! A blocking client that panics on any failure.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
+use std::time::Duration;
 
-use bytes::BytesMut;
-use quorate_resp::{Value, encode_request};
+use quorate_client::{Connection, Options, checked};
 
 /// One connection.
-pub(crate) struct Client {
-    stream: TcpStream,
-    input: BytesMut,
-    queued: BytesMut,
-}
+pub(crate) struct Client(Connection);
 
 impl Client {
     pub(crate) fn connect(address: SocketAddr) -> Client {
-        let stream = TcpStream::connect(address).expect("the node takes connections");
-        stream.set_nodelay(true).expect("a socket");
-        Client { stream, input: BytesMut::new(), queued: BytesMut::new() }
+        let options = Options::new(Duration::from_secs(3600));
+        Client(Connection::connect(address, options).expect("the node takes connections"))
     }
 
     pub(crate) fn call(&mut self, args: &[&str]) {
@@ -25,10 +19,9 @@ impl Client {
         self.receive();
     }
 
-    /// The text of a reply.
+    /// Returns the text of the reply.
     pub(crate) fn text(&mut self, args: &[&str]) -> String {
-        self.send(args);
-        self.next().as_str().unwrap_or_default().to_owned()
+        self.0.call(args).expect("a reply").as_str().unwrap_or_default().to_owned()
     }
 
     pub(crate) fn send(&mut self, args: &[&str]) {
@@ -38,29 +31,15 @@ impl Client {
 
     /// Adds a request to the pipeline.
     pub(crate) fn queue(&mut self, args: &[&str]) {
-        encode_request(args, &mut self.queued);
+        self.0.queue(args);
     }
 
     pub(crate) fn flush(&mut self) {
-        self.stream.write_all(&self.queued).expect("an open connection");
-        self.queued.clear();
+        self.0.flush().expect("an open connection");
     }
 
-    /// Takes whatever comes next.
+    /// Discards the next reply, which must not be an error.
     pub(crate) fn receive(&mut self) {
-        let value = self.next();
-        assert!(!matches!(value, Value::Error(_)), "{value:?}");
-    }
-
-    fn next(&mut self) -> Value {
-        loop {
-            if let Some(value) = Value::decode(&mut self.input).expect("a reply") {
-                return value;
-            }
-            let mut some = [0; 16 * 1024];
-            let read = self.stream.read(&mut some).expect("an open connection");
-            assert!(read > 0, "the node has closed the connection");
-            self.input.extend_from_slice(&some[..read]);
-        }
+        self.0.receive().and_then(checked).expect("a successful reply");
     }
 }

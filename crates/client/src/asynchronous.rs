@@ -58,9 +58,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncConnection<S> {
         &mut self.codec
     }
 
-    /// Returns the numbers of bytes sent and received so far.
-    pub fn traffic(&self) -> (u64, u64) {
-        (self.bytes_sent, self.bytes_received)
+    /// The number of bytes written so far.
+    pub fn bytes_sent(&self) -> u64 {
+        self.bytes_sent
+    }
+
+    /// The number of bytes read so far.
+    pub fn bytes_received(&self) -> u64 {
+        self.bytes_received
     }
 
     /// Sends the handshake and checks its replies.

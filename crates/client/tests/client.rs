@@ -71,5 +71,5 @@ async fn pipeline_longer_than_both_buffers_does_not_deadlock() {
             Value::Array(vec![Value::Bulk(number.to_string().into())])
         );
     }
-    assert_eq!(client.traffic(), (bytes, bytes));
+    assert_eq!((client.bytes_sent(), client.bytes_received()), (bytes, bytes));
 }

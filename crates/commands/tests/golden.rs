@@ -5,14 +5,12 @@
 //! replies into the scripts; connection scripts take Redis' replies.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use quorate_client::Options;
 use quorate_conformance::golden::{Local, Server, Target, render, replay};
-use quorate_resp::{Protocol, Value, encode_request};
+use quorate_resp::{Protocol, Value};
 
 #[test]
 fn scripts_of_all_groups() {
@@ -85,40 +83,18 @@ struct Redis {
     server: Server,
 }
 
-struct Connection {
-    stream: TcpStream,
-    buffer: BytesMut,
-}
+struct Connection(quorate_client::Connection);
 
 impl Connection {
     fn open(address: &str) -> Connection {
-        let stream = TcpStream::connect(address).expect("a Redis at QUORATE_REDIS");
-        let mut connection = Connection { stream, buffer: BytesMut::new() };
+        let opened = quorate_client::Connection::connect(address, Options::new(Duration::from_secs(600)));
+        let mut connection = Connection(opened.expect("a Redis at QUORATE_REDIS"));
         connection.run(&["hello", "3"]);
         connection
     }
 
-    fn run(&mut self, args: &[&str]) -> Value {
-        self.send(args);
-        self.receive()
-    }
-
-    fn send<A: AsRef<[u8]>>(&mut self, args: &[A]) {
-        let mut request = BytesMut::new();
-        encode_request(args, &mut request);
-        self.stream.write_all(&request).expect("an open connection");
-    }
-
-    fn receive(&mut self) -> Value {
-        loop {
-            if let Some(value) = Value::decode(&mut self.buffer).expect("a well-formed reply") {
-                return value;
-            }
-            let mut chunk = [0; 65536];
-            let len = self.stream.read(&mut chunk).expect("an open connection");
-            assert!(len > 0, "Redis closed the connection");
-            self.buffer.extend_from_slice(&chunk[..len]);
-        }
+    fn run<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Value {
+        self.0.call(args).expect("a reply")
     }
 }
 
@@ -159,27 +135,23 @@ impl Redis {
 
     /// The events that were published by now, as lines.
     fn published(&mut self) -> Vec<String> {
-        self.events.send(&["ping"]);
+        let mut message = self.events.run(&["ping"]);
         let mut lines = Vec::new();
-        loop {
-            match self.events.receive() {
-                Value::Push(items) => {
-                    let [.., channel, key] = items.as_slice() else { panic!("a message: {items:?}") };
-                    let channel = channel.as_str().expect("a channel's name");
-                    let (db, event) = channel.split_once("__:").expect("a channel of key events");
-                    let db = db.rsplit('@').next().expect("a database");
-                    lines.push(format!("{db} {event} {}", render(key, false)));
-                }
-                _pong => return lines,
-            }
+        while let Value::Push(items) = message {
+            let [.., channel, key] = items.as_slice() else { panic!("a message: {items:?}") };
+            let channel = channel.as_str().expect("a channel's name");
+            let (db, event) = channel.split_once("__:").expect("a channel of key events");
+            let db = db.rsplit('@').next().expect("a database");
+            lines.push(format!("{db} {event} {}", render(key, false)));
+            message = self.events.0.receive().expect("a message or the reply");
         }
+        lines
     }
 }
 
 impl Target for Redis {
     fn request(&mut self, args: &[Vec<u8>]) -> (Value, Vec<String>) {
-        self.requests.send(args);
-        let reply = self.requests.receive();
+        let reply = self.requests.run(args);
         (reply, self.published())
     }
 

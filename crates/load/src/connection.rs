@@ -1,24 +1,24 @@
-//! One connection of the load generator: handshake, full-duplex pipelining, and failover to the next address.
+//! One connection of the load generator: its handshake, its limits, and failover to the next address.
 //!
-//! Sending never waits for receiving, or vice versa, so a pipeline that is full in both directions cannot deadlock.
+//! The generator shares its machine with the server, so replies are scanned in place and never decoded.
 
-use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
+use quorate_client::{AsyncConnection, Codec, Error, Frame, Handshake, host_of};
+use quorate_resp::ValueLimits;
 use quorate_tls::Client;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::encode::request;
-use crate::reply::{Reply, Scanner};
-
-/// The size of one read.
-const READ_BYTES: usize = 64 * 1024;
+/// A longer line or a larger aggregate is taken for garbage.
+const LIMITS: ValueLimits = ValueLimits {
+    line_bytes_max: 64 * 1024,
+    bulk_bytes_max: usize::MAX,
+    depth_max: 128,
+    elements_max: u32::MAX as usize,
+};
 /// Bounds of the backoff between connection attempts.
 const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -42,26 +42,22 @@ pub struct Target {
     pub tls: Option<Client>,
 }
 
-/// A socket, with or without TLS.
-#[derive(Debug)]
-enum Stream {
-    Plain(TcpStream),
-    Tls(Box<quorate_tls::Stream<TcpStream>>),
-}
-
 /// A connection that has completed its handshake.
 #[derive(Debug)]
-pub struct Connection {
-    stream: Stream,
-    /// The output buffer. Append requests to it.
-    pub out: Vec<u8>,
-    sent: usize,
-    input: Vec<u8>,
-    /// Where the next reply starts in `input`.
-    at: usize,
-    scanner: Scanner,
-    pub(crate) bytes_sent: u64,
-    pub(crate) bytes_received: u64,
+pub(crate) struct Connection(AsyncConnection);
+
+impl Deref for Connection {
+    type Target = AsyncConnection;
+
+    fn deref(&self) -> &AsyncConnection {
+        &self.0
+    }
+}
+
+impl DerefMut for Connection {
+    fn deref_mut(&mut self) -> &mut AsyncConnection {
+        &mut self.0
+    }
 }
 
 /// Counts failed connection attempts.
@@ -75,9 +71,9 @@ impl Connection {
     ///
     /// # Errors
     /// The connection fails or times out, or the server rejects the user (`PermissionDenied`).
-    pub async fn open(target: &Target, address: &str) -> io::Result<Self> {
+    pub(crate) async fn open(target: &Target, address: &str) -> io::Result<Self> {
         let late = || io::Error::new(io::ErrorKind::TimedOut, format!("timed out connecting to {address}"));
-        let opened = timeout(target.timeout, Self::handshake(target, address)).await;
+        let opened = timeout(target.timeout, Self::connect(target, address)).await;
         opened.map_err(|_| late())?
     }
 
@@ -108,56 +104,23 @@ impl Connection {
         None
     }
 
-    async fn handshake(target: &Target, address: &str) -> io::Result<Self> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let stream = match &target.tls {
-            None => Stream::Plain(stream),
-            Some(tls) => {
-                let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-                Stream::Tls(Box::new(tls.connect(host, stream).await?))
-            }
-        };
-        let mut connection = Self {
-            stream,
-            out: Vec::new(),
-            sent: 0,
-            input: Vec::with_capacity(READ_BYTES),
-            at: 0,
-            scanner: Scanner::default(),
-            bytes_sent: 0,
-            bytes_received: 0,
-        };
-        let mut expected = 0;
-        let user = target.user.as_deref().unwrap_or("default");
-        match (&target.password, target.resp3) {
-            (Some(password), true) => request(&mut connection.out, &["HELLO", "3", "AUTH", user, password]),
-            (None, true) => request(&mut connection.out, &["HELLO", "3"]),
-            (Some(password), false) if target.user.is_none() => {
-                request(&mut connection.out, &["AUTH", password]);
-            }
-            (Some(password), false) => request(&mut connection.out, &["AUTH", user, password]),
-            (None, false) => expected -= 1,
-        }
-        expected += 1;
-        if target.db != 0 {
-            request(&mut connection.out, &["SELECT", &target.db.to_string()]);
-            expected += 1;
-        }
-        for _ in 0..expected {
-            connection.receive().await?;
-            let reply = connection.next_reply()?.expect("a reply has been received");
-            if let Some(error) = reply.error() {
-                let error = String::from_utf8_lossy(error).into_owned();
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, error));
-            }
-        }
-        Ok(connection)
+    async fn connect(target: &Target, address: &str) -> io::Result<Self> {
+        let tls = target.tls.as_ref().map(|client| (client, host_of(address)));
+        let mut connection =
+            AsyncConnection::connect(address, tls, Codec::with_limits(LIMITS, usize::MAX)).await?;
+        let [user, password] =
+            [&target.user, &target.password].map(|text| text.as_deref().map(str::as_bytes));
+        let db = (target.db != 0).then_some(target.db.into());
+        connection
+            .handshake(&Handshake { user, password, resp3: target.resp3, db })
+            .await
+            .map_err(io_error)?;
+        Ok(Self(connection))
     }
 
     /// Checks that the server speaks RESP and accepts this user. During the run, error replies would only be counted.
     pub(crate) async fn check(&mut self, reply_timeout: Duration) -> io::Result<()> {
-        request(&mut self.out, &["PING"]);
+        self.codec().queue(&["PING"]);
         let replies = self.exchange(1, reply_timeout).await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => {
                 io::Error::other("the server sent an invalid RESP reply; use its port for Redis clients")
@@ -176,145 +139,27 @@ impl Connection {
         }
     }
 
-    /// Waits for a complete reply, sending buffered requests meanwhile.
-    pub(crate) async fn receive(&mut self) -> io::Result<()> {
-        loop {
-            if self.find()?.is_some() {
-                return Ok(());
-            }
-            self.transfer().await?;
+    /// Returns the next reply, if it has arrived. Push messages are skipped.
+    pub(crate) fn next_reply(&mut self) -> io::Result<Option<Frame<'_>>> {
+        let codec = self.codec();
+        while codec.peek_frame().map_err(io_error)?.is_some_and(Frame::is_push) {
+            codec.next_frame().map_err(io_error)?;
         }
+        codec.next_frame().map_err(io_error)
     }
 
-    /// Sends and receives as much as possible, waiting until one of them makes progress.
-    pub(crate) async fn transfer(&mut self) -> io::Result<()> {
-        if let Stream::Tls(_) = self.stream {
-            return poll_fn(|context| self.poll_tls(context)).await;
-        }
-        self.transfer_plain().await
-    }
-
-    async fn transfer_plain(&mut self) -> io::Result<()> {
-        let Stream::Plain(stream) = &self.stream else { return Ok(()) };
-        loop {
-            let mut moved = false;
-            while self.sent < self.out.len() {
-                match stream.try_write(&self.out[self.sent..]) {
-                    Ok(count) => {
-                        self.sent += count;
-                        self.bytes_sent += count as u64;
-                        moved = true;
-                    }
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                    Err(error) => return Err(error),
-                }
-            }
-            if self.sent == self.out.len() {
-                self.out.clear();
-                self.sent = 0;
-            }
-            compact_and_reserve(&mut self.input, &mut self.at);
-            match stream.try_read_buf(&mut self.input) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(count) => {
-                    self.bytes_received += count as u64;
-                    return Ok(());
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
-            }
-            if moved && self.sent > 0 {
-                return Ok(());
-            }
-            let interest = if self.out.is_empty() {
-                Interest::READABLE
-            } else {
-                Interest::READABLE | Interest::WRITABLE
-            };
-            stream.ready(interest).await?;
-        }
-    }
-
-    /// The TLS counterpart of `transfer_plain`.
-    fn poll_tls(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Stream::Tls(stream) = &mut self.stream else { return Poll::Ready(Ok(())) };
-        let mut stream = Pin::new(stream);
-        let mut moved = false;
-        while self.sent < self.out.len() {
-            let Poll::Ready(written) = stream.as_mut().poll_write(context, &self.out[self.sent..]) else {
-                break;
-            };
-            let count = written?;
-            self.sent += count;
-            self.bytes_sent += count as u64;
-            moved = true;
-        }
-        if let Poll::Ready(flushed) = stream.as_mut().poll_flush(context) {
-            flushed?;
-        }
-        if self.sent == self.out.len() {
-            self.out.clear();
-            self.sent = 0;
-        }
-        compact_and_reserve(&mut self.input, &mut self.at);
-        let before = self.input.len();
-        self.input.resize(before + READ_BYTES, 0);
-        let mut buffer = ReadBuf::new(&mut self.input[before..]);
-        let read = stream.poll_read(context, &mut buffer);
-        let count = buffer.filled().len();
-        self.input.truncate(before + count);
-        match read {
-            Poll::Ready(Ok(())) if count == 0 => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
-            Poll::Ready(result) => {
-                self.bytes_received += count as u64;
-                Poll::Ready(result)
-            }
-            Poll::Pending if moved && self.sent > 0 => Poll::Ready(Ok(())),
-            Poll::Pending => Poll::Pending,
-        }
-    }
-
-    /// Returns the length of the next complete reply. Skips push messages.
-    fn find(&mut self) -> io::Result<Option<usize>> {
-        loop {
-            let rest = &self.input[self.at..];
-            if rest.is_empty() {
-                return Ok(None);
-            }
-            // Scanning a complete reply again finds the same end.
-            let mut scanner = std::mem::take(&mut self.scanner);
-            let found = scanner.scan(rest).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
-            match found {
-                Some(length) if Reply(&rest[..length]).is_push() => self.at += length,
-                Some(length) => return Ok(Some(length)),
-                None => {
-                    self.scanner = scanner;
-                    return Ok(None);
-                }
-            }
-        }
-    }
-
-    /// Takes the next complete reply from the input buffer.
-    pub(crate) fn next_reply(&mut self) -> io::Result<Option<Reply<'_>>> {
-        let Some(length) = self.find()? else { return Ok(None) };
-        let from = self.at;
-        self.at += length;
-        Ok(Some(Reply(&self.input[from..from + length])))
-    }
-
-    /// Sends `out` and waits for `count` replies. Error replies count as replies.
-    ///
-    /// # Errors
-    /// The connection is broken, and the outcome of the requests is unknown.
-    pub async fn exchange(&mut self, count: usize, reply_timeout: Duration) -> io::Result<Replies> {
+    /// Sends the queued requests and waits for `count` replies, which may be error replies. After an `Err`, the
+    /// connection is unusable and the outcome of the requests is unknown.
+    pub(crate) async fn exchange(&mut self, count: usize, reply_timeout: Duration) -> io::Result<Replies> {
         let mut replies = Replies::default();
         let all = async {
-            for _ in 0..count {
-                self.receive().await?;
-                let reply = self.next_reply()?.expect("a reply has been received");
-                replies.bytes.extend_from_slice(reply.0);
-                replies.ends.push(replies.bytes.len());
+            while replies.ends.len() < count {
+                if let Some(reply) = self.next_reply()? {
+                    replies.bytes.extend_from_slice(reply.0);
+                    replies.ends.push(replies.bytes.len());
+                } else {
+                    self.transfer().await?;
+                }
             }
             io::Result::Ok(())
         };
@@ -323,19 +168,13 @@ impl Connection {
     }
 }
 
-/// Discards consumed input, and reserves space for a read.
-fn compact_and_reserve(input: &mut Vec<u8>, at: &mut usize) {
-    if *at > 0 {
-        input.drain(..*at);
-        *at = 0;
-    }
-    // Grow the buffer geometrically for long replies.
-    input.reserve(READ_BYTES.max(input.len() / 2));
+fn io_error(error: Error) -> io::Error {
+    if matches!(error, Error::Protocol(_)) { io::ErrorKind::InvalidData.into() } else { error.into() }
 }
 
 /// The replies to one batch of requests, in order.
 #[derive(Debug, Default)]
-pub struct Replies {
+pub(crate) struct Replies {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
@@ -345,13 +184,13 @@ impl Replies {
     ///
     /// # Panics
     /// The index is out of range.
-    pub fn get(&self, number: usize) -> Reply<'_> {
+    pub(crate) fn get(&self, number: usize) -> Frame<'_> {
         let from = if number == 0 { 0 } else { self.ends[number - 1] };
-        Reply(&self.bytes[from..self.ends[number]])
+        Frame(&self.bytes[from..self.ends[number]])
     }
 
     /// Iterates over the replies.
-    pub fn iter(&self) -> impl Iterator<Item = Reply<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Frame<'_>> {
         (0..self.ends.len()).map(|number| self.get(number))
     }
 }

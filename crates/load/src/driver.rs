@@ -83,8 +83,8 @@ impl Driver {
             first = false;
             let ended = self.drive(&mut connection).await;
             let mut tally = self.shared.tally.borrow_mut();
-            tally.bytes_sent += connection.bytes_sent;
-            tally.bytes_received += connection.bytes_received;
+            tally.bytes_sent += connection.bytes_sent();
+            tally.bytes_received += connection.bytes_received();
             if ended.is_ok() {
                 return;
             }
@@ -139,7 +139,7 @@ impl Driver {
             let kind = shared.mix.pick(&mut self.chance);
             let key = shared.material.keys.pick(&mut self.chance, self.turn);
             self.turn += 1;
-            shared.mix.write(kind, &mut connection.out, key, &shared.material, &mut self.chance);
+            shared.mix.write(kind, connection.codec().output(), key, &shared.material, &mut self.chance);
             let missing = shared.mix.replies();
             self.in_flight.push_back(InFlight { kind, missing, failed: false, from: due.from, sent_at: now });
         }

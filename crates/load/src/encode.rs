@@ -1,29 +1,23 @@
-//! Encodes requests into a reusable buffer.
+//! Encodes the pieces of request templates.
 
-/// Appends one request.
-pub fn request<A: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[A]) {
-    header(out, b'*', args.len());
-    for arg in args {
-        bulk(out, arg.as_ref());
-    }
-}
+use bytes::{BufMut, BytesMut};
 
 /// Appends one argument.
-pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn bulk(out: &mut BytesMut, bytes: &[u8]) {
     header(out, b'$', bytes.len());
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }
 
 /// Appends an array or bulk string header.
-pub(crate) fn header(out: &mut Vec<u8>, kind: u8, count: usize) {
-    out.push(kind);
+pub(crate) fn header(out: &mut BytesMut, kind: u8, count: usize) {
+    out.put_u8(kind);
     decimal(out, count as u64, 1);
     out.extend_from_slice(b"\r\n");
 }
 
 /// Appends a number in decimal digits, with leading zeros up to a width.
-pub(crate) fn decimal(out: &mut Vec<u8>, mut value: u64, width: usize) {
+pub(crate) fn decimal(out: &mut BytesMut, mut value: u64, width: usize) {
     let mut digits = [b'0'; 20];
     let mut from = digits.len();
     while value > 0 || digits.len() - from < width.min(digits.len()) {
@@ -40,14 +34,15 @@ mod tests {
 
     #[test]
     fn requests_look_as_a_server_expects_them() {
-        let mut out = Vec::new();
-        request(&mut out, &[&b"SET"[..], b"k", b""]);
-        assert_eq!(out, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$0\r\n\r\n");
+        let mut out = BytesMut::new();
+        header(&mut out, b'*', 3);
+        [&b"SET"[..], b"k", b""].iter().for_each(|arg| bulk(&mut out, arg));
+        assert_eq!(&out[..], b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$0\r\n\r\n");
         out.clear();
         for (value, width) in [(0, 1), (7, 3), (1234, 2), (u64::MAX, 1)] {
             decimal(&mut out, value, width);
-            out.push(b' ');
+            out.put_u8(b' ');
         }
-        assert_eq!(out, b"0 007 1234 18446744073709551615 ");
+        assert_eq!(&out[..], b"0 007 1234 18446744073709551615 ");
     }
 }

@@ -21,16 +21,13 @@ mod mix;
 mod nodeapi;
 mod pace;
 mod plan;
-mod reply;
 mod report;
 mod run;
 mod tally;
 mod worker;
 
-pub use self::connection::{Connection, Replies, Target};
-pub use self::encode::request;
+pub use self::connection::Target;
 pub use self::keys::{Pattern, Sizes};
 pub use self::plan::{Options, Plan};
-pub use self::reply::Reply;
 pub use self::report::Report;
 pub use self::run::{Error, run};

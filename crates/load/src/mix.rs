@@ -2,6 +2,8 @@
 //!
 //! A template is encoded once. Each request fills in only the key number and the value.
 
+use bytes::BytesMut;
+
 use crate::encode::{bulk, decimal, header};
 use crate::keys::{Chance, KEY_DIGITS, Keys, Sizes};
 
@@ -62,7 +64,7 @@ const KEY_TYPES: &[KeyType] = &[
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     /// Literal bytes.
-    Text(Vec<u8>),
+    Text(BytesMut),
     Key,
     Data,
 }
@@ -107,7 +109,7 @@ impl Template {
             return Err(format!("too many arguments in a command: the limit is {ARGS_MAX}"));
         }
         let mut parts = Vec::new();
-        let mut text = Vec::new();
+        let mut text = BytesMut::new();
         header(&mut text, b'*', args.len());
         for arg in args {
             let part = match arg {
@@ -138,7 +140,7 @@ impl Template {
     }
 
     /// Appends the command for key number `key`.
-    pub(crate) fn write(&self, out: &mut Vec<u8>, key: u64, dataset: &Dataset, chance: &mut Chance) {
+    pub(crate) fn write(&self, out: &mut BytesMut, key: u64, dataset: &Dataset, chance: &mut Chance) {
         for part in &self.parts {
             match part {
                 Part::Text(text) => out.extend_from_slice(text),
@@ -210,7 +212,7 @@ impl Mix {
     pub(crate) fn write(
         &self,
         kind: usize,
-        out: &mut Vec<u8>,
+        out: &mut BytesMut,
         key: u64,
         dataset: &Dataset,
         chance: &mut Chance,
@@ -259,9 +261,9 @@ mod tests {
     #[test]
     fn templates_are_filled_in() {
         let mix = Mix::parse(Some("set"), &["2=HSET __key__ f=1 __data__".into()], false).expect("a mix");
-        let (mut out, mut chance) = (Vec::new(), Chance::new(1, 1));
+        let (mut out, mut chance) = (BytesMut::new(), Chance::new(1, 1));
         mix.templates[0].write(&mut out, 7, &dataset(), &mut chance);
-        let text = String::from_utf8(out).expect("text");
+        let text = String::from_utf8(out.into()).expect("text");
         assert!(text.starts_with("*3\r\n$3\r\nSET\r\n$14\r\nk:000000000007\r\n$3\r\n"), "{text}");
         assert_eq!(text.len(), "*3\r\n$3\r\nSET\r\n$14\r\nk:000000000007\r\n$3\r\nabc\r\n".len());
         let picked = (0..3000).filter(|_| mix.pick(&mut chance) == 1).count();
@@ -274,9 +276,9 @@ mod tests {
         assert_eq!(mix.replies(), 1);
         mix.follow_with("WAIT 1 0").expect("a command");
         assert_eq!(mix.replies(), 2);
-        let (mut out, mut chance) = (Vec::new(), Chance::new(1, 1));
+        let (mut out, mut chance) = (BytesMut::new(), Chance::new(1, 1));
         mix.write(1, &mut out, 7, &dataset(), &mut chance);
-        let text = String::from_utf8(out).expect("text");
+        let text = String::from_utf8(out.into()).expect("text");
         assert_eq!(
             text,
             "*2\r\n$3\r\nDEL\r\n$14\r\nk:000000000007\r\n*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
@@ -305,9 +307,9 @@ mod tests {
             let mix = Mix::parse(None, &lines, typed_names).expect("a mix");
             let mut chance = Chance::new(1, 1);
             let name = |template: &Template| {
-                let mut out = Vec::new();
+                let mut out = BytesMut::new();
                 template.write(&mut out, 7, &dataset(), &mut chance);
-                let text = String::from_utf8(out).expect("text");
+                let text = String::from_utf8(out.into()).expect("text");
                 text.split("\r\n").find(|part| part.starts_with("k:")).unwrap_or_default().to_owned()
             };
             mix.templates.iter().map(name).collect::<Vec<_>>()

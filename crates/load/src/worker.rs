@@ -129,7 +129,7 @@ pub(crate) async fn prefill(plan: &Plan, mix: &Mix, connection: &mut Connection)
         let end = (key + PREFILL_BATCH).min(plan.dataset.keys.count);
         for key in key..end {
             for template in &templates {
-                template.write(&mut connection.out, key, &plan.dataset, &mut chance);
+                template.write(connection.codec().output(), key, &plan.dataset, &mut chance);
             }
         }
         let count = (end - key) as usize * templates.len();

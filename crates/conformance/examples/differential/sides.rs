@@ -2,15 +2,14 @@
 //!
 //! Replies are kept as raw bytes, because decoded values do not distinguish the two nulls of RESP2.
 
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::TcpStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use quorate_client::Options;
 use quorate_conformance::golden::{Local, Target as _, quote};
 use quorate_conformance::random::{Reference, Request};
-use quorate_resp::{Protocol, Value, encode_request};
+use quorate_resp::{Protocol, Value};
 
 /// A reply, raw and decoded.
 pub(crate) struct Answer {
@@ -158,19 +157,12 @@ impl Side for Remote {
     }
 }
 
-pub(crate) struct Connection {
-    stream: TcpStream,
-    buffer: Vec<u8>,
-    /// Where the next reply begins in the buffer.
-    at: usize,
-}
+pub(crate) struct Connection(quorate_client::Connection);
 
 impl Connection {
     pub(crate) fn open(address: &str) -> Connection {
-        let stream = TcpStream::connect(address).unwrap_or_else(|error| panic!("{address}: {error}"));
-        stream.set_nodelay(true).expect("a socket takes the option");
-        stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket takes the option");
-        Connection { stream, buffer: Vec::new(), at: 0 }
+        let opened = quorate_client::Connection::connect(address, Options::new(Duration::from_secs(60)));
+        Connection(opened.unwrap_or_else(|error| panic!("{address}: {error}")))
     }
 
     pub(crate) fn call(&mut self, words: &[&str]) -> Answer {
@@ -184,52 +176,16 @@ impl Connection {
     }
 
     fn send(&mut self, requests: &[&Request]) {
-        let mut out = BytesMut::new();
-        for request in requests {
-            encode_request(request.as_slice(), &mut out);
-        }
-        self.stream.write_all(&out).expect("an open connection");
+        requests.iter().for_each(|request| self.0.queue(request));
+        self.0.flush().expect("an open connection");
     }
 
     fn receive(&mut self) -> Answer {
         loop {
-            if let Some(len) = reply_len(&self.buffer[self.at..]) {
-                let answer = Answer::new(&self.buffer[self.at..self.at + len]);
-                self.at += len;
-                return answer;
+            if let Some(frame) = self.0.codec().next_frame().expect("a well-formed reply") {
+                return Answer::new(frame.0);
             }
-            self.buffer.drain(..self.at);
-            self.at = 0;
-            let mut chunk = [0; 65536];
-            let len = match self.stream.read(&mut chunk) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                len => len.expect("an answer within a minute"),
-            };
-            assert!(len > 0, "the server closed the connection");
-            self.buffer.extend_from_slice(&chunk[..len]);
+            self.0.fill().expect("a reply within a minute");
         }
     }
-}
-
-/// Returns the length of the first reply, or `None` while it is incomplete.
-fn reply_len(bytes: &[u8]) -> Option<usize> {
-    let line = memchr::memchr(b'\n', bytes)?;
-    let mut len = line + 1;
-    let number = || -> i64 {
-        let digits = std::str::from_utf8(&bytes[1..line - 1]).ok();
-        digits.and_then(|digits| digits.parse().ok()).expect("a length")
-    };
-    let items = match bytes[0] {
-        b'$' | b'=' if number() >= 0 => {
-            len += usize::try_from(number()).expect("not negative") + 2;
-            return (bytes.len() >= len).then_some(len);
-        }
-        b'*' | b'~' | b'>' => number().max(0),
-        b'%' => 2 * number(),
-        _ => 0,
-    };
-    for _ in 0..items {
-        len += reply_len(&bytes[len..])?;
-    }
-    Some(len)
 }

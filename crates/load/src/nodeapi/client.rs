@@ -5,12 +5,13 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::BytesMut;
+use quorate_resp::encode_request;
 use tokio::time::Instant;
 
 use super::ledger::Ledger;
 use super::profile::Profile;
 use crate::connection::{Connection, Replies, Target};
-use crate::encode::request;
 use crate::keys::Chance;
 use crate::pace::Run;
 use crate::tally::{Tally, micros};
@@ -58,7 +59,7 @@ impl State {
 /// Pipelined requests.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    bytes: Vec<u8>,
+    bytes: BytesMut,
     count: usize,
     writes: bool,
 }
@@ -76,14 +77,14 @@ impl Batch {
 
     /// Appends a request of strings, and returns its index.
     pub(super) fn add(&mut self, args: &[&str]) -> usize {
-        request(&mut self.bytes, args);
+        encode_request(args, &mut self.bytes);
         self.count += 1;
         self.count - 1
     }
 
     /// Appends a request, and returns its index.
     pub(super) fn add_bytes(&mut self, args: &[&[u8]]) -> usize {
-        request(&mut self.bytes, args);
+        encode_request(args, &mut self.bytes);
         self.count += 1;
         self.count - 1
     }
@@ -118,7 +119,7 @@ impl Client {
     pub(super) async fn call(&mut self, batch: Batch) -> io::Result<Replies> {
         let begun = Instant::now();
         let (count, kind) = (batch.count, usize::from(batch.writes));
-        self.connection.out.extend_from_slice(&batch.bytes);
+        self.connection.codec().output().extend_from_slice(&batch.bytes);
         let answer = self.connection.exchange(count, self.site.target.timeout).await;
         let now = Instant::now();
         let counted = self.site.run.is_measuring(now);

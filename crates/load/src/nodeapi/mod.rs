@@ -23,7 +23,6 @@ use std::sync::Arc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connection::{Attempts, Connection, Target};
-use crate::encode::request;
 use crate::keys::{Chance, filler};
 use crate::pace::{Budget, Schedule};
 use crate::tally::{Names, micros};
@@ -56,7 +55,7 @@ pub(crate) async fn prepare(target: &Target, prefix: &str, connection: &mut Conn
     let config = String::from_utf8(filler(2000, 1)).expect("the filler is text");
     let mut count = 0;
     let mut send = |args: &[&str]| {
-        request(&mut connection.out, args);
+        connection.codec().queue(args);
         count += 1;
     };
     for tenant in 0..TENANTS {
@@ -101,8 +100,8 @@ pub(crate) async fn run(
         let lost = client.work(&mut schedule, &budget).await.is_err();
         chance = client.chance;
         let mut tally = site.tally.borrow_mut();
-        tally.bytes_sent += client.connection.bytes_sent;
-        tally.bytes_received += client.connection.bytes_received;
+        tally.bytes_sent += client.connection.bytes_sent();
+        tally.bytes_received += client.connection.bytes_received();
         if !lost {
             return;
         }

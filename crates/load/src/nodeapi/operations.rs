@@ -318,8 +318,8 @@ impl Client {
         let result = work(self).await;
         let fresh = std::mem::replace(&mut self.connection, kept);
         let mut tally = site.tally.borrow_mut();
-        tally.bytes_sent += fresh.bytes_sent;
-        tally.bytes_received += fresh.bytes_received;
+        tally.bytes_sent += fresh.bytes_sent();
+        tally.bytes_received += fresh.bytes_received();
         result
     }
 }

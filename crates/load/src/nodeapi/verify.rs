@@ -16,7 +16,6 @@ use super::ledger::{Event, Ledger, Outcome, Sum, VIOLATIONS_MAX};
 use super::operations::{KeyNames, TENANTS};
 use super::transfers::event_prefix;
 use crate::connection::{Connection, Replies, Target};
-use crate::encode::request;
 
 /// Ledger items that are queried per batch.
 const CHUNK: usize = 200;
@@ -173,7 +172,7 @@ impl RetryingReader<'_> {
     async fn read(&mut self, requests: &[Vec<String>]) -> io::Result<Replies> {
         loop {
             for args in requests {
-                request(&mut self.connection.out, args);
+                self.connection.codec().queue(args);
             }
             let replies = self.connection.exchange(requests.len(), self.target.timeout).await?;
             let error = replies.iter().find_map(|reply| reply.error()).map(<[u8]>::to_vec);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use bytes::BytesMut;
 use quorate::session::{Admission, ClientOrigin, InMemoryBackend, NodeFacts, Session};
+use quorate_client::{AsyncConnection, Codec};
 use quorate_commands::Settings;
 use quorate_conformance::golden::render;
-use quorate_resp::{Request, Value, encode_request};
+use quorate_resp::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -47,34 +47,22 @@ async fn serve(roles: Roles, asks_password: bool) -> TestServer {
     TestServer { backend, address, failovers, _stop: stop.drop_guard() }
 }
 
-struct TestClient {
-    stream: TcpStream,
-    buffer: BytesMut,
-}
+struct TestClient(AsyncConnection);
 
 impl TestServer {
     async fn connect(&self) -> TestClient {
-        let stream = TcpStream::connect(self.address).await.expect("it listens");
-        TestClient { stream, buffer: BytesMut::new() }
+        TestClient(AsyncConnection::connect(self.address, None, Codec::default()).await.expect("it listens"))
     }
 }
 
 impl TestClient {
     async fn request(&mut self, line: &str) -> String {
-        let mut request = BytesMut::new();
-        encode_request(line.split(' ').collect::<Vec<_>>(), &mut request);
-        self.stream.write_all(&request).await.expect("it reads");
+        self.0.codec().queue(&line.split(' ').collect::<Vec<_>>());
         self.next().await
     }
 
     async fn next(&mut self) -> String {
-        loop {
-            if let Some(value) = Value::decode(&mut self.buffer).expect("well-formed replies") {
-                return render(&value, false);
-            }
-            let read = self.stream.read_buf(&mut self.buffer).await.expect("it writes");
-            assert!(read > 0, "the façade closed the connection");
-        }
+        render(&self.0.receive().await.expect("a reply"), false)
     }
 
     async fn check(&mut self, cases: &[(&str, &str)]) {
@@ -246,7 +234,7 @@ async fn where_the_default_user_is_off_everybody_has_to_log_in() {
 async fn an_http_request_closes_the_connection_before_its_body_runs() {
     let served = serve(Roles::Leader, false).await;
     for method in ["POST", "PUT"] {
-        let mut browser = served.connect().await.stream;
+        let mut browser = TcpStream::connect(served.address).await.expect("it listens");
         let request = format!("{method} / HTTP/1.1\r\nhost: a\r\n\r\nSENTINEL FAILOVER mymaster\r\nQUIT\r\n");
         browser.write_all(request.as_bytes()).await.expect("it reads");
         let mut replies = String::new();

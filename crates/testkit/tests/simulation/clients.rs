@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
 use parking_lot::Mutex;
 use quorate_chaos::{
     Generator, RecordingClient, RequestError, SharedState, Transport, Workload, execute, message_payload,
     read_all,
 };
+use quorate_client::{AsyncConnection, Codec, checked};
 use quorate_history::{Action, Outcome, Reply};
-use quorate_resp::{Value, encode_request};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use quorate_resp::Value;
+use tokio::io::{Join, join};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::history::SharedRecord;
 use crate::port::CLIENT_PORT;
-use crate::sim::sockets::Stream;
+use crate::sim::sockets::{Reader, Stream, Writer};
 use crate::world::{Seeds, between};
 
 /// The number of the clients' host.
@@ -185,7 +185,7 @@ async fn listen(load: Arc<Clients>) {
     while !load.final_reads_done.load(Ordering::Relaxed) {
         client.perform(Action::Subscribe { channel: channel.clone() }).await;
         let Some((_, mut open)) = client.open.pop_first() else { continue };
-        while let Ok(Ok(value)) = timeout(SUBSCRIBER_TIMEOUT, open.line.value()).await {
+        while let Ok(Ok(value)) = timeout(SUBSCRIBER_TIMEOUT, open.line.0.receive()).await {
             if let Some(text) = message_payload(&value) {
                 let action = Action::Receive { channel: channel.clone() };
                 let mut record = load.record.lock();
@@ -199,14 +199,12 @@ async fn listen(load: Arc<Clients>) {
 
 pub(crate) async fn connect(node: u32) -> io::Result<SimConnection> {
     let connected = timeout(CONNECT_TIMEOUT, Stream::connect(node, CLIENT_PORT)).await;
-    Ok(SimConnection { stream: connected.map_err(|_| io::ErrorKind::TimedOut)??, received: BytesMut::new() })
+    let Stream { reader, writer, .. } = connected.map_err(|_| io::ErrorKind::TimedOut)??;
+    Ok(SimConnection(AsyncConnection::new(join(reader, writer), Codec::default())))
 }
 
 /// A RESP connection on the simulated network.
-pub(crate) struct SimConnection {
-    stream: Stream,
-    received: BytesMut,
-}
+pub(crate) struct SimConnection(AsyncConnection<Join<Reader, Writer>>);
 
 impl SimConnection {
     /// Switches to lease reads. Returns false if the node did not confirm in time.
@@ -217,35 +215,16 @@ impl SimConnection {
         };
         timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok())
     }
-
-    async fn value(&mut self) -> io::Result<Value> {
-        loop {
-            let broken = |_| io::Error::from(io::ErrorKind::InvalidData);
-            if let Some(value) = Value::decode(&mut self.received).map_err(broken)? {
-                return Ok(value);
-            }
-            if self.stream.reader.read_buf(&mut self.received).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-    }
 }
 
 impl Transport for SimConnection {
     async fn send(&mut self, requests: &[&[&str]]) -> io::Result<()> {
-        let mut out = BytesMut::new();
-        for words in requests {
-            encode_request(words.iter().map(|word| word.as_bytes()), &mut out);
-        }
-        self.stream.writer.write_all(&out).await
+        requests.iter().for_each(|args| self.0.codec().queue(args));
+        self.0.flush().await
     }
 
     async fn reply(&mut self) -> Result<Value, RequestError> {
-        let value = self.value().await?;
-        match value.as_error() {
-            Some(text) => Err(RequestError::Rejected(String::from_utf8_lossy(text).into_owned())),
-            None => Ok(value),
-        }
+        Ok(checked(self.0.receive().await?)?)
     }
 }
 
