@@ -23,7 +23,9 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::reload::Handle;
 
+use crate::exit::Failure;
 use crate::settings::{ServeSettings, effective_log_filter};
+use crate::usage;
 
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// Backoff after `WouldBlock`, which occurs if another process has made standard error non-blocking.
@@ -32,10 +34,10 @@ const WRITE_BACKOFF: Duration = Duration::from_millis(20);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Installs the subscriber of the process. Called once, before the first line.
-pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), String> {
+pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), Failure> {
     let log_level = effective_log_filter(&settings.log_level);
-    let filter = EnvFilter::builder().parse(&log_level).map_err(|e| format!("log-level: {e}"))?;
-    let writer = LogWriter::spawn(io::stderr()).map_err(|e| format!("logging: {e}"))?;
+    let filter = EnvFilter::builder().parse(&log_level).map_err(|e| usage(format!("log-level: {e}")))?;
+    let writer = LogWriter::spawn(io::stderr()).map_err(|e| usage(format!("logging: {e}")))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer.clone());
     let (installed, level) = match settings.log_format {
         LogFormat::Text => {
@@ -49,7 +51,7 @@ pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), Stri
             (lines.try_init(), level)
         }
     };
-    installed.map_err(|e| format!("logging: {e}"))?;
+    installed.map_err(|e| usage(format!("logging: {e}")))?;
     log_panics();
     Ok((writer, level))
 }

@@ -33,7 +33,7 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
         return options.check().map_err(usage);
     }
     options.check_cluster().and_then(|()| options.check()).map_err(usage)?;
-    let (log_writer, level) = logging::start(&loaded.settings).map_err(usage)?;
+    let (log_writer, level) = logging::start(&loaded.settings)?;
     for name in &loaded.unknown_env {
         tracing::warn!(name, "ignoring an environment variable that is not a known setting");
     }

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use quorate_server::{Binds, HostPort};
 use quorate_settings::{Bounds, Choice, Number, Setting};
 
+use super::error::{ValueError, invalid};
+
 /// A kind of value: its placeholder in help, its parser and its formatter.
 pub(crate) trait Kind {
     type Value;
@@ -18,9 +20,9 @@ pub(crate) trait Kind {
     fn allowed(&self) -> Option<Bounds> {
         None
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Self::Value, String>;
+    fn parse_trimmed(&self, text: &str) -> Result<Self::Value, ValueError>;
     /// Parses a value as it was given, without the whitespace around it, such as the CR of an environment file.
-    fn parse(&self, text: &str) -> Result<Self::Value, String> {
+    fn parse(&self, text: &str) -> Result<Self::Value, ValueError> {
         // A data directory whose name does end with a space must not be replaced by an empty one.
         let is_exact_path = text.trim() != text && Path::new(text).exists();
         self.parse_trimmed(if is_exact_path { text } else { text.trim() })
@@ -37,8 +39,8 @@ impl Kind for Number {
     fn allowed(&self) -> Option<Bounds> {
         Some(self.allowed)
     }
-    fn parse_trimmed(&self, text: &str) -> Result<u64, String> {
-        self.allowed.unit.parse(text).map_err(|error| error.to_string())
+    fn parse_trimmed(&self, text: &str) -> Result<u64, ValueError> {
+        Ok(self.allowed.unit.parse(text)?)
     }
     fn show(&self, value: &u64) -> Option<String> {
         Some(self.allowed.unit.format(*value))
@@ -50,9 +52,9 @@ impl<C: Choice> Kind for Setting<C> {
     fn placeholder(&self) -> &'static str {
         C::NAMES
     }
-    fn parse_trimmed(&self, text: &str) -> Result<C, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<C, ValueError> {
         C::named(text)
-            .ok_or_else(|| format!("invalid value {text:?}: expected one of {}", C::NAMES.replace('|', ", ")))
+            .ok_or_else(|| invalid("value", text, &format!("one of {}", C::NAMES.replace('|', ", "))))
     }
     fn show(&self, value: &C) -> Option<String> {
         Some(value.name().to_owned())
@@ -67,8 +69,8 @@ impl Kind for Bind {
     fn placeholder(&self) -> &'static str {
         "HOST:PORT ..."
     }
-    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
-        Binds::parse(text).map_err(|e| e.to_string())?;
+    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
+        Binds::parse(text)?;
         Ok(text.to_owned())
     }
     fn show(&self, value: &String) -> Option<String> {
@@ -84,7 +86,7 @@ impl Kind for Port {
     fn placeholder(&self) -> &'static str {
         "PORT|HOST:PORT"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
         let text = text.trim();
         if text.contains(':') {
             return Bind.parse(text);
@@ -93,7 +95,7 @@ impl Kind for Port {
             Ok(0) => Ok(String::new()),
             Ok(port) => Ok(port.to_string()),
             Err(_) if text.is_empty() => Ok(String::new()),
-            Err(_) => Err(format!("invalid address {text:?}: expected a port or HOST:PORT")),
+            Err(_) => Err(invalid("address", text, "a port or HOST:PORT")),
         }
     }
     fn show(&self, value: &String) -> Option<String> {
@@ -109,11 +111,11 @@ impl Kind for Announced {
     fn placeholder(&self) -> &'static str {
         "HOST:PORT"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
         if text.is_empty() {
             return Ok(None);
         }
-        HostPort::parse(text).map_err(|e| e.to_string())?;
+        HostPort::parse(text)?;
         Ok(Some(text.to_owned()))
     }
     fn show(&self, value: &Option<String>) -> Option<String> {
@@ -129,13 +131,13 @@ impl Kind for Host {
     fn placeholder(&self) -> &'static str {
         "HOST"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
         if text.is_empty() {
             return Ok(None);
         }
         if text.parse::<IpAddr>().is_err() {
             HostPort::parse(&format!("{text}:0"))
-                .map_err(|_| format!("invalid host {text:?}: expected a host name or an IP address"))?;
+                .map_err(|_| invalid("host", text, "a host name or an IP address"))?;
         }
         Ok(Some(text.to_owned()))
     }
@@ -152,13 +154,11 @@ impl Kind for Address {
     fn placeholder(&self) -> &'static str {
         "IP"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<IpAddr>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<IpAddr>, ValueError> {
         if text.is_empty() {
             return Ok(None);
         }
-        text.parse()
-            .map(Some)
-            .map_err(|_| format!("invalid IP address {text:?}: expected a value such as 10.0.0.5 or fd00::5"))
+        text.parse().map(Some).map_err(|_| invalid("IP address", text, "a value such as 10.0.0.5 or fd00::5"))
     }
     fn show(&self, value: &Option<IpAddr>) -> Option<String> {
         value.map(|v| v.to_string())
@@ -173,8 +173,8 @@ impl Kind for Directory {
     fn placeholder(&self) -> &'static str {
         "DIR"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<PathBuf, String> {
-        if text.is_empty() { Err("the path is empty; expected a directory".into()) } else { Ok(text.into()) }
+    fn parse_trimmed(&self, text: &str) -> Result<PathBuf, ValueError> {
+        if text.is_empty() { Err(ValueError::EmptyPath) } else { Ok(text.into()) }
     }
     fn show(&self, value: &PathBuf) -> Option<String> {
         Some(value.display().to_string())
@@ -189,7 +189,7 @@ impl Kind for File {
     fn placeholder(&self) -> &'static str {
         "FILE"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<PathBuf>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<PathBuf>, ValueError> {
         Ok(Some(text).filter(|t| !t.is_empty()).map(PathBuf::from))
     }
     fn show(&self, value: &Option<PathBuf>) -> Option<String> {
@@ -205,11 +205,9 @@ impl Kind for FileMode {
     fn placeholder(&self) -> &'static str {
         "OCTAL"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<u32, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<u32, ValueError> {
         let mode = u32::from_str_radix(text.trim(), 8).ok().filter(|mode| *mode <= 0o777);
-        mode.ok_or_else(|| {
-            format!("invalid permissions {text:?}: expected octal digits from 0 to 777, such as 770")
-        })
+        mode.ok_or_else(|| invalid("permissions", text, "octal digits from 0 to 777, such as 770"))
     }
     fn show(&self, value: &u32) -> Option<String> {
         Some(format!("{value:o}"))
@@ -224,7 +222,7 @@ impl Kind for NodeNumber {
     fn placeholder(&self) -> &'static str {
         "N"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<u32>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<u32>, ValueError> {
         if text.is_empty() { Ok(None) } else { node_number(text).map(Some) }
     }
     fn show(&self, value: &Option<u32>) -> Option<String> {
@@ -232,10 +230,10 @@ impl Kind for NodeNumber {
     }
 }
 
-fn node_number(text: &str) -> Result<u32, String> {
+fn node_number(text: &str) -> Result<u32, ValueError> {
     match text.trim().parse() {
         Ok(number) if number > 0 => Ok(number),
-        _ => Err(format!("invalid node number {text:?}: expected a positive integer")),
+        _ => Err(invalid("node number", text, "a positive integer")),
     }
 }
 
@@ -247,16 +245,16 @@ impl Kind for Peers {
     fn placeholder(&self) -> &'static str {
         "N=HOST:PORT,..."
     }
-    fn parse_trimmed(&self, text: &str) -> Result<BTreeMap<u32, String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<BTreeMap<u32, String>, ValueError> {
         let mut peers = BTreeMap::new();
         for part in parts(text) {
             let (number, address) =
-                part.split_once('=').ok_or_else(|| format!("invalid peer {part:?}: expected N=HOST:PORT"))?;
+                part.split_once('=').ok_or_else(|| invalid("peer", part, "N=HOST:PORT"))?;
             let number = node_number(number)?;
             let address = address.trim();
-            HostPort::parse(address).map_err(|e| e.to_string())?;
+            HostPort::parse(address)?;
             if peers.insert(number, address.to_owned()).is_some() {
-                return Err(format!("node {number} is listed twice"));
+                return Err(ValueError::DuplicatePeer(number));
             }
         }
         Ok(peers)
@@ -276,9 +274,9 @@ impl Kind for Addresses {
     fn placeholder(&self) -> &'static str {
         "HOST:PORT,..."
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, ValueError> {
         parts(text)
-            .map(|part| HostPort::parse(part).map(|_| part.to_owned()).map_err(|e| e.to_string()))
+            .map(|part| HostPort::parse(part).map(|_| part.to_owned()).map_err(ValueError::from))
             .collect()
     }
     fn show(&self, value: &Vec<String>) -> Option<String> {
@@ -294,7 +292,7 @@ impl Kind for Names {
     fn placeholder(&self) -> &'static str {
         "NAME,..."
     }
-    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, ValueError> {
         Ok(parts(text).map(str::to_owned).collect())
     }
     fn show(&self, value: &Vec<String>) -> Option<String> {
@@ -314,7 +312,7 @@ impl Kind for TlsVersions {
     fn placeholder(&self) -> &'static str {
         "VERSIONS"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
         // The server validates the names.
         Ok(text.trim().to_owned())
     }
@@ -331,7 +329,7 @@ impl Kind for Filter {
     fn placeholder(&self) -> &'static str {
         "LEVEL"
     }
-    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
         super::log_filter::parse(text)
     }
     fn show(&self, value: &String) -> Option<String> {

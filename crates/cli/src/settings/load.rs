@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use super::error::{Cause, LoadError};
 use super::{Field, SETTINGS, ServeArgs, ServeSettings, redis};
 
 /// The settings and where each comes from.
@@ -22,14 +23,8 @@ const OTHER_ENV: [&str; 5] =
 /// Bounds the memory that a wrong path, such as a device, can consume.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-const REDIS_CONF: &str = "this looks like a Redis configuration file; expected TOML with the node settings \
-     that `quorate serve --help` lists. Set cluster settings such as maxmemory with CONFIG SET on any running node";
-
 /// Applies the file, the environment and the flags to the defaults.
-///
-/// # Errors
-/// The error names the setting, its source, and what is wrong with it.
-pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<Loaded, String> {
+pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<Loaded, LoadError> {
     let mut loaded = Loaded {
         settings: ServeSettings::default(),
         origins: BTreeMap::new(),
@@ -60,40 +55,31 @@ fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
 }
 
 impl Loaded {
-    fn apply(&mut self, setting: &'static Field, text: &str, origin: &str) -> Result<(), String> {
-        (setting.set)(&mut self.settings, text).map_err(|why| format!("{origin}: {why}"))?;
+    fn apply(&mut self, setting: &'static Field, text: &str, origin: &str) -> Result<(), LoadError> {
+        (setting.set)(&mut self.settings, text).map_err(|error| Cause::Value(error).at(origin))?;
         self.origins.insert(setting.name, origin.to_owned());
         Ok(())
     }
 
-    fn apply_file(&mut self, path: &Path) -> Result<(), String> {
-        let at = path.display();
-        let bytes = quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|e| format!("{at}: {e}"))?;
-        let file = String::from_utf8(bytes).map_err(|_| format!("{at}: the file is not valid UTF-8"))?;
-        self.apply_text(&at.to_string(), &file)
+    fn apply_file(&mut self, path: &Path) -> Result<(), LoadError> {
+        let at = path.display().to_string();
+        let bytes =
+            quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| Cause::Read(error).at(&at))?;
+        let file = String::from_utf8(bytes).map_err(|_| Cause::NotUtf8.at(&at))?;
+        self.apply_text(&at, &file)
     }
 
-    fn apply_text(&mut self, at: &str, file: &str) -> Result<(), String> {
-        let table: toml::Table = file.parse().map_err(|e| {
-            if redis::is_redis_conf(file) {
-                format!("{at}: {REDIS_CONF}")
-            } else {
-                format!("{at}: {}", syntax_error(file, &e))
-            }
-        })?;
+    fn apply_text(&mut self, at: &str, file: &str) -> Result<(), LoadError> {
+        let table: toml::Table = file.parse().map_err(|error| syntax_error(file, &error).at(at))?;
         for (name, value) in table {
             let origin = match line_of(file, &name) {
                 Some(line) => format!("{at}, line {line}: {name}"),
                 None => format!("{at}: {name}"),
             };
-            let setting = SETTINGS.iter().find(|s| s.name == name).ok_or_else(|| unknown(&origin, &name))?;
-            let text = octal_digits(file, &name).or_else(|| toml_text(&value)).ok_or_else(|| {
-                format!(
-                    "{origin}: unsupported TOML {} value: expected a string, an integer, a boolean, an \
-                     array or a table of strings",
-                    value.type_str()
-                )
-            })?;
+            let setting =
+                SETTINGS.iter().find(|s| s.name == name).ok_or_else(|| unknown(&name).at(&origin))?;
+            let text = octal_digits(file, &name).or_else(|| toml_text(&value));
+            let text = text.ok_or_else(|| Cause::TomlType(value.type_str()).at(&origin))?;
             self.apply(setting, &text, &origin)?;
         }
         Ok(())
@@ -114,10 +100,13 @@ impl Loaded {
 }
 
 /// Describes a TOML syntax error, with its line number.
-fn syntax_error(text: &str, error: &toml::de::Error) -> String {
+fn syntax_error(text: &str, error: &toml::de::Error) -> Cause {
+    if redis::is_redis_conf(text) {
+        return Cause::RedisConf;
+    }
     let before = error.span().and_then(|span| text.get(..span.start));
     let line = before.map_or(1, |before| before.matches('\n').count() + 1);
-    format!("line {line}: {}", error.message().replace('\n', ", "))
+    Cause::Syntax { line, message: error.message().replace('\n', ", ") }
 }
 
 /// Returns the digits of `unixsocketperm = 0o660`. Its decimal value, 432, would be read as other permissions.
@@ -151,17 +140,15 @@ fn line_of(file: &str, name: &str) -> Option<usize> {
     file.lines().position(is_key).map(|index| index + 1)
 }
 
-fn unknown(origin: &str, name: &str) -> String {
+fn unknown(name: &str) -> Cause {
     if let Some(advice) = redis::advice(name) {
-        return format!("{origin}: unknown node setting; {advice}");
+        return Cause::RedisDirective(advice);
     }
     let spelled = name.to_lowercase().replace('_', "-");
     let nearest = SETTINGS.iter().map(|s| (strsim::levenshtein(s.name, &spelled), s.name)).min();
     match nearest {
-        Some((distance, near)) if distance <= 3 => {
-            format!("{origin}: unknown setting; did you mean {near}?")
-        }
-        _ => format!("{origin}: unknown setting; see quorate serve --help"),
+        Some((distance, near)) if distance <= 3 => Cause::Misspelled(near),
+        _ => Cause::Unknown,
     }
 }
 
@@ -188,6 +175,7 @@ mod tests {
         line.extend(flags.iter().map(|f| (*f).to_owned()));
         let args = Cli::try_parse_from(line).map_err(|e| e.to_string())?.serve;
         load(&args, &env.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
+            .map_err(|e| e.to_string())
     }
 
     #[test]

@@ -6,6 +6,8 @@
 use tracing::level_filters::STATIC_MAX_LEVEL;
 use tracing_subscriber::filter::{Directive, LevelFilter};
 
+use super::error::{ValueError, invalid};
+
 /// Redis' names of levels, and ours.
 const REDIS_LEVELS: [(&str, &str); 4] =
     [("verbose", "debug"), ("notice", "info"), ("warning", "warn"), ("nothing", "off")];
@@ -22,12 +24,7 @@ const TARGETS: [&str; 8] = [
 ];
 
 /// The value to store for a level, or for directives separated by commas, semicolons or whitespace.
-pub(super) fn parse(text: &str) -> Result<String, String> {
-    let invalid = || {
-        format!(
-            "invalid log level {text:?}: expected error, warn, info, debug, or a filter such as info,quorate_raft=warn"
-        )
-    };
+pub(super) fn parse(text: &str) -> Result<String, ValueError> {
     let joined = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
     // Docker's --env-file keeps the quotes.
     let is_padding = |c: char| c.is_whitespace() || c == '"' || c == '\'';
@@ -39,7 +36,11 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
     let is_unknown_word = |word: &str| word.chars().all(char::is_alphanumeric) && !may_silence_others(word);
     let is_unknown_level = matches!(directives.as_slice(), [word] if is_unknown_word(word));
     if is_unknown_level || directives.iter().any(|directive| directive.parse::<Directive>().is_err()) {
-        return Err(invalid());
+        return Err(invalid(
+            "log level",
+            text,
+            "error, warn, info, debug, or a filter such as info,quorate_raft=warn",
+        ));
     }
     Ok(directives.join(","))
 }

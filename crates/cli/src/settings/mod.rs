@@ -9,6 +9,7 @@
 
 #[cfg(test)]
 mod document;
+mod error;
 mod flags;
 mod kind;
 mod load;
@@ -56,7 +57,7 @@ pub(crate) struct Field {
     /// One or two sentences.
     pub(crate) doc: &'static str,
     /// Reads the value from text.
-    pub(crate) set: fn(&mut ServeSettings, &str) -> Result<(), String>,
+    pub(crate) set: fn(&mut ServeSettings, &str) -> Result<(), error::ValueError>,
     /// The value as text; `None` if it is not set.
     pub(crate) show: fn(&ServeSettings) -> Option<String>,
 }
