@@ -65,10 +65,11 @@ const ALLOWED_PATHS: &[(&str, &str, &[&str])] = &[
 const LAYERS: &[&str] = &[
     "membership",
     "log",
+    "state",
     "host",
     "clients",
     "requests",
-    "state",
+    "apply",
     "replication",
     "session",
     "cluster",

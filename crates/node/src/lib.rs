@@ -30,6 +30,7 @@
 //! [`admin`] changes the membership, and [`backup`] saves and restores the data. Only the items in this documentation
 //! are meant for applications.
 
+mod apply;
 mod clients;
 mod cluster;
 mod compat;
@@ -50,6 +51,7 @@ pub use quorate_resp::Value;
 pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
 
+pub use self::apply::first_password::FirstPassword;
 pub use self::membership::admin;
 pub use self::node::backup;
 pub use self::node::client::{Client, ClientError, Watch};
@@ -57,7 +59,6 @@ pub use self::node::options::{Components, Membership, NodeOptions, belongs_to_cl
 pub use self::node::{Error, Node, Phase};
 pub use self::replication::health::{Bottleneck, NotReady};
 pub use self::requests::batcher::Limits;
-pub use self::state::first_password::FirstPassword;
 
 // Internals that our other crates need, and their released names. `tests/compat/surface.txt` lists every public item.
 #[doc(hidden)]

@@ -17,6 +17,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use quorate_raft::{CallError, LeaderRejection, Members, NodeId, NodeInfo, Raft};
 
+use crate::apply::shared::SharedState;
 use crate::membership::admin::{
     Addresses, Call, ClusterStatus, Done, NodeReport, NodeStatus, Refusal, RefusalKind, Role,
 };
@@ -24,7 +25,6 @@ use crate::membership::rules::{self, LeaderView, reject};
 use crate::replication::leader::Leader;
 use crate::replication::peers::{JOIN, Join, Joined, Peers};
 use crate::requests::batcher::Batcher;
-use crate::state::shared::SharedState;
 
 /// How long a call waits for a leader, and for the change to commit.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);

@@ -29,9 +29,9 @@ use quorate_raft::{LeaderId, LogId, NodeId, PeerIdentity, Raft};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::apply::shared::SharedState;
 use crate::cluster::formation::Membership;
 use crate::replication::peers::{HISTORY, Peers};
-use crate::state::shared::SharedState;
 
 /// A peer whose host is down delays the start by this long.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);

@@ -145,7 +145,7 @@ pub(crate) fn tick(stamp: Timestamp) -> Bytes {
     timestamp_only(KIND_TICK, stamp)
 }
 
-/// Encodes a state check: every node computes its state digest at this entry ([`crate::state::divergence`]).
+/// Encodes a state check: every node computes its state digest at this entry ([`crate::apply::divergence`]).
 pub(crate) fn check(stamp: Timestamp) -> Bytes {
     timestamp_only(KIND_CHECK, stamp)
 }

@@ -16,6 +16,7 @@ use quorate_mutations::Mutation;
 use quorate_raft::{LeaseRead, NodeId};
 use tokio_util::task::TaskTracker;
 
+use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::{Reader, delivery_acks};
 use crate::host::memory::MemoryPressure;
 use crate::membership::admin::{Call, Role};
@@ -26,7 +27,6 @@ use crate::replication::read_index::BEHIND;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests;
 use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
-use crate::state::shared::NEVER_DUE;
 
 /// The reply to a local read that would exceed `staleness-max`.
 const TOO_STALE: &str =

@@ -13,12 +13,12 @@ use futures_util::future::join_all;
 use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 
+use crate::apply::shared::Replicated;
 use crate::clients::notifications::counts;
 use crate::node::Inner;
 use crate::replication::peers::Peers;
 use crate::requests::batcher::Batcher;
 use crate::requests::group::Slot;
-use crate::state::shared::Replicated;
 
 /// How long a node is unreachable before it counts as having no clients.
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(5);

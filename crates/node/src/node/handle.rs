@@ -25,6 +25,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::apply::divergence::Divergence;
+use crate::apply::shared::SharedState;
 use crate::clients::blocked::BlockedClients;
 use crate::cluster::formation::FormRequest;
 use crate::cluster::{Cluster, LocalNode};
@@ -44,8 +46,6 @@ use crate::replication::progress::Progress;
 use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::requests::batcher::{Batcher, Gauges};
 use crate::session::ServerContext;
-use crate::state::divergence::Divergence;
-use crate::state::shared::SharedState;
 
 /// The allowance in a peer message beyond the largest request group, for other entries and headers.
 const FRAME_OVERHEAD_BYTES: usize = 16 << 20;

@@ -11,6 +11,7 @@ use quorate_settings as settings;
 use quorate_storage::{Disk, Executor, Identity, LogEngineKind, RealDisk};
 use quorate_tls::Peers;
 
+use crate::apply::first_password::FirstPassword;
 pub use crate::cluster::formation::Membership;
 use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
@@ -18,7 +19,6 @@ use crate::membership::level;
 use crate::node::binding::BindAddress;
 use crate::requests::batcher::Limits;
 use crate::session::ReadMode;
-use crate::state::first_password::FirstPassword;
 
 /// Returns whether a data directory belongs to a cluster, in which case its node can start without peers or join
 /// addresses. The directory is only read, and may be in use.

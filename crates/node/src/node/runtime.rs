@@ -7,7 +7,7 @@ use tokio::runtime::{Handle, Runtime};
 use crate::node::Error;
 
 /// Raft's tasks form a chain. A second thread caused 25 % more context switches per write, 50 % more per read, and
-/// lower throughput. Long commands are applied elsewhere ([`crate::requests::long_commands`]).
+/// lower throughput. Long commands are applied elsewhere ([`crate::apply::long_commands`]).
 const RAFT_THREADS: usize = 1;
 
 /// Shuts down without blocking, because it may be dropped on one of its own threads or in async code.

@@ -18,6 +18,10 @@ use quorate_storage::{
 };
 use tokio::sync::{mpsc, oneshot};
 
+use crate::apply::first_password;
+use crate::apply::machine::{Machine, SharedState};
+use crate::apply::reclaim::Reclaimer;
+use crate::apply::traced::{Traced, Tracer};
 use crate::cluster::Cluster;
 use crate::cluster::addresses;
 use crate::cluster::directory_check::{self, CheckResult};
@@ -38,10 +42,6 @@ use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::replication::{self, ledger};
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
-use crate::state::first_password;
-use crate::state::machine::{Machine, SharedState};
-use crate::state::reclaim::Reclaimer;
-use crate::state::traced::{Traced, Tracer};
 
 /// How often recovery logs its progress.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 //! and removal. They also report key accesses and subscriptions, and on the leader propose node timeouts.
 //!
 //! A change is logged once, so a node that is down for a day costs each peer two log lines. A node that has diverged
-//! ([`crate::state::divergence`]) or was removed stops serving before that is reported.
+//! ([`crate::apply::divergence`]) or was removed stops serving before that is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +15,8 @@ use quorate_storage::{DataDir, Disk};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::apply::divergence::Comparison;
+use crate::apply::shared::Replicated;
 use crate::cluster::former_cluster;
 use crate::host::clock::APART_MAX;
 use crate::log::batch::{self, Origin};
@@ -24,8 +26,6 @@ use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
-use crate::state::divergence::Comparison;
-use crate::state::shared::Replicated;
 
 /// How often key accesses are written to the log.
 const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);

@@ -11,10 +11,10 @@ use quorate_raft::{Leadership, NodeId, Raft};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+use crate::apply::shared::SharedState;
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::{BATCH_ACCEPTED, Peers};
 use crate::requests::batcher::{Batcher, LeaderLink};
-use crate::state::shared::SharedState;
 
 /// How often timeouts are checked and a missing link is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

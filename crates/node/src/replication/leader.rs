@@ -17,11 +17,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::apply::shared::SharedState;
 use crate::log::batch::{self, Timestamp};
 use crate::membership::level;
 use crate::replication::cluster_clock::{ClusterClock, Takeover};
 use crate::replication::peers::Peers;
-use crate::state::shared::SharedState;
 
 /// Batches that may wait for the leader task.
 const INBOX_BATCHES: usize = 1024;

@@ -40,10 +40,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::apply::divergence::Check;
 use crate::host::memory::ClusterMemory;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
 use crate::replication::read_index::ReadIndex;
-use crate::state::divergence::Check;
 
 pub(crate) const PING: u8 = USER_KIND_MIN;
 pub(crate) const READ_INDEX: u8 = USER_KIND_MIN + 1;

@@ -40,6 +40,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::apply::shared::SharedState;
 use crate::host::clock::{self, SharedClock};
 use crate::membership::level::{EXPIRY_BY_LOG, LEASES};
 use crate::replication::leader::Leader;
@@ -47,7 +48,6 @@ use crate::replication::peers::Peers;
 use crate::requests::batcher::{NO_LEADER, STOPPING};
 use crate::requests::coalesce;
 use crate::requests::group::Failure;
-use crate::state::shared::SharedState;
 
 /// How long one attempt waits for the leader's response.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);

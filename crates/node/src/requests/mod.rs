@@ -6,5 +6,4 @@ pub(crate) mod batcher;
 pub(crate) mod coalesce;
 pub mod group;
 pub(crate) mod internal_requests;
-pub(crate) mod long_commands;
 pub(crate) mod transaction;

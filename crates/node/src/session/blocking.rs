@@ -25,8 +25,8 @@ use super::execute::Step;
 use super::expiry_check::reads_due_key;
 use super::registry::ConnectedClient;
 use super::{Flow, Session, remote_clients};
+use crate::apply::reading::ReadContext;
 use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
-use crate::state::reading::ReadContext;
 
 /// Longer timeouts are treated as infinite.
 pub(super) const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);

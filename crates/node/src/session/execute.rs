@@ -33,8 +33,8 @@ use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
 use super::subscribe::is_answered_by_push;
 use super::{Flow, ReplyMode, Session};
+use crate::apply::reading::ReadContext;
 use crate::requests::group::{Failure, RequestGroup, Slot};
-use crate::state::reading::ReadContext;
 
 /// The most requests in one group.
 pub const GROUP_REQUESTS_MAX: usize = 1024;

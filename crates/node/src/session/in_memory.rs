@@ -23,6 +23,8 @@ use quorate_raft::{Committed, LogId, NodeId, Payload, StateMachine};
 
 use super::backend::{Admission, Backend, NodeFacts, ReadMode};
 use super::context::ServerContext;
+use crate::apply::machine::{Machine, SharedState};
+use crate::apply::reclaim::Reclaimer;
 use crate::clients::blocked::{BlockedClients, Reader};
 use crate::clients::notifications::counts;
 use crate::host::clock::unix_time;
@@ -31,8 +33,6 @@ use crate::membership::level::LEVEL;
 use crate::requests::batcher::{Batcher, LeaderLink, Limits};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests::unblock_group;
-use crate::state::machine::{Machine, SharedState};
-use crate::state::reclaim::Reclaimer;
 
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
 

@@ -30,9 +30,9 @@ use super::execute::{GROUP_BYTES_MAX, Step, needs_read_index};
 use super::expiry_check::{any_reads_due_key, is_due};
 use super::stats::StatsIndex;
 use super::{Flow, Session, read_error, replies, signed};
+use crate::apply::reading::ReadContext;
 use crate::requests::batcher::MESSAGE_BYTES_MAX;
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
-use crate::state::reading::ReadContext;
 
 /// The most bytes of commands and watched keys in one transaction, regardless of `client-query-buffer-limit`. A
 /// transaction is one log entry, and a much larger one would occupy nodes, links and disks long enough to cause an

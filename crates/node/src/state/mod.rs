@@ -1,13 +1,3 @@
-//! This node's copy of the replicated state, and the one task that changes it by applying the log.
-//!
-//! The layers above only read the state.
+//! The parts of the replicated state that know no client.
 
-pub(crate) mod divergence;
-pub(crate) mod execution;
-pub(crate) mod first_password;
-pub(crate) mod machine;
-pub(crate) mod reading;
-pub(crate) mod reclaim;
-pub(crate) mod shared;
-pub(crate) mod traced;
 pub(crate) mod voter_memory;

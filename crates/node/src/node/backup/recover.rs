@@ -16,12 +16,12 @@ use quorate_raft::{
 use quorate_storage::{RealDisk, SnapshotReader, SnapshotStore, Step, StoppedDir};
 
 use super::{Contents, contents};
+use crate::apply::machine::{Machine, SharedState};
+use crate::apply::reclaim::Reclaimer;
 use crate::clients::context::ServerContext;
 use crate::log::batch::Origin;
 use crate::membership::level;
 use crate::requests::batcher::{Batcher, Limits};
-use crate::state::machine::{Machine, SharedState};
-use crate::state::reclaim::Reclaimer;
 
 /// Bytes of the log that are read at once.
 const READ_BYTES_MAX: usize = 4 << 20;

@@ -21,6 +21,11 @@ use quorate_raft::NodeId;
 use quorate_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
 
+use crate::apply::first_password;
+use crate::apply::long_commands::{
+    evicts_much, group_takes_long, has_many_waiters, item_takes_long, run_blocking_if, run_each,
+};
+use crate::apply::reading::ReadContext;
 use crate::clients::audit;
 use crate::clients::blocked::{UnblockContext, delivery_acks};
 use crate::clients::call_stats::CallContext;
@@ -31,12 +36,8 @@ use crate::log::batch::{
 };
 use crate::requests::batcher::PendingGroup;
 use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style};
-use crate::requests::long_commands::{
-    evicts_much, group_takes_long, has_many_waiters, item_takes_long, run_blocking_if, run_each,
-};
 use crate::requests::transaction::{Transaction, is_unchanged};
-use crate::state::reading::ReadContext;
-use crate::state::{first_password, voter_memory};
+use crate::state::voter_memory;
 
 /// The most memory that a stored argument takes beyond its bytes.
 const ARGUMENT_BYTES: usize = 64;

@@ -19,6 +19,13 @@ use quorate_mutations::Mutation;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, NodeId, Payload, StateMachine};
 use quorate_resp::Reply;
 
+use crate::apply::divergence::Divergence;
+use crate::apply::execution::{BatchEntry, Executed, LocalContext, last_version, run_batch};
+use crate::apply::long_commands::{
+    LARGE_BATCH_BYTES, evicts_much, expires_much, has_many_waiters, run_blocking_if, run_each,
+};
+use crate::apply::reclaim::Reclaimer;
+pub(crate) use crate::apply::shared::{Replicated, SharedState};
 use crate::clients::blocked::delivery_acks::PUT_BACK_TIMEOUT;
 use crate::clients::blocked::{BlockedClients, UnblockContext};
 use crate::clients::context::ServerContext;
@@ -29,13 +36,6 @@ use crate::log::origins::{Order, Origins};
 use crate::membership::level::MEMORY_CEILING;
 use crate::membership::rules;
 use crate::requests::batcher::Batcher;
-use crate::requests::long_commands::{
-    LARGE_BATCH_BYTES, evicts_much, expires_much, has_many_waiters, run_blocking_if, run_each,
-};
-use crate::state::divergence::Divergence;
-use crate::state::execution::{BatchEntry, Executed, LocalContext, last_version, run_batch};
-use crate::state::reclaim::Reclaimer;
-pub(crate) use crate::state::shared::{Replicated, SharedState};
 use crate::state::voter_memory::VoterMemory;
 
 /// The most due keys, and due hash fields, that one entry removes. The rest follow with later entries, and are

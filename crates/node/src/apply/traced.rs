@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, StateMachine};
 use quorate_storage::{ApplyTrace, Crash, Step};
 
-use crate::state::machine::{Machine, SharedState};
+use crate::apply::machine::{Machine, SharedState};
 
 /// Entries beyond the end of the log that are recorded too: an entry may be applied before it is on this node's disk.
 const TRACED_BEYOND_LOG: u64 = 1024;

@@ -10,9 +10,9 @@ use quorate_commands::State;
 use quorate_commands::settings::SettingId;
 use quorate_resp::Request;
 
+use crate::apply::shared::SharedState;
 use crate::requests::batcher::Batcher;
 use crate::requests::group::Slot;
-use crate::state::shared::SharedState;
 
 /// A password that `Debug` does not show.
 #[derive(Clone)]

@@ -7,7 +7,7 @@
 //! expiry and serving blocked clients are estimated in the same way.
 //!
 //! Nothing on that thread blocks on the state lock either: a task that needs to read retries later, and apply gives up
-//! the thread before it waits for a long read ([`crate::state::shared`]).
+//! the thread before it waits for a long read ([`crate::apply::shared`]).
 //!
 //! These estimates decide only where a batch runs. The state never depends on them.
 

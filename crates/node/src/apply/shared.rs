@@ -3,7 +3,7 @@
 //!
 //! Invariants: the published applied index is never ahead of the state. The lock never blocks the consensus thread,
 //! neither for a task that reads during a long command, nor for apply behind a long read
-//! ([`crate::requests::long_commands`]).
+//! ([`crate::apply::long_commands`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
@@ -17,9 +17,9 @@ use quorate_raft::{LeaderId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::apply::long_commands::run_blocking;
 use crate::log::batch::Origin;
 use crate::log::origins::Origins;
-use crate::requests::long_commands::run_blocking;
 use crate::state::voter_memory::VoterMemory;
 
 /// Only a long read holds the lock for longer than this.
