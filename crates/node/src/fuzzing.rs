@@ -5,12 +5,12 @@ use std::fmt::Debug;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::apply::machine;
 use crate::cluster::directory_check::{HistoryQuery, NodeHistory};
 use crate::log::batch::{self, BatchBuilder, EntryData};
 use crate::membership::admin::{Call, Done, NodeReport, Refusal};
 use crate::replication::peers::{self, ClockReport, Discover, Discovered, Form, Join, Joined, Pong};
 use crate::replication::read_index::ReadIndex;
+use crate::state::machine;
 
 /// Fuzzes the payload of a log entry.
 pub fn entry(bytes: &[u8]) -> bool {

@@ -7,12 +7,10 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_commands::State;
-use quorate_commands::settings::SettingId;
-use quorate_resp::Request;
 
 use crate::apply::shared::SharedState;
 use crate::requests::batcher::Batcher;
-use crate::requests::group::Slot;
+use crate::state::internal::{self, FIRST_PASSWORD_SET};
 
 /// A password that `Debug` does not show.
 #[derive(Clone)]
@@ -31,29 +29,24 @@ impl fmt::Debug for FirstPassword {
     }
 }
 
-/// The first argument of the internal request. Part of the log format.
-const NAME: &[u8] = b"first-password";
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// Whether the initial password has been applied.
-const PLACED: SettingId = SettingId::of("first-auth-placed");
 
 /// Proposes the initial password unless the cluster has had one. `is_settled` says whether the local state is known to
 /// be current, and `report` receives the reason for a delay.
 pub(crate) async fn propose(
     password: &FirstPassword,
-    pipeline: &Batcher,
+    batcher: &Batcher,
     shared: &SharedState,
     is_settled: impl Fn() -> bool,
     report: impl Fn(String),
 ) {
     let mut reported = false;
-    while !shared.read_async(|replicated| replicated.state.settings.switch(PLACED)).await {
+    while !shared.read_async(|replicated| replicated.state.settings.switch(FIRST_PASSWORD_SET)).await {
         if !std::mem::replace(&mut reported, true) {
             report("waiting for a leader to set the initial password from requirepass-file".into());
         }
-        let request = Request::from_args([NAME, password.0.as_bytes()]);
         // Whatever the outcome, the state shows whether it took effect.
-        if pipeline.write(vec![Slot::Internal(request)].into()).await.is_err() {
+        if batcher.write_internal(internal::first_password(&password.0)).await.is_err() {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
@@ -76,30 +69,12 @@ fn differs(state: &State, password: &FirstPassword) -> Option<&'static str> {
     (!admits).then_some("the cluster's password differs from this file")
 }
 
-/// Applies the internal request. Returns false for any other request.
-pub(crate) fn apply(state: &mut State, args: &[&[u8]]) -> bool {
-    let [NAME, password] = args else { return false };
-    if state.settings.switch(PLACED) {
-        return true;
-    }
-    let default = state.users.default_user();
-    let placed: (&[u8], &[u8]) = (PLACED.row().name.as_bytes(), b"yes");
-    let is_open = default.needs_no_password() && default.is_enabled();
-    let done = if is_open && state.configure(&[(b"requirepass", password), placed]).is_ok() {
-        Ok(())
-    } else {
-        // A password is set already, or this one is invalid. Every node decides alike.
-        state.configure(&[placed])
-    };
-    assert!(done.is_ok(), "setting a boolean cannot fail");
-    true
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_keyspace::Seed;
 
     use super::*;
+    use crate::state::internal::set_first_password;
 
     #[test]
     fn debug_shows_nothing() {
@@ -111,7 +86,7 @@ mod tests {
         let mut state = State::new(Seed([0; 16]));
         let (first, other) = (FirstPassword::new("first"), FirstPassword::new("other"));
         assert!(differs(&state, &first).is_some_and(|what| what.contains("no password")));
-        assert!(apply(&mut state, &[NAME, b"first"]));
+        set_first_password(&mut state, b"first");
         assert_eq!(differs(&state, &first), None);
         assert!(differs(&state, &other).is_some_and(|what| what.contains("password differs")));
     }
@@ -119,9 +94,9 @@ mod tests {
     #[test]
     fn a_restore_without_users_applies_the_file_again() {
         let mut state = State::new(Seed([0; 16]));
-        assert!(apply(&mut state, &[NAME, b"old"]));
+        set_first_password(&mut state, b"old");
         state.forget_users();
-        assert!(apply(&mut state, &[NAME, b"new"]));
+        set_first_password(&mut state, b"new");
         assert_eq!(differs(&state, &FirstPassword::new("new")), None);
     }
 
@@ -130,17 +105,16 @@ mod tests {
         let mut state = State::new(Seed([0; 16]));
         let admits =
             |state: &State, password: &[u8]| state.users.authenticate(b"default", password).is_some();
-        assert!(apply(&mut state, &[NAME, b"first"]));
+        set_first_password(&mut state, b"first");
         assert!(admits(&state, b"first") && !admits(&state, b""));
         state.configure(&[(b"requirepass", b"")]).expect("a password is taken away");
-        assert!(apply(&mut state, &[NAME, b"again"]));
+        set_first_password(&mut state, b"again");
         assert!(admits(&state, b"anything"), "it was taken away on purpose");
-        assert!(!apply(&mut state, &[b"forget", b"1"]));
 
         let mut state = State::new(Seed([0; 16]));
         state.configure(&[(b"requirepass", b"an older one")]).expect("a password");
-        assert!(apply(&mut state, &[NAME, b"first"]));
+        set_first_password(&mut state, b"first");
         assert!(admits(&state, b"an older one") && !admits(&state, b"first"));
-        assert!(state.settings.switch(PLACED));
+        assert!(state.settings.switch(FIRST_PASSWORD_SET));
     }
 }

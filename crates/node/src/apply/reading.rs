@@ -11,7 +11,7 @@ use quorate_resp::Reply;
 use crate::clients::call_stats::{CallContext, error_text};
 use crate::log::batch::RequestArgs;
 use crate::requests::group::Slot;
-use crate::requests::transaction::is_unchanged;
+use crate::state::execution::is_unchanged;
 
 /// The context in which reads are evaluated.
 pub(crate) struct ReadContext<'a> {

@@ -5,22 +5,22 @@
 //! neither for a task that reads during a long command, nor for apply behind a long read
 //! ([`crate::apply::long_commands`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quorate_commands::State;
-use quorate_keyspace::{Millis, Seed};
-use quorate_raft::{LeaderId, NodeId};
+use quorate_keyspace::Millis;
+use quorate_raft::{LeaderId, LogId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::apply::long_commands::run_blocking;
 use crate::log::batch::Origin;
-use crate::log::origins::Origins;
-use crate::state::voter_memory::VoterMemory;
+use crate::state::effects::EntryStats;
+use crate::state::machine::Replicated;
 
 /// Only a long read holds the lock for longer than this.
 const WRITE_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
@@ -33,34 +33,6 @@ const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A node is busy once it has been applying entries for this long without a break.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
 pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
-
-/// Everything that is replicated.
-#[derive(Debug)]
-pub(crate) struct Replicated {
-    pub(crate) state: State,
-    pub(crate) origins: Origins,
-    /// The highest id that each node number ever had.
-    pub(crate) highest_ids: BTreeMap<u32, NodeId>,
-    /// The cluster's feature level ([`crate::membership::level`]).
-    pub(crate) level: u32,
-    /// Whether the first timestamp has seeded the hash maps.
-    pub(crate) seeded: bool,
-    /// The memory limits of the members.
-    pub(crate) memory: VoterMemory,
-}
-
-impl Replicated {
-    pub(crate) fn new() -> Replicated {
-        Replicated {
-            state: State::new(Seed([0; 16])),
-            origins: Origins::default(),
-            highest_ids: BTreeMap::new(),
-            level: 0,
-            seeded: false,
-            memory: VoterMemory::default(),
-        }
-    }
-}
 
 /// The leaders whose entries were applied last.
 #[derive(Debug, Clone, Copy, Default)]
@@ -90,10 +62,10 @@ pub(crate) struct SharedState {
     memory_bytes: AtomicU64,
     /// Signals an earlier due time, or more keys to evict.
     due_moved: Notify,
-    pub(crate) writes: AtomicU64,
-    pub(crate) expired: AtomicU64,
-    pub(crate) evicted: AtomicU64,
-    pub(crate) out_of_memory: AtomicBool,
+    writes: AtomicU64,
+    expired: AtomicU64,
+    evicted: AtomicU64,
+    out_of_memory: AtomicBool,
     has_more_to_evict: AtomicBool,
     /// The state was dropped for a snapshot that is not loaded yet. The write lock is held meanwhile.
     is_loading: AtomicBool,
@@ -217,6 +189,13 @@ impl SharedState {
         *self.applied.borrow()
     }
 
+    /// Publishes an entry as applied.
+    pub(crate) fn publish_index(&self, id: LogId, has_timestamp: bool) {
+        self.note_proposer(id.leader, has_timestamp);
+        let before = self.applied.send_replace(id.index);
+        assert!(before < id.index || id.index == 0, "entries are applied in the order of the log");
+    }
+
     /// Returns whether a node is a member, and an applied index. With `true`, the index is no earlier than the entry
     /// that added the node. With `false`, it is no later than the membership that was checked.
     pub(crate) fn membership_of(&self, node: NodeId) -> (bool, u64) {
@@ -293,8 +272,13 @@ impl SharedState {
         self.evicted.load(Ordering::Relaxed)
     }
 
-    /// Records whether eviction must continue, which makes another entry due.
-    pub(crate) fn note_more_to_evict(&self, has_more: bool) {
+    /// Adds an entry's counters. If eviction must continue, another entry is due.
+    pub(crate) fn record_stats(&self, stats: &EntryStats) {
+        self.writes.fetch_add(stats.writes, Ordering::Relaxed);
+        self.expired.fetch_add(stats.expired_keys, Ordering::Relaxed);
+        self.evicted.fetch_add(stats.evicted.keys, Ordering::Relaxed);
+        self.out_of_memory.store(stats.evicted.is_full, Ordering::Relaxed);
+        let has_more = stats.evicted.has_more;
         if !self.has_more_to_evict.swap(has_more, Ordering::Relaxed) && has_more {
             self.due_moved.notify_one();
         }

@@ -12,7 +12,8 @@ use bytes::Bytes;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, StateMachine};
 use quorate_storage::{ApplyTrace, Crash, Step};
 
-use crate::apply::machine::{Machine, SharedState};
+use super::applier::Applier;
+use super::shared::SharedState;
 
 /// Entries beyond the end of the log that are recorded too: an entry may be applied before it is on this node's disk.
 const TRACED_BEYOND_LOG: u64 = 1024;
@@ -21,7 +22,7 @@ const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The state machine, with a record of what it is doing.
 pub(crate) struct Traced {
-    machine: Machine,
+    machine: Applier,
     /// `None` on an injected disk, which is not expected to outlive a process crash.
     tracer: Option<Tracer>,
 }
@@ -52,7 +53,7 @@ impl Tracer {
 }
 
 impl Traced {
-    pub(crate) fn new(machine: Machine, tracer: Option<Tracer>) -> Traced {
+    pub(crate) fn new(machine: Applier, tracer: Option<Tracer>) -> Traced {
         Traced { machine, tracer }
     }
 }

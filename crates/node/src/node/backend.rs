@@ -17,16 +17,17 @@ use quorate_raft::{LeaseRead, NodeId};
 use tokio_util::task::TaskTracker;
 
 use crate::apply::shared::NEVER_DUE;
-use crate::clients::blocked::{Reader, delivery_acks};
+use crate::clients::blocked::Reader;
 use crate::host::memory::MemoryPressure;
 use crate::membership::admin::{Call, Role};
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
 use crate::replication::health::NotReady;
 use crate::replication::read_index::BEHIND;
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::group::{Failure, RequestGroup};
 use crate::requests::internal_requests;
 use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
+use crate::state::internal;
 
 /// The reply to a local read that would exceed `staleness-max`.
 const TOO_STALE: &str =
@@ -155,8 +156,8 @@ impl Backend for Node {
             // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
             // the element go to another client.
             let requested_at = tokio::time::Instant::now();
-            let renewal = vec![Slot::Internal(delivery_acks::renewal(ticket))];
-            let is_renewed = running.batcher.write(renewal.into()).await.is_ok();
+            let renewal = internal::renew_delivery(ticket);
+            let is_renewed = running.batcher.write_internal(renewal).await.is_ok();
             if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
                 return Err(receipts.give_up(ticket));
             }

@@ -40,7 +40,6 @@ use quorate_storage::{
     DataDir, DataDirOptions, LogEngineKind, LogOptions, RealDisk, SnapshotId, SnapshotInfo, SnapshotReader,
 };
 
-use crate::apply::machine::{self, Replicated};
 use crate::log::origins::Origins;
 use crate::membership::admin::{Backup, Refusal, RefusalKind};
 use crate::membership::level;
@@ -48,6 +47,7 @@ use crate::membership::rules;
 use crate::node::options::Components;
 use crate::node::{Node, REMOVED};
 use crate::requests::group::Failure;
+use crate::state::machine::{self, Replicated};
 use crate::state::voter_memory::VoterMemory;
 
 mod recover;

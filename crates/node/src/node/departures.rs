@@ -13,12 +13,11 @@ use futures_util::future::join_all;
 use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 
-use crate::apply::shared::Replicated;
-use crate::clients::notifications::counts;
 use crate::node::Inner;
 use crate::replication::peers::Peers;
 use crate::requests::batcher::Batcher;
-use crate::requests::group::Slot;
+use crate::state::internal;
+use crate::state::machine::Replicated;
 
 /// How long a node is unreachable before it counts as having no clients.
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,7 +72,7 @@ pub(crate) async fn remove_stale_subscriptions(inner: Arc<Inner>, raft: Raft, pi
             let has_any = |replicated: &Replicated| replicated.state.subscriptions.has(node.0);
             if (is_absent || peers.is_dead(node)) && inner.shared.read_async(has_any).await {
                 // If the write fails, the next round repeats it.
-                let _repeated = pipeline.write(vec![Slot::Internal(counts::forget(node))].into()).await;
+                let _repeated = pipeline.write_internal(internal::forget_subscriptions(node)).await;
             }
         }
     }

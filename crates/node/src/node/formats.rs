@@ -1,7 +1,7 @@
 //! The versions of all disk and wire formats, for display to operators.
 
-use crate::apply::machine;
 use crate::log::batch;
+use crate::state::machine;
 
 /// Name and version of each format, as `docs/formats.md` lists them.
 pub const FORMATS: [(&str, u32); 8] = [

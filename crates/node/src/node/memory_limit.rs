@@ -12,8 +12,7 @@ use crate::host::memory;
 use crate::membership::level::MEMORY_CEILING;
 use crate::node::Inner;
 use crate::requests::batcher::Batcher;
-use crate::requests::group::Slot;
-use crate::state::voter_memory;
+use crate::state::internal;
 
 /// How often the limit is compared with the replicated one. A cgroup's limit may change while the node runs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,7 +72,7 @@ async fn report(inner: &Inner, pipeline: &Batcher) -> bool {
         (Some(known), Some(limit)) => known.abs_diff(limit) <= limit / TOLERANCE,
         (known, limit) => known == limit,
     };
-    if is_known || pipeline.write(vec![Slot::Internal(voter_memory::request(limit))].into()).await.is_err() {
+    if is_known || pipeline.write_internal(internal::memory_limit(limit)).await.is_err() {
         return false;
     }
     tracing::debug!(limit_bytes = limit, "replicated the memory limit of this node");

@@ -14,13 +14,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::apply::machine::{self, Replicated};
 use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 use crate::log::origins::Origins;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
 use crate::replication::peers::{self, Discover, Discovered, Form, Join, Joined, Pong};
 use crate::replication::read_index::ReadIndex;
 use crate::requests::transaction::Watched;
+use crate::state::machine::{self, Replicated};
 
 #[path = "../../../../tests/released/kept.rs"]
 pub(crate) mod kept;

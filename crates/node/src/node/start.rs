@@ -18,9 +18,10 @@ use quorate_storage::{
 };
 use tokio::sync::{mpsc, oneshot};
 
+use crate::apply::applier::Applier;
 use crate::apply::first_password;
-use crate::apply::machine::{Machine, SharedState};
 use crate::apply::reclaim::Reclaimer;
+use crate::apply::shared::SharedState;
 use crate::apply::traced::{Traced, Tracer};
 use crate::cluster::Cluster;
 use crate::cluster::addresses;
@@ -249,15 +250,15 @@ impl Startup {
         let origin = Origin { node: me, incarnation: identity.incarnation };
         let shared = inner.shared.clone();
         let batcher = Batcher::new(origin, inner.options.limits.clone());
-        let machine = Machine::new(
-            shared.clone(),
-            batcher.clone(),
-            inner.context.clone(),
-            inner.blocked_clients.clone(),
+        let machine = Applier {
+            shared: shared.clone(),
+            batcher: batcher.clone(),
+            context: inner.context.clone(),
+            blocked: inner.blocked_clients.clone(),
             reclaimer,
-            inner.divergence.clone(),
-            inner.options.feature_level,
-        );
+            divergence: inner.divergence.clone(),
+            own_level: inner.options.feature_level,
+        };
         let machine = Traced::new(machine, self.tracer(&disk, &directory.log).await);
         let components = RaftComponents {
             log: directory.log.clone(),

@@ -16,7 +16,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::divergence::Comparison;
-use crate::apply::shared::Replicated;
 use crate::cluster::former_cluster;
 use crate::host::clock::APART_MAX;
 use crate::log::batch::{self, Origin};
@@ -26,6 +25,7 @@ use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
+use crate::state::machine::Replicated;
 
 /// How often key accesses are written to the log.
 const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);

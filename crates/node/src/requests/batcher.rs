@@ -286,6 +286,11 @@ impl Batcher {
         replies.await.unwrap_or(Err(Failure::Unknown))
     }
 
+    /// Writes one internal request ([`crate::state::internal`]).
+    pub(crate) async fn write_internal(&self, request: Request) -> Result<Bytes, Failure> {
+        self.write(vec![Slot::Internal(request)].into()).await
+    }
+
     /// Seals and sends as many batches as the limits allow. Runs on whichever task has a reason to send.
     fn flush(&self, inner: &mut Inner, now: Instant) {
         if inner.link.is_none() {

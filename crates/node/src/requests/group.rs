@@ -19,7 +19,7 @@ pub use crate::clients::blocked::{BlockedClientHandle, Wake};
 use crate::clients::notifications::Action;
 use crate::clients::registry::ConnectedClient;
 pub use crate::clients::style::Style;
-use crate::log::batch::BatchBuilder;
+use crate::log::batch::{BatchBuilder, BatchItem};
 pub use crate::requests::transaction::{Queued, Transaction, Watched};
 
 /// One request of a group, with its connection's context.
@@ -115,6 +115,28 @@ impl Slot {
             Slot::Write { .. } | Slot::Wait { .. } | Slot::Unblock { .. } | Slot::Internal(_) => true,
             Slot::Transaction(transaction) => transaction.writes(),
             Slot::Read { .. } | Slot::Act(_) | Slot::Ready(_) => false,
+        }
+    }
+
+    /// Returns whether an item of a batch has the shape that [`Slot::encode`] gives this slot.
+    pub(crate) fn encodes_to(&self, item: &BatchItem<'_>) -> bool {
+        match (self, item) {
+            (Slot::Transaction(transaction), BatchItem::Transaction { requests, .. }) => {
+                transaction.commands.iter().filter(|queued| queued.command.is_write()).count()
+                    == requests.len()
+            }
+            (Slot::Write { .. } | Slot::Wait { .. }, BatchItem::Request(..))
+            | (Slot::Unblock { .. }, BatchItem::Unblock { .. })
+            | (Slot::Internal(_), BatchItem::Internal(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns how to write the reply, if there is one to write.
+    pub(crate) fn style(&self) -> Option<Style> {
+        match self {
+            Slot::Unblock { style, .. } => Some(*style),
+            _ => self.command().map(|(_, style)| style),
         }
     }
 

@@ -19,8 +19,9 @@ use quorate_resp::{Protocol, Request};
 
 use super::batcher::Batcher;
 use super::group::{Failure, RequestGroup, Slot, Style};
-use crate::clients::blocked::{BlockedClients, delivery_acks};
-use crate::clients::notifications::{Notifications, counts};
+use crate::clients::blocked::BlockedClients;
+use crate::clients::notifications::Notifications;
+use crate::state::internal;
 
 /// Count deltas per request.
 const CHANGES_MAX: usize = 1024;
@@ -33,15 +34,15 @@ const STYLE: Style = Style { protocol: Protocol::Resp2, silent: true };
 
 /// Unblocks abandoned waiters and sends delivery acks and keepalives, until dropped. Its first batch announces the new
 /// incarnation, which removes the waiters of earlier ones.
-pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, pipeline: &Batcher) {
+pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, batcher: &Batcher) {
     let nobody = Ticket(0);
-    while pipeline.write(unblock_group(&[nobody])).await.is_err() {
+    while batcher.write(unblock_group(&[nobody])).await.is_err() {
         tokio::time::sleep(UNBLOCK_BACKOFF).await;
     }
     loop {
         let batch = blocked.take_abandoned();
         let written = if batch.is_empty() {
-            let acks = pipeline.acks();
+            let acks = batcher.acks();
             let is_awaited = blocked.has_blocked();
             tokio::select! {
                 () = blocked.changed() => continue,
@@ -49,9 +50,9 @@ pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, pipeline: &Batch
                 () = acks.send_due() => {}
                 () = tokio::time::sleep_until(acks.next_keepalive()), if is_awaited => {}
             }
-            pipeline.write(vec![Slot::Internal(delivery_acks::request(&[]))].into()).await
+            batcher.write_internal(internal::ack_deliveries(&[])).await
         } else {
-            pipeline.write(unblock_group(&batch)).await
+            batcher.write(unblock_group(&batch)).await
         };
         if written.is_err() {
             blocked.restore_abandoned(batch);
@@ -61,8 +62,8 @@ pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, pipeline: &Batch
 }
 
 /// Writes a no-op entry, so that the log has a current timestamp. Does nothing without a leader.
-pub(crate) async fn refresh_timestamp(pipeline: &Batcher) {
-    let _at_worst_as_before = pipeline.write(vec![Slot::Internal(delivery_acks::request(&[]))].into()).await;
+pub(crate) async fn refresh_timestamp(batcher: &Batcher) {
+    let _at_worst_as_before = batcher.write_internal(internal::ack_deliveries(&[])).await;
 }
 
 /// Builds the group that unblocks waiters whose clients are gone.
@@ -72,12 +73,12 @@ pub(crate) fn unblock_group(tickets: &[Ticket]) -> RequestGroup {
 }
 
 /// Logs the subscription changes that no client request carries (disconnects and recounts), until dropped.
-pub(crate) async fn count_subscriptions(notifications: &Notifications, pipeline: &Batcher) {
+pub(crate) async fn count_subscriptions(notifications: &Notifications, batcher: &Batcher) {
     loop {
         notifications.counts_changed().await;
         loop {
             if notifications.take_recount() {
-                if pipeline.write(vec![Slot::Internal(counts::compare())].into()).await.is_err() {
+                if batcher.write_internal(internal::compare_subscriptions()).await.is_err() {
                     notifications.request_recount();
                     tokio::time::sleep(SUBSCRIPTIONS_BACKOFF).await;
                     continue;
@@ -89,7 +90,7 @@ pub(crate) async fn count_subscriptions(notifications: &Notifications, pipeline:
             if deltas.is_empty() {
                 break;
             }
-            match pipeline.write(vec![Slot::Internal(counts::count(&deltas))].into()).await {
+            match batcher.write_internal(internal::count_subscriptions(&deltas)).await {
                 Ok(_) => {}
                 Err(Failure::Refused(_)) => {
                     notifications.restore_unlogged(deltas);
@@ -105,7 +106,7 @@ pub(crate) async fn count_subscriptions(notifications: &Notifications, pipeline:
 }
 
 /// Logs the keys that reads have accessed. `keys` is sorted by database.
-pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], pipeline: &Batcher) {
+pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], batcher: &Batcher) {
     if keys.is_empty() {
         return;
     }
@@ -117,5 +118,5 @@ pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], pipeline: &Batcher) {
         Slot::Write { db: keys[0].0, command, request, style: STYLE, caller: None }
     });
     // A failed report is dropped: later reads report the keys again.
-    let _told = pipeline.write(requests.collect::<Vec<_>>().into()).await;
+    let _told = batcher.write(requests.collect::<Vec<_>>().into()).await;
 }

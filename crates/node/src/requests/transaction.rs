@@ -8,9 +8,8 @@
 
 use std::sync::Arc;
 
-use quorate_commands::{Args, Command, Error, State, User};
-use quorate_keyspace::{DbIndex, Millis};
-use quorate_mutations::Mutation;
+use quorate_commands::{Args, Command, Error, User};
+use quorate_keyspace::DbIndex;
 use quorate_resp::{Protocol, Reply, Request};
 
 pub use crate::log::batch::Watched;
@@ -119,14 +118,4 @@ impl Transaction {
             reply.error(&format!("EXECABORT Transaction discarded because of: {error}"));
         }
     }
-}
-
-/// Returns whether all watched keys still have their versions.
-pub(crate) fn is_unchanged<'a>(
-    state: &State,
-    now: Millis,
-    mut watched: impl Iterator<Item = WatchedKey<'a>>,
-) -> bool {
-    Mutation::WatchBlind.is_on()
-        || watched.all(|(db, version, key)| state.keyspace.db(db).key_version(key, now) == version)
 }

@@ -23,16 +23,16 @@ use quorate_raft::{Committed, LogId, NodeId, Payload, StateMachine};
 
 use super::backend::{Admission, Backend, NodeFacts, ReadMode};
 use super::context::ServerContext;
-use crate::apply::machine::{Machine, SharedState};
-use crate::apply::reclaim::Reclaimer;
+use crate::apply::applier::Applier;
+use crate::apply::shared::SharedState;
 use crate::clients::blocked::{BlockedClients, Reader};
-use crate::clients::notifications::counts;
 use crate::host::clock::unix_time;
 use crate::log::batch::{self, Origin, Timestamp};
 use crate::membership::level::LEVEL;
 use crate::requests::batcher::{Batcher, LeaderLink, Limits};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests::unblock_group;
+use crate::state::internal;
 
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
 
@@ -55,7 +55,7 @@ pub struct InMemoryBackend {
 /// Stands in for Raft: every batch is committed at once.
 struct Log {
     sent: mpsc::Receiver<BytesMut>,
-    machine: Machine,
+    machine: Applier,
     last: u64,
 }
 
@@ -101,8 +101,7 @@ impl InMemoryBackend {
     }
 
     fn with_context(context: ServerContext) -> InMemoryBackend {
-        let (context, blocked_clients, shared) =
-            (Arc::new(context), Arc::<BlockedClients>::default(), SharedState::new());
+        let (context, shared) = (Arc::new(context), SharedState::new());
         {
             let mut replicated = shared.write();
             replicated.state = State::new(Seed([7; 16]));
@@ -111,18 +110,10 @@ impl InMemoryBackend {
         let batcher = Batcher::new(ORIGIN, Limits::default());
         let (link, sent) = mpsc::channel();
         batcher.connect(Some(Box::new(link)));
-        let machine = Machine::new(
-            Arc::clone(&shared),
-            Arc::clone(&batcher),
-            Arc::clone(&context),
-            Arc::clone(&blocked_clients),
-            Reclaimer::inline(),
-            Arc::default(),
-            LEVEL,
-        );
+        let machine = Applier::standalone(Arc::clone(&shared), Arc::clone(&batcher), Arc::clone(&context));
         InMemoryBackend {
             context,
-            blocked_clients,
+            blocked_clients: Arc::clone(&machine.blocked),
             shared,
             batcher,
             log: Mutex::new(Log { sent, machine, last: 0 }),
@@ -223,7 +214,7 @@ impl InMemoryBackend {
         let mut slots = unblock_group(&self.blocked_clients.take_abandoned()).slots;
         let owed = notifications.take_unlogged(usize::MAX);
         if !owed.is_empty() {
-            slots.push(Slot::Internal(counts::count(&owed)));
+            slots.push(Slot::Internal(internal::count_subscriptions(&owed)));
         }
         slots.extend(self.batcher.acks().take().map(Slot::Internal));
         if slots.is_empty() {

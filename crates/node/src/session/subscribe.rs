@@ -18,8 +18,9 @@ use quorate_resp::{Protocol, Reply, Request};
 
 use super::backend::{Admission, Backend};
 use super::{Flow, OutputLimits, ReplyMode, Session};
-use crate::clients::notifications::{Action, Notification, Notifications, Subscribers, counts};
+use crate::clients::notifications::{Action, Notification, Notifications, Subscribers};
 use crate::requests::group::{Act, Failure, Slot};
+use crate::state::internal;
 
 /// The most subscriptions per connection, of all kinds together.
 const SUBSCRIPTIONS_MAX: usize = 1024 * 1024;
@@ -221,7 +222,7 @@ impl<B: Backend> Session<B> {
                 guard.disarm();
                 effects.push(Notification::Subscribers(Box::new(enter)));
             });
-            let group = vec![Slot::Internal(counts::count(&counts)), Slot::Act(Act(action))];
+            let group = vec![Slot::Internal(internal::count_subscriptions(&counts)), Slot::Act(Act(action))];
             self.backend.write(group.into()).await
         };
         let flow = match result {
@@ -275,7 +276,7 @@ impl<B: Backend> Session<B> {
                 }
             })));
         });
-        let group = vec![Slot::Internal(counts::count(&counts)), Slot::Act(Act(action))];
+        let group = vec![Slot::Internal(internal::count_subscriptions(&counts)), Slot::Act(Act(action))];
         match self.backend.write(group.into()).await {
             Ok(_) => {
                 while notifications.deliver_batch(&front.tunables().output_limits) {}

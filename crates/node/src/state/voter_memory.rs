@@ -9,13 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_commands::MemoryCeiling;
 use quorate_mutations::Mutation;
 use quorate_raft::{Members, NodeId};
-use quorate_resp::Request;
 
 use crate::membership::level::MEMORY_CEILING;
 use crate::membership::rules;
 
-/// The first argument of the internal request that reports a limit.
-const NAME: &[u8] = b"memory-limit";
 /// The version of the limits in a snapshot.
 const FORMAT: u8 = 1;
 
@@ -27,17 +24,6 @@ pub(crate) struct VoterMemory {
     voters: BTreeSet<NodeId>,
     /// The limits of the voters.
     ascending: Vec<u64>,
-}
-
-/// The request by which a node reports its limit in bytes, or that it has none.
-pub(crate) fn request(limit: Option<u64>) -> Request {
-    Request::from_args([NAME, limit.unwrap_or(0).to_string().as_bytes()])
-}
-
-/// The bytes that such a request reports, 0 for no limit; `None` if it is another request.
-pub(crate) fn reported(args: &[&[u8]]) -> Option<u64> {
-    let [NAME, bytes] = args else { return None };
-    quorate_resp::parse_u64(bytes)
 }
 
 impl VoterMemory {

@@ -10,7 +10,7 @@
 //! batch, or get a batch of their own after a short delay.
 //!
 //! Invariants: each delivery is acked once. A client never gets an element that may already have been put back. The
-//! cluster puts back an unreachable node's deliveries after [`PUT_BACK_TIMEOUT`], and this node writes only those that
+//! cluster puts back an unreachable node's deliveries after `PUT_BACK_TIMEOUT`, and this node writes only those that
 //! are provably younger than [`DELIVERY_AGE_MAX`], or renews them first. The proof: every entry that follows one of
 //! this node's batches got its timestamp after that batch was sealed.
 
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_commands::{PendingDelivery, Ticket, UnblockSink, Unblocker};
+use quorate_commands::{PendingDelivery, Ticket};
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
@@ -26,9 +26,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::log::batch::Origin;
+use crate::state::internal::ack_deliveries;
 
-/// An unreachable node's pending deliveries are put back when the newest is this old, in cluster time.
-pub(crate) const PUT_BACK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Only younger deliveries are written to clients. The margin to `PUT_BACK_TIMEOUT` allows for clock drift.
 const DELIVERY_AGE_MAX: Duration = Duration::from_secs(2);
 /// While clients are blocked, this node's last applied batch is no older than this plus a round trip.
@@ -36,8 +35,6 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(750);
 /// How long acks wait for a batch to piggyback on.
 const PIGGYBACK_DELAY: Duration = Duration::from_millis(5);
 const ACKS_PER_BATCH_MAX: usize = 4096;
-/// The first argument of the internal request. Part of the log format.
-const NAME: &[u8] = b"hand-overs";
 
 /// The pending deliveries of this incarnation, and their unsent acks.
 #[derive(Debug)]
@@ -75,8 +72,8 @@ impl DeliveryAcks {
     }
 
     /// Returns whether the delivery belongs to this incarnation.
-    pub(crate) fn is_own(&self, hand_over: &PendingDelivery) -> bool {
-        (hand_over.node, hand_over.incarnation) == (self.origin.node.0, self.origin.incarnation)
+    pub(crate) fn is_own(&self, delivery: &PendingDelivery) -> bool {
+        (delivery.node, delivery.incarnation) == (self.origin.node.0, self.origin.incarnation)
     }
 
     /// Records that a batch of this node, sealed at `sealed`, is being applied.
@@ -90,10 +87,10 @@ impl DeliveryAcks {
     }
 
     /// Records a new pending delivery to a local client.
-    pub(crate) fn add_pending(&self, hand_over: &PendingDelivery) {
+    pub(crate) fn add_pending(&self, delivery: &PendingDelivery) {
         let mut inner = self.inner.lock();
-        let given = Delivered { created_after: inner.last_sealed, deadline: hand_over.deadline };
-        inner.pending.insert(hand_over.ticket, given);
+        let given = Delivered { created_after: inner.last_sealed, deadline: delivery.deadline };
+        inner.pending.insert(delivery.ticket, given);
     }
 
     /// Returns whether the reply may be written: the element has not been put back, and is not about to be.
@@ -131,8 +128,8 @@ impl DeliveryAcks {
     /// Acks as lost the unknown deliveries in an installed snapshot: their replies were in skipped entries.
     pub(crate) fn on_snapshot_installed<'a>(&self, hand_overs: impl Iterator<Item = &'a PendingDelivery>) {
         let mut inner = self.inner.lock();
-        for hand_over in hand_overs.filter(|hand_over| self.is_own(hand_over)) {
-            let ticket = hand_over.ticket;
+        for delivery in hand_overs.filter(|delivery| self.is_own(delivery)) {
+            let ticket = delivery.ticket;
             if !inner.pending.contains_key(&ticket) && inner.unsent.iter().all(|(due, _)| *due != ticket) {
                 inner.queue(ticket, false);
             }
@@ -165,11 +162,11 @@ impl DeliveryAcks {
             return None;
         }
         let len = inner.unsent.len().min(ACKS_PER_BATCH_MAX);
-        let told: Vec<_> = inner.unsent.drain(..len).collect();
+        let batch: Vec<_> = inner.unsent.drain(..len).collect();
         if inner.unsent.is_empty() {
             inner.send_deadline = None;
         }
-        Some(request(&told))
+        Some(ack_deliveries(&batch))
     }
 }
 
@@ -182,40 +179,6 @@ impl Inner {
     }
 }
 
-/// Builds the request that acks deliveries. An empty one forces a batch, on which acks can piggyback.
-pub(crate) fn request(acks: &[(Ticket, bool)]) -> Request {
-    let tickets = |wanted: bool| -> Vec<u8> {
-        let tickets = acks.iter().filter(|(_, is_received)| *is_received == wanted);
-        tickets.flat_map(|(ticket, _)| ticket.0.to_le_bytes()).collect()
-    };
-    Request::from_args([NAME, &tickets(true), &tickets(false), b""])
-}
-
-/// Builds the request that resets a delivery's age, if it is still pending.
-pub(crate) fn renewal(ticket: Ticket) -> Request {
-    Request::from_args([NAME, b"", b"", &ticket.0.to_le_bytes()])
-}
-
-/// Applies an ack or renewal request. Returns false for any other request.
-pub(crate) fn apply<D: UnblockSink>(service: &mut Unblocker<'_, D>, origin: Origin, args: &[&[u8]]) -> bool {
-    let [NAME, received, lost, renewed] = args else { return false };
-    let tickets = |list: &[u8]| -> Vec<Ticket> {
-        let (words, _) = list.as_chunks::<8>();
-        words.iter().map(|word| Ticket(u64::from_le_bytes(*word))).collect()
-    };
-    service.ack_deliveries(tickets(received).into_iter());
-    service.renew_deliveries(tickets(renewed).into_iter());
-    let mut lost = tickets(lost);
-    if !lost.is_empty() {
-        lost.sort_unstable();
-        let is_lost =
-            |one: &PendingDelivery| one.node == origin.node.0 && lost.binary_search(&one.ticket).is_ok();
-        service.put_back(is_lost);
-        service.serve_ready_keys();
-    }
-    true
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_commands::{
@@ -226,6 +189,7 @@ mod tests {
     use quorate_resp::{Protocol, Reply};
 
     use super::*;
+    use crate::state::machine::PUT_BACK_TIMEOUT;
 
     const ORIGIN: Origin = Origin { node: NodeId(3), incarnation: 2 };
 
@@ -268,14 +232,14 @@ mod tests {
         let began = Instant::now();
         receipts.send_due().await;
         assert_eq!(began.elapsed(), Duration::ZERO, "a loss is sent at once");
-        assert_eq!(receipts.take(), Some(request(&[(Ticket(1), true), (Ticket(2), false)])));
+        assert_eq!(receipts.take(), Some(ack_deliveries(&[(Ticket(1), true), (Ticket(2), false)])));
         assert_eq!(receipts.take(), None);
         assert!(!receipts.is_empty(), "two deliveries are pending");
         // Tickets 3 and 4 in the snapshot are known; 5 and 6 were served in skipped entries.
         receipts.ack(Ticket(3), true);
         receipts.on_snapshot_installed(given(3..7).hand_overs.iter());
-        let told = [(Ticket(3), true), (Ticket(5), false), (Ticket(6), false)];
-        assert_eq!(receipts.take(), Some(request(&told)));
+        let batch = [(Ticket(3), true), (Ticket(5), false), (Ticket(6), false)];
+        assert_eq!(receipts.take(), Some(ack_deliveries(&batch)));
         receipts.ack(Ticket(4), true);
         assert!(receipts.take().is_some() && receipts.is_empty());
     }
@@ -297,7 +261,7 @@ mod tests {
         receipts.renewed(Ticket(2), Instant::now());
         assert!(receipts.is_fresh(Ticket(2)));
         assert_eq!(receipts.give_up(Ticket(1)), Some(Millis(1005)));
-        assert_eq!(receipts.take(), Some(request(&[(Ticket(1), false)])));
+        assert_eq!(receipts.take(), Some(ack_deliveries(&[(Ticket(1), false)])));
         assert!(DELIVERY_AGE_MAX + Duration::from_millis(500) < PUT_BACK_TIMEOUT);
     }
 }

@@ -138,6 +138,16 @@ impl BlockedClients {
         self.work.notified().await;
     }
 
+    /// Returns the protocol of a blocked client that is still connected.
+    pub(crate) fn protocol(&self, ticket: Ticket) -> Option<Protocol> {
+        let inner = self.inner.lock();
+        inner
+            .blocked
+            .get(&ticket)
+            .filter(|client| !client.wake.is_closed())
+            .map(|client| client.style.protocol)
+    }
+
     pub(crate) fn has_blocked(&self) -> bool {
         !self.inner.lock().blocked.is_empty()
     }
@@ -213,107 +223,96 @@ fn wake(blocked: BlockedClient, outcome: Wake) {
     let _gone = blocked.wake.send(outcome);
 }
 
-/// Collects the wake-ups and notifications of one entry, for the apply task.
+/// Collects the wake-ups of one entry, for the apply task.
 pub(crate) struct UnblockContext<'a> {
-    pub(crate) waits: &'a BlockedClients,
-    receipts: &'a DeliveryAcks,
+    clients: &'a BlockedClients,
+    acks: &'a DeliveryAcks,
     wakes: Vec<PendingWake>,
     /// The pending delivery of the next waiter to be unblocked.
-    given: Option<Ticket>,
-    /// Notifications for local clients, in order.
-    pub(crate) effects: Vec<Notification>,
+    delivery: Option<Ticket>,
     /// Readers whose streams have changed.
-    changed: Vec<Arc<Notify>>,
+    readers: Vec<Arc<Notify>>,
     /// Whether any local client takes pushes, so that replies must be ordered among them.
-    marks: bool,
+    has_pushes: bool,
 }
 
 impl<'a> UnblockContext<'a> {
-    /// `marks` is whether any local client subscribes or tracks keys.
-    pub(crate) fn new(
-        waits: &'a BlockedClients,
-        receipts: &'a DeliveryAcks,
-        marks: bool,
-    ) -> UnblockContext<'a> {
-        let (wakes, effects, changed) = (Vec::new(), Vec::new(), Vec::new());
-        UnblockContext { waits, receipts, wakes, given: None, effects, changed, marks }
+    pub(crate) fn new(clients: &'a BlockedClients, acks: &'a DeliveryAcks, has_pushes: bool) -> Self {
+        UnblockContext { clients, acks, wakes: Vec::new(), delivery: None, readers: Vec::new(), has_pushes }
     }
 
     /// Records the pending delivery of a local request that did not block. Its reply travels with its group.
     pub(crate) fn served_immediately(
         &mut self,
-        hand_over: &PendingDelivery,
-        seat: Option<BlockedClientHandle>,
+        delivery: &PendingDelivery,
+        handle: Option<BlockedClientHandle>,
     ) {
-        self.receipts.add_pending(hand_over);
-        match seat {
+        self.acks.add_pending(delivery);
+        match handle {
             Some(BlockedClientHandle { client, wake, .. }) => {
-                client.served_ticket.store(hand_over.ticket.0, Ordering::SeqCst);
+                client.served_ticket.store(delivery.ticket.0, Ordering::SeqCst);
                 self.wakes.push((client, wake, None));
             }
-            None => self.receipts.ack(hand_over.ticket, false),
+            None => self.acks.ack(delivery.ticket, false),
         }
+    }
+
+    pub(crate) fn key_ready(&mut self, db: DbIndex, key: &Arc<[u8]>) {
+        self.clients.readers.changed(db, key, &mut self.readers);
+    }
+
+    /// Records the pending delivery of the waiter that is unblocked next, if it is local.
+    pub(crate) fn delivery_pending(&mut self, delivery: &PendingDelivery) {
+        if self.acks.is_own(delivery) {
+            self.acks.add_pending(delivery);
+            self.delivery = Some(delivery.ticket);
+        }
+    }
+
+    /// Schedules the wake-up of a waiter's client, if it is local. Returns the marker of its reply among its pushes.
+    pub(crate) fn unblocked(
+        &mut self,
+        ticket: Ticket,
+        waiter: &Waiter,
+        outcome: UnblockOutcome,
+    ) -> Option<Notification> {
+        let delivery = self.delivery.take();
+        let Some(BlockedClient { style, client, wake }) = self.clients.inner.lock().blocked.remove(&ticket)
+        else {
+            delivery.into_iter().for_each(|delivery| self.acks.ack(delivery, false));
+            return None;
+        };
+        if let Some(delivery) = delivery {
+            client.served_ticket.store(delivery.0, Ordering::SeqCst);
+        }
+        let outcome = match outcome {
+            UnblockOutcome::Reply(_) if style.silent => Wake::Reply { reply: Bytes::new(), is_marked: false },
+            UnblockOutcome::Reply(reply) => Wake::Reply { reply, is_marked: self.has_pushes },
+            UnblockOutcome::Lost if self.clients.is_closing() => Wake::Unknown,
+            UnblockOutcome::Lost => Wake::Lost { deadline: waiter.deadline },
+        };
+        let is_marked = matches!(outcome, Wake::Reply { is_marked: true, .. });
+        let marker = is_marked.then(|| Notification::Reply(Arc::clone(&client)));
+        client.ticket.store(0, Ordering::SeqCst);
+        self.wakes.push((client, wake, Some(outcome)));
+        marker
     }
 
     /// Wakes the clients. The state is unlocked and the notifications are queued by now, so a woken client sees
     /// everything that precedes its reply.
     pub(crate) fn finish(self) {
-        self.changed.iter().for_each(|changed| changed.notify_one());
-        for (client, wake, how) in self.wakes {
-            let is_gone = match how {
-                Some(how) => wake.send(how).is_err(),
+        self.readers.iter().for_each(|reader| reader.notify_one());
+        for (client, wake, outcome) in self.wakes {
+            let is_gone = match outcome {
+                Some(outcome) => wake.send(outcome).is_err(),
                 None => wake.is_closed(),
             };
             // A closing session drops its receiver and then reads its pending delivery, so at least one side sees it.
-            let given = if is_gone { client.served_ticket.swap(0, Ordering::SeqCst) } else { 0 };
-            if given != 0 {
-                self.receipts.ack(Ticket(given), false);
+            let delivery = if is_gone { client.served_ticket.swap(0, Ordering::SeqCst) } else { 0 };
+            if delivery != 0 {
+                self.acks.ack(Ticket(delivery), false);
             }
         }
-    }
-}
-
-impl quorate_commands::UnblockSink for UnblockContext<'_> {
-    fn protocol(&self, ticket: Ticket) -> Option<Protocol> {
-        let inner = self.waits.inner.lock();
-        inner.blocked.get(&ticket).filter(|taken| !taken.wake.is_closed()).map(|taken| taken.style.protocol)
-    }
-
-    fn key_ready(&mut self, db: DbIndex, key: &Arc<[u8]>) {
-        self.waits.readers.changed(db, key, &mut self.changed);
-    }
-
-    fn delivery_pending(&mut self, hand_over: &PendingDelivery) {
-        if self.receipts.is_own(hand_over) {
-            self.receipts.add_pending(hand_over);
-            self.given = Some(hand_over.ticket);
-        }
-    }
-
-    fn unblocked(&mut self, ticket: Ticket, waiter: &Waiter, ending: UnblockOutcome) {
-        let given = self.given.take();
-        let Some(taken) = self.waits.inner.lock().blocked.remove(&ticket) else {
-            given.into_iter().for_each(|given| self.receipts.ack(given, false));
-            return;
-        };
-        if let Some(given) = given {
-            taken.client.served_ticket.store(given.0, Ordering::SeqCst);
-        }
-        let how = match ending {
-            UnblockOutcome::Reply(_) if taken.style.silent => {
-                Wake::Reply { reply: Bytes::new(), is_marked: false }
-            }
-            UnblockOutcome::Reply(reply) => {
-                if self.marks {
-                    self.effects.push(Notification::Reply(Arc::clone(&taken.client)));
-                }
-                Wake::Reply { reply, is_marked: self.marks }
-            }
-            UnblockOutcome::Lost if self.waits.is_closing() => Wake::Unknown,
-            UnblockOutcome::Lost => Wake::Lost { deadline: waiter.deadline },
-        };
-        taken.client.ticket.store(0, Ordering::SeqCst);
-        self.wakes.push((taken.client, taken.wake, Some(how)));
     }
 }
 

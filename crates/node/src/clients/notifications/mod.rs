@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! apply ──► notifications ──► queue ──► subscribers ──► push queues of connections
-//!           (in log order)                   └─ unlogged subscription counts ──► counts ──► the log
+//!           (in log order)                   └─ unlogged subscription counts ──► the log
 //! ```
 //!
 //! Cluster-wide subscription counts are replicated state (`quorate_commands`); sessions send their own replies
@@ -14,7 +14,6 @@
 //! - The apply task never waits for subscribers. It only queues notifications, and drains the queue itself once more
 //!   than [`QUEUE_MAX`] are waiting.
 
-pub(crate) mod counts;
 pub(crate) mod monitors;
 pub(crate) mod outbox;
 mod subscribers;
@@ -28,9 +27,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_commands::{Event, EventClasses, Message, PubsubEvent, SubscriptionKind};
+use quorate_commands::{Event, EventClasses, Message, State, SubscriptionKind};
 use quorate_keyspace::Changes;
 use quorate_mutations::Mutation;
+use quorate_raft::NodeId;
 use tokio::sync::Notify;
 
 use self::monitors::Monitors;
@@ -76,12 +76,13 @@ pub(crate) enum Notification {
 }
 
 impl Notification {
-    /// Converts a notice, given the enabled event classes.
-    pub(crate) fn from_notice(notice: PubsubEvent, wanted: EventClasses) -> Notification {
-        match notice {
-            PubsubEvent::Message(message) => Notification::Message(message),
-            PubsubEvent::Event(event) => Notification::Event(event, wanted),
-        }
+    /// Reads a node's subscription counts from the replicated state.
+    pub(crate) fn logged_counts(state: &State, node: NodeId) -> Notification {
+        let all = SubscriptionKind::ALL.into_iter().flat_map(|kind| {
+            let own = state.subscriptions.of_node(kind, node.0);
+            own.map(move |(name, count)| (kind, name.clone(), i64::from(count)))
+        });
+        Notification::LoggedCounts(all.collect())
     }
 }
 

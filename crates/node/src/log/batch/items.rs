@@ -266,6 +266,10 @@ impl<'a> Requests<'a> {
         DecodeError::Malformed(self.position)
     }
 
+    pub(crate) fn remaining(&self) -> usize {
+        self.left as usize
+    }
+
     fn read(&mut self) -> Option<BatchItem<'a>> {
         let mut rest = self.data.get(self.position..)?;
         let item = read_item(&mut rest)?;

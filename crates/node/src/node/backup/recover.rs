@@ -16,11 +16,10 @@ use quorate_raft::{
 use quorate_storage::{RealDisk, SnapshotReader, SnapshotStore, Step, StoppedDir};
 
 use super::{Contents, contents};
-use crate::apply::machine::{Machine, SharedState};
-use crate::apply::reclaim::Reclaimer;
+use crate::apply::applier::Applier;
+use crate::apply::shared::SharedState;
 use crate::clients::context::ServerContext;
 use crate::log::batch::Origin;
-use crate::membership::level;
 use crate::requests::batcher::{Batcher, Limits};
 
 /// Bytes of the log that are read at once.
@@ -188,7 +187,7 @@ impl Recovery {
 
     fn save(
         &self,
-        machine: &mut Machine,
+        machine: &mut Applier,
         last: LogId,
         membership: Vec<u8>,
     ) -> Result<quorate_storage::SnapshotInfo, quorate_storage::Error> {
@@ -211,16 +210,7 @@ fn position(snapshot: &SnapshotReader) -> Option<LogId> {
 }
 
 /// A state machine without clients. No batch is its own, since no node has the id 0.
-fn machine(shared: &Arc<SharedState>) -> Machine {
-    let pipeline = Batcher::new(Origin { node: NodeId(0), incarnation: 0 }, Limits::default());
-    let front = Arc::new(ServerContext::new(Settings::default()));
-    Machine::new(
-        shared.clone(),
-        pipeline,
-        front,
-        Arc::default(),
-        Reclaimer::inline(),
-        Arc::default(),
-        level::LEVEL,
-    )
+fn machine(shared: &Arc<SharedState>) -> Applier {
+    let batcher = Batcher::new(Origin { node: NodeId(0), incarnation: 0 }, Limits::default());
+    Applier::standalone(shared.clone(), batcher, Arc::new(ServerContext::new(Settings::default())))
 }

@@ -1,23 +1,28 @@
 //! Applies the same batches on their origin and on another node. The states must be equal, and so must the replies.
 
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Poll, Wake, Waker};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use proptest::prelude::*;
-use quorate_commands::{Flag, Route, Settings, Unblock, resolve};
-use quorate_keyspace::{DbIndex, Seed};
-use quorate_raft::NodeId;
-use quorate_resp::Request;
+use quorate_commands::{Args, Flag, Route, Settings, State, Ticket, Unblock, resolve};
+use quorate_keyspace::{DbIndex, Millis, Seed, Version};
+use quorate_raft::{Committed, LogId, NodeId, Payload, StateMachine};
+use quorate_resp::{Protocol, Request};
 use tokio::sync::oneshot;
 
-use super::*;
-use crate::clients::blocked::BlockedClients;
-use crate::clients::blocked::delivery_acks::DeliveryAcks;
+use super::applier::Applier;
+use super::shared::SharedState;
 use crate::clients::context::ServerContext;
+use crate::clients::notifications::Tracker;
 use crate::clients::registry::{ClientOrigin, ClientRegistry};
-use crate::log::batch::{BatchBuilder, EntryData, RequestArgs};
+use crate::log::batch::{self, Origin, POSITION_BITS, RequestArgs, Timestamp};
 use crate::membership::level::LEVEL;
-use crate::requests::group::{Queued, Slot, Watched};
+use crate::requests::batcher::{Batcher, Limits};
+use crate::requests::group::{BlockedClientHandle, Queued, Slot, Style, Transaction, Watched};
+use crate::state::internal::ack_deliveries;
 
 /// One request or transaction of a client.
 #[derive(Debug, Clone)]
@@ -143,56 +148,61 @@ fn slot(part: &Part, state: &State) -> Slot {
     }
 }
 
-/// A group as its origin has it, and the entry's bytes.
-fn seal(group: Vec<Slot>, sequence: u64) -> (Bytes, PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
-    let mut builder = BatchBuilder::with_capacity(0);
-    group.iter().for_each(|slot| slot.encode(&mut builder));
-    let (handed, replies) = PendingGroup::new(group.into(), 0);
-    let data = builder.seal(Origin { node: NodeId(1), incarnation: 1 }, sequence);
-    (data.freeze(), handed, replies)
+/// A node whose log the test writes.
+struct TestNode {
+    applier: Applier,
+    sent: mpsc::Receiver<BytesMut>,
 }
 
-fn apply(
-    state: &mut State,
-    index: u64,
-    data: &[u8],
-    groups: Vec<PendingGroup>,
-    front: &ServerContext,
-) -> Bytes {
-    effects(state, index, data, groups, front).0
-}
+impl TestNode {
+    fn new(id: u64, node_settings: Settings, settings: &[(&[u8], &[u8])]) -> TestNode {
+        let batcher = Batcher::new(Origin { node: NodeId(id), incarnation: 1 }, Limits::default());
+        let (link, sent) = mpsc::channel();
+        batcher.connect(Some(Box::new(link)));
+        let applier =
+            Applier::standalone(SharedState::new(), batcher, Arc::new(ServerContext::new(node_settings)));
+        let mut replicated = applier.shared.write();
+        (replicated.state, replicated.seeded) = (State::new(Seed([3; 16])), true);
+        replicated.state.configure(settings).expect("valid settings");
+        drop(replicated);
+        TestNode { applier, sent }
+    }
 
-/// As [`apply`], with what is left to be done on the node.
-fn effects(
-    state: &mut State,
-    index: u64,
-    data: &[u8],
-    groups: Vec<PendingGroup>,
-    front: &ServerContext,
-) -> (Bytes, Vec<Notification>) {
-    let Ok(EntryData::Batch { origin, requests, .. }) = EntryData::decode(data) else {
-        panic!("a batch was sealed")
-    };
-    let stamp = Timestamp { time: state.clock, seed: index.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
-    let is_own = !groups.is_empty();
-    let entry = BatchEntry { index, stamp, origin, is_own, requests, groups };
-    let (waits, mut outbox) = (BlockedClients::default(), Vec::new());
-    let receipts = DeliveryAcks::new(origin);
-    let serving = &mut UnblockContext::new(&waits, &receipts, true);
-    // Whether a node has listeners must not affect the state either.
-    state.keyspace.track_changes(is_own);
-    let here = LocalContext { node: NodeId(1), front, has_listeners: is_own, has_trackers: is_own };
-    run_batch(state, entry, &here, serving, &mut outbox, &mut Reply::discarding()).expect("a whole batch");
-    state.keyspace.remove_expired_keys(state.clock, 2);
-    let replies = outbox.pop().map(|(_, replies)| replies).unwrap_or_default();
-    (replies, std::mem::take(&mut serving.effects))
+    fn state<R>(&self, read: impl FnOnce(&State) -> R) -> R {
+        self.applier.shared.read(|replicated| read(&replicated.state))
+    }
+
+    fn slots(&self, parts: &[Part]) -> Vec<Slot> {
+        self.state(|state| parts.iter().map(|part| slot(part, state)).collect())
+    }
+
+    fn apply(&mut self, data: Bytes) {
+        let id = LogId::new(1, 1, self.applier.shared.applied() + 1);
+        self.applier.apply(vec![Committed { id, payload: Payload::Data(data) }]).expect("a whole batch");
+    }
+
+    /// Submits a group and applies its batch. Returns the entry and the replies.
+    fn write(&mut self, slots: Vec<Slot>, time: i64, waker: &Waker) -> (Bytes, Bytes) {
+        let batcher = Arc::clone(&self.applier.batcher);
+        let mut write = pin!(batcher.write(slots.into()));
+        let mut poll = || write.as_mut().poll(&mut Context::from_waker(waker));
+        // It waits first for other connections that are ready, then for the replies.
+        assert!(poll().is_pending() && poll().is_pending());
+        let mut data = self.sent.try_recv().expect("a batch");
+        let seed = (self.applier.shared.applied() + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        batch::set_timestamp(&mut data, Timestamp { time: Millis(time), seed }).expect("a batch");
+        let data = data.freeze();
+        self.apply(data.clone());
+        let Poll::Ready(Ok(replies)) = poll() else { panic!("the group has its replies") };
+        (data, replies)
+    }
 }
 
 /// Builds delivery acks: some deliveries are received, some lost.
 fn acks(state: &State, number: usize) -> Slot {
     let open = state.hand_overs.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
     let told: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
-    Slot::Internal(delivery_acks::request(&told))
+    Slot::Internal(ack_deliveries(&told))
 }
 
 /// Whether one of the parts may wait, and be served by another.
@@ -204,7 +214,7 @@ fn may_wait(parts: &[Part]) -> bool {
 
 /// The number of replies in a buffer.
 fn replies(bytes: &Bytes) -> usize {
-    let mut bytes = bytes::BytesMut::from(&bytes[..]);
+    let mut bytes = BytesMut::from(&bytes[..]);
     std::iter::from_fn(|| quorate_resp::Value::decode(&mut bytes).expect("well-formed replies")).count()
 }
 
@@ -216,33 +226,36 @@ proptest! {
         batches in prop::collection::vec((parts(), 0..60_i64), 1..12),
         restored_at in 0..12_usize,
     ) {
-        let mut origin = State::new(Seed([3; 16]));
-        let mut other = State::new(Seed([3; 16]));
-        let mut twin = State::new(Seed([3; 16]));
         let mut other_settings = Settings::default();
         other_settings.set_node(&[(b"port", b"7")]).expect("a setting of a node");
-        let (front, other_front) = (ServerContext::new(Settings::default()), ServerContext::new(other_settings));
+        let mut origin = TestNode::new(1, Settings::default(), &[]);
+        let [mut twin, mut other] = [1, 2].map(|id| TestNode::new(id, other_settings.clone(), &[]));
+        // Whether a node has subscribers and tracking clients must not affect the state either.
+        let context = &origin.applier.context;
+        let client = context.clients.register(ClientOrigin::default()).handle();
+        context.notifications.add_listener();
+        context.notifications.tracking.enable(Tracker { client, redirect: 0, bcast: false, noloop: false }, []);
+        let mut time = 1_000;
         for (number, (parts, later)) in batches.iter().enumerate() {
-            for state in [&mut origin, &mut other, &mut twin] {
-                state.clock = Millis(state.clock.0.max(1_000) + later);
-                state.feature_level = if number > 1 { LEVEL } else { 1 };
+            time += later;
+            for node in [&origin, &twin, &other] {
+                node.applier.shared.write().level = if number > 1 { LEVEL } else { 1 };
             }
-            let group = parts.iter().map(|part| slot(part, &origin)).chain([acks(&origin, number)]).collect();
-            let index = number as u64 + 1;
-            let (data, sealed, _kept) = seal(group, index);
-            let (same, twin_sealed, _twin_kept) =
-                seal(parts.iter().map(|part| slot(part, &twin)).chain([acks(&twin, number)]).collect(), index);
-            prop_assert_eq!(&same, &data);
-            let answered = apply(&mut origin, index, &data, vec![sealed], &front);
-            let waiting = origin.waiters.iter().filter(|(ticket, _)| ticket.0 >> POSITION_BITS == index).count();
+            let [(data, answered), by_twin] = [&mut origin, &mut twin].map(|node| {
+                let mut slots = node.slots(parts);
+                slots.push(node.state(|state| acks(state, number)));
+                node.write(slots, time, Waker::noop())
+            });
+            prop_assert_eq!(&by_twin, &(data.clone(), answered.clone()), "{:?}", parts);
+            let is_new = |ticket: Ticket| ticket.0 >> POSITION_BITS == number as u64 + 1;
+            let waiting = origin.state(|state| state.waiters.iter().filter(|(ticket, _)| is_new(*ticket)).count());
             // A client served within its own batch gets its reply through its handle.
             prop_assert!(replies(&answered) + waiting == parts.len() || may_wait(parts), "{:?}", parts);
-            let answered_by_twin = apply(&mut twin, index, &data, vec![twin_sealed], &other_front);
-            prop_assert_eq!(answered, answered_by_twin, "{:?}", parts);
-            apply(&mut other, index, &data, Vec::new(), &other_front);
-            prop_assert_eq!(origin.digest(), other.digest(), "after batch {}: {:?}", index, parts);
+            other.apply(data);
+            prop_assert_eq!(origin.state(State::digest), other.state(State::digest), "batch {}: {:?}", number, parts);
             if number == restored_at {
-                other = State::decode(other.capture().encode()).expect("a whole snapshot");
+                let state = &mut other.applier.shared.write().state;
+                *state = State::decode(state.capture().encode()).expect("a whole snapshot");
             }
         }
     }
@@ -255,22 +268,14 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
     let limit = State::BASE_BYTES + 2 * ADDED_BYTES;
     let add = |key: usize| -> &'static str { format!("SETBIT k{key} {} 1", 8 * ADDED_BYTES - 1).leak() };
     let run = |policy: &str, parts: &[Part]| {
-        let (front, limit) = (ServerContext::new(Settings::default()), limit.to_string());
-        let [mut origin, mut other] = [(); 2].map(|()| {
-            let mut state = State::new(Seed([3; 16]));
-            let pairs = [(&b"maxmemory"[..], limit.as_bytes()), (b"maxmemory-policy", policy.as_bytes())];
-            state.configure(&pairs).expect("good settings");
-            state
-        });
-        let (data, sealed, _kept) = seal(parts.iter().map(|part| slot(part, &origin)).collect(), 1);
-        let answered = apply(&mut origin, 1, &data, vec![sealed], &front);
-        apply(&mut other, 1, &data, Vec::new(), &front);
-        assert_eq!(origin.digest(), other.digest(), "{policy}");
-        assert!(
-            origin.used_bytes() < limit.parse::<usize>().expect("a number") + 2 * ADDED_BYTES,
-            "{policy}: {}",
-            origin.used_bytes()
-        );
+        let maxmemory = limit.to_string();
+        let settings = [(&b"maxmemory"[..], maxmemory.as_bytes()), (b"maxmemory-policy", policy.as_bytes())];
+        let [mut origin, mut other] = [1, 2].map(|id| TestNode::new(id, Settings::default(), &settings));
+        let (data, answered) = origin.write(origin.slots(parts), 0, Waker::noop());
+        other.apply(data);
+        assert_eq!(origin.state(State::digest), other.state(State::digest), "{policy}");
+        let used = origin.state(State::used_bytes);
+        assert!(used < limit + 2 * ADDED_BYTES, "{policy}: {used}");
         String::from_utf8(answered.to_vec()).expect("text")
     };
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
@@ -291,34 +296,28 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
 /// It runs as a whole, but it must not add any multiple of the limit.
 #[test]
 fn a_transaction_has_a_bound_to_what_it_adds() {
-    let mut state = State::new(Seed([3; 16]));
-    let pairs = [(&b"maxmemory"[..], &b"2000000"[..]), (b"maxmemory-policy", b"allkeys-lru")];
-    state.configure(&pairs).expect("good settings");
+    let settings = [(&b"maxmemory"[..], &b"2000000"[..]), (b"maxmemory-policy", b"allkeys-lru")];
+    let mut node = TestNode::new(1, Settings::default(), &settings);
     let commands = vec!["SETBIT a 1200000000 1", "SETBIT b 1200000000 1", "SETBIT c 1200000000 1", "GET c"];
-    let parts = [Part::Transaction { commands, watches: Watches::Nothing }];
-    let (data, sealed, _kept) = seal(parts.iter().map(|part| slot(part, &state)).collect(), 1);
-    let answered = apply(&mut state, 1, &data, vec![sealed], &ServerContext::new(Settings::default()));
+    let slots = node.slots(&[Part::Transaction { commands, watches: Watches::Nothing }]);
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.";
-    assert_eq!(answered, format!("*4\r\n:0\r\n:0\r\n{oom}\r\n_\r\n"));
+    assert_eq!(node.write(slots, 0, Waker::noop()).1, format!("*4\r\n:0\r\n:0\r\n{oom}\r\n_\r\n"));
 }
 
-/// A `NOLOOP` client must still be notified of keys that were evicted for its writes.
-#[test]
-fn what_is_evicted_for_a_client_is_not_its_own_change() {
-    let mut state = State::new(Seed([3; 16]));
-    let pairs = [(&b"maxmemory"[..], &b"3000000"[..]), (b"maxmemory-policy", b"allkeys-lru")];
-    state.configure(&pairs).expect("good settings");
-    let parts = ["a", "b", "c", "d"].map(|key| Part::Request(format!("SETBIT {key} 8000000 1").leak()));
-    let (data, sealed, _kept) = seal(parts.iter().map(|part| slot(part, &state)).collect(), 1);
-    let (_, effects) = effects(&mut state, 1, &data, vec![sealed], &ServerContext::new(Settings::default()));
-    let (mut changed, mut evicted) = (0, 0);
-    for effect in effects {
-        match effect {
-            Notification::Changed(changes) => changed += changes.keys.len(),
-            Notification::Evicted(changes) => evicted += changes.keys.len(),
-            _ => {}
-        }
+/// A waker that records the applied index at the moment that its reply arrives.
+struct Connection(Arc<SharedState>, Mutex<u64>);
+
+impl Wake for Connection {
+    fn wake(self: Arc<Self>) {
+        *self.1.lock() = self.0.applied();
     }
-    assert_eq!((changed, evicted), (4, 4 - state.keyspace.db(DbIndex::ZERO).len()));
-    assert!(evicted > 0);
+}
+
+/// `WAIT` right after a write counts the copies of what is applied by then.
+#[test]
+fn a_client_that_has_its_reply_finds_its_write_applied() {
+    let mut node = TestNode::new(1, Settings::default(), &[]);
+    let connection = Arc::new(Connection(node.applier.shared.clone(), Mutex::new(0)));
+    node.write(node.slots(&[Part::Request("SET k v")]), 1, &Waker::from(connection.clone()));
+    assert_eq!(*connection.1.lock(), 1);
 }
