@@ -78,8 +78,7 @@ const LAYERS: &[&str] = &[
 
 const LINES_MAX: usize = 600;
 /// Files that may be longer, and why.
-const LENGTH_EXEMPTIONS: &[(&str, &str)] =
-    &[("crates/node/src/requests/pipeline.rs", "one state machine; its parts lock the same state")];
+const LENGTH_EXEMPTIONS: &[(&str, &str)] = &[];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")

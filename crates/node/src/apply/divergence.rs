@@ -80,7 +80,7 @@ impl Divergence {
     /// Compares this node's digests with those of the other `voters`.
     pub(crate) fn compare(&self, voters: &[NodeId], majority: usize) -> Comparison {
         let others = self.others.lock();
-        let mut verdict = Comparison::Consistent;
+        let mut result = Comparison::Consistent;
         for (index, mine) in self.mine.lock().iter() {
             let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
             for checks in voters.iter().filter_map(|node| others.get(node)) {
@@ -92,10 +92,10 @@ impl Divergence {
                 return Comparison::Diverged { index: *index };
             }
             if counts.keys().any(|digest| digest != mine) {
-                verdict = Comparison::Disputed { index: *index };
+                result = Comparison::Disputed { index: *index };
             }
         }
-        verdict
+        result
     }
 }
 

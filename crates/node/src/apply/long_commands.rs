@@ -69,14 +69,11 @@ pub(crate) fn group_takes_long(state: &State, group: &RequestGroup) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-    use std::sync::Arc;
-
-    use quorate_storage::disk::sim::SimDisk;
     use tokio::runtime::Runtime;
 
     use super::*;
-    use crate::{Components, Membership, Node, NodeOptions};
+    use crate::cluster::tests::single_node;
+    use crate::{Components, Node};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn other_tasks_of_the_thread_go_on_from_the_first_long_one_on() {
@@ -125,14 +122,7 @@ mod tests {
     #[test]
     fn consensus_goes_on_while_a_long_command_is_applied_or_a_long_read_runs() {
         let runtime = Runtime::new().expect("threads");
-        let peers = BTreeMap::from([(1, "127.0.0.1:1".to_owned())]);
-        let options = NodeOptions::new("", Membership::Static { number: 1, peers }, "127.0.0.1:0");
-        let components = Components { disk: Some(Arc::new(SimDisk::new(1))), ..Components::real() };
-        let node = runtime.block_on(async {
-            let node = Node::start(options, components).await.expect("a node");
-            node.serving().await.expect("it serves");
-            node
-        });
+        let node = runtime.block_on(single_node(Components::real()));
         let command = node.inner.shared.write();
         assert!(is_responsive(&node), "a command is applied");
         drop(command);

@@ -79,10 +79,10 @@ impl ReadContext<'_> {
         reply: &mut Reply,
     ) {
         *self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let CallContext { context: front, .. } = self.asked;
+        let CallContext { context, .. } = self.asked;
         let (state, now, seed, start) = (self.state, self.now, *self.seed, reply.len());
         let now = if Mutation::TimeBackwards.is_on() { self.shown.max(now) } else { now };
-        let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&front.stats.lookups));
+        let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&context.stats.lookups));
         let shown = ReplyTime::new(self.shown, now);
         let read = Read { state, db, now, reply_time: shown, seed, node, lookups, user };
         let may_be_large =
@@ -90,15 +90,15 @@ impl ReadContext<'_> {
         let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;
         let make_room = || {
             if may_allocate_much {
-                front.memory.reclaim(state, false, || front.release_memory());
+                context.memory.reclaim(state, false, || context.release_memory());
             }
         };
         make_room();
-        let bytes_max = front.memory.read_reply_bytes_max(state, start);
+        let bytes_max = context.memory.read_reply_bytes_max(state, start);
         quorate_commands::read_within(bytes_max, &read, command, args, reply);
         make_room();
         if error_text(&reply.as_bytes()[start..]).is_none() {
-            front.key_accesses.record(&read, command, args);
+            context.key_accesses.record(&read, command, args);
         }
     }
 }

@@ -103,11 +103,11 @@ impl Cluster {
         let there: Vec<(NodeId, Option<u64>)> = there.filter(|(_, leader)| leader.is_some()).collect();
         let leader = there.iter().find(|(node, leader)| *leader == Some(node.0));
         // Followers forward the call.
-        let asked = leader.map_or(&there[..], std::slice::from_ref);
+        let targets = leader.map_or(&there[..], std::slice::from_ref);
         let call = Call::SetAddresses { node: self.me.0, addresses };
         // A failure is retried in the next round.
         let _answers =
-            join_all(asked.iter().map(|(node, _)| self.peers.call(*node, &call, RPC_TIMEOUT))).await;
+            join_all(targets.iter().map(|(node, _)| self.peers.call(*node, &call, RPC_TIMEOUT))).await;
     }
 
     /// Records the members' current peer addresses in the membership. Runs on the leader.

@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pub(crate) peers: Peers,
     pub(crate) local: Arc<dyn LocalNode>,
     pub(crate) leader: Arc<Leader>,
-    pub(crate) pipeline: Arc<Batcher>,
+    pub(crate) batcher: Arc<Batcher>,
     /// Serialises membership changes.
     pub(crate) change_lock: tokio::sync::Mutex<()>,
 }
@@ -86,10 +86,7 @@ impl Cluster {
 
     async fn forward_to(&self, node: NodeId, call: &Call) -> Result<Done, Refusal> {
         if !self.raft.members().nodes.contains_key(&node) {
-            return Err(reject(
-                RefusalKind::NotFound,
-                format!("node {} is not a member of the cluster", node.0),
-            ));
+            return Err(not_a_member(node));
         }
         self.peers.call(node, call, CALL_TIMEOUT).await
     }
@@ -121,8 +118,8 @@ impl Cluster {
     /// Waits for a leader other than `old`.
     async fn leader_other_than(&self, old: Option<NodeId>, within: Duration) -> Option<NodeId> {
         let mut leadership = self.raft.leadership();
-        let known = leadership.wait_for(|now| now.leader.is_some() && now.leader != old);
-        tokio::time::timeout(within, known).await.ok()?.ok()?.leader
+        let view = leadership.wait_for(|now| now.leader.is_some() && now.leader != old);
+        tokio::time::timeout(within, view).await.ok()?.ok()?.leader
     }
 
     /// Executes a change. Runs on the leader.
@@ -141,7 +138,7 @@ impl Cluster {
 
     async fn change_locked(&self, call: Call) -> Result<Done, Refusal> {
         let members = self.raft.members();
-        let known = self.leader_view().await;
+        let view = self.leader_view().await;
         let ids = |nodes: &[u64]| nodes.iter().map(|id| NodeId(*id)).collect::<Vec<_>>();
         match call {
             Call::Add { number, addresses } => {
@@ -149,7 +146,7 @@ impl Cluster {
                 self.add(number, addresses, false).await.map(|(_, done)| done)
             }
             Call::Promote { nodes, force } => {
-                let target = rules::promote(&members, &known, &ids(&nodes), force)?;
+                let target = rules::promote(&members, &view, &ids(&nodes), force)?;
                 let Some(target) = target else {
                     return Ok(unchanged("the nodes are already voters", nodes));
                 };
@@ -157,15 +154,15 @@ impl Cluster {
                 Ok(done(format!("promoted to voter: {}", list(&nodes)), nodes))
             }
             Call::Demote { nodes, force } => {
-                let target = rules::without(&members, &known, &ids(&nodes), force)?;
+                let target = rules::without(&members, &view, &ids(&nodes), force)?;
                 let Some(target) = target else { return Ok(unchanged("the nodes are not voters", nodes)) };
                 self.transfer_if_leaving(&ids(&nodes)).await?;
                 self.raft.change_voters(target, true).await.map_err(failed)?;
                 Ok(done(format!("demoted to learner: {}", list(&nodes)), nodes))
             }
-            Call::Remove { nodes, force } => self.remove(&members, &known, nodes, force).await,
+            Call::Remove { nodes, force } => self.remove(&members, &view, nodes, force).await,
             Call::Replace { old, new, force } => {
-                let target = rules::replace(&members, &known, NodeId(old), NodeId(new), force)?;
+                let target = rules::replace(&members, &view, NodeId(old), NodeId(new), force)?;
                 let Some(target) = target else {
                     return Ok(unchanged("the node has already been replaced", vec![new]));
                 };
@@ -177,7 +174,7 @@ impl Cluster {
             Call::SetAddresses { node, addresses } => {
                 self.set_addresses(&members, NodeId(node), addresses).await
             }
-            Call::Transfer { to } => self.transfer(&members, &known, to.map(NodeId)).await,
+            Call::Transfer { to } => self.transfer(&members, &view, to.map(NodeId)).await,
             Call::Snapshot { .. } | Call::Drain { .. } => Err(reject(
                 RefusalKind::Internal,
                 "this request must be sent to a specific node, not to the leader",
@@ -254,7 +251,7 @@ impl Cluster {
     async fn remove(
         &self,
         members: &Members,
-        known: &LeaderView,
+        view: &LeaderView,
         nodes: Vec<u64>,
         force: bool,
     ) -> Result<Done, Refusal> {
@@ -263,7 +260,7 @@ impl Cluster {
         if present.is_empty() {
             return Ok(unchanged("the nodes are not members", nodes));
         }
-        let target = rules::without(members, known, &present, force)?;
+        let target = rules::without(members, view, &present, force)?;
         self.transfer_if_leaving(&present).await?;
         if let Some(target) = target {
             self.raft.change_voters(target, true).await.map_err(failed)?;
@@ -277,8 +274,8 @@ impl Cluster {
         if !leaving.contains(&self.me) {
             return Ok(());
         }
-        let heir = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
-        self.transfer_to(heir).await?;
+        let successor = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
+        self.transfer_to(successor).await?;
         // The new leader makes the change.
         Err(reject(RefusalKind::Busy, HANDED_OVER))
     }
@@ -288,19 +285,19 @@ impl Cluster {
     async fn pick_successor(
         &self,
         members: &Members,
-        known: &LeaderView,
+        view: &LeaderView,
         leaving: &[NodeId],
     ) -> Result<NodeId, Refusal> {
         let voters = rules::voters(members).into_iter().filter(|id| !leaving.contains(id));
-        let alive = voters.filter_map(|id| Some((*known.lag.get(&id)?, id)));
-        let asked = alive.map(|(lag, id)| async move {
+        let alive = voters.filter_map(|id| Some((*view.lag.get(&id)?, id)));
+        let queries = alive.map(|(lag, id)| async move {
             let report = self.peers.report(id, REPORT_TIMEOUT).await?;
             (!report.draining).then_some((lag, id))
         });
-        let heir = join_all(asked).await.into_iter().flatten().min();
+        let successor = join_all(queries).await.into_iter().flatten().min();
         let nobody =
             || reject(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
-        heir.map(|(_, heir)| heir).ok_or_else(nobody)
+        successor.map(|(_, successor)| successor).ok_or_else(nobody)
     }
 
     /// Resolves when a node reports that it is draining, or stops accepting connections.
@@ -345,17 +342,14 @@ impl Cluster {
     async fn transfer(
         &self,
         members: &Members,
-        known: &LeaderView,
+        view: &LeaderView,
         to: Option<NodeId>,
     ) -> Result<Done, Refusal> {
         let voters = rules::voters(members);
         let successor = match to {
             Some(to) if to == self.me => return Ok(unchanged("the node is already the leader", vec![to.0])),
             Some(to) if !members.nodes.contains_key(&to) => {
-                return Err(reject(
-                    RefusalKind::NotFound,
-                    format!("node {} is not a member of the cluster", to.0),
-                ));
+                return Err(not_a_member(to));
             }
             Some(to) if !voters.contains(&to) => {
                 return Err(reject(
@@ -364,10 +358,10 @@ impl Cluster {
                 ));
             }
             Some(to) => to,
-            None => self.pick_successor(members, known, &[self.me]).await?,
+            None => self.pick_successor(members, view, &[self.me]).await?,
         };
         // A target that lags, or is dead, would cost a whole election.
-        if known.lag.get(&successor).is_none_or(|lag| *lag > rules::LAG_ENTRIES_MAX) {
+        if view.lag.get(&successor).is_none_or(|lag| *lag > rules::LAG_ENTRIES_MAX) {
             return Err(reject(
                 RefusalKind::Busy,
                 format!(
@@ -381,12 +375,7 @@ impl Cluster {
     }
 
     async fn set_addresses(&self, members: &Members, node: NodeId, new: Addresses) -> Result<Done, Refusal> {
-        let Some(old) = members.nodes.get(&node) else {
-            return Err(reject(
-                RefusalKind::NotFound,
-                format!("node {} is not a member of the cluster", node.0),
-            ));
-        };
+        let old = members.nodes.get(&node).ok_or_else(|| not_a_member(node))?;
         let keep = |new: String, old: &str| if new.is_empty() { old.to_owned() } else { new };
         let info = NodeInfo {
             peer: keep(new.peer, &old.peer),
@@ -427,12 +416,12 @@ impl Cluster {
     async fn transfer_to_any(&self, members: &Members) -> Result<(), Refusal> {
         let mut left = Vec::new();
         loop {
-            let known = self.leader_view().await;
-            let heir = self.pick_successor(members, &known, &[&[self.me], &left[..]].concat()).await?;
+            let view = self.leader_view().await;
+            let successor = self.pick_successor(members, &view, &[&[self.me], &left[..]].concat()).await?;
             tokio::select! {
                 biased;
-                moved = self.transfer(members, &known, Some(heir)) => return moved.map(drop),
-                () = self.until_leaving(heir) => left.push(heir),
+                moved = self.transfer(members, &view, Some(successor)) => return moved.map(drop),
+                () = self.until_leaving(successor) => left.push(successor),
             }
         }
     }
@@ -442,12 +431,12 @@ impl Cluster {
         let metrics = self.raft.metrics();
         let last = metrics.last_log.unwrap_or(0);
         let others = metrics.replication.iter().filter(|(node, _)| **node != self.me);
-        let asked = others.map(|(node, matched)| async move {
+        let queries = others.map(|(node, matched)| async move {
             // A new or freshly started leader has not heard from every member yet.
             let is_alive = self.peers.is_alive(*node) || self.peers.ping(*node, REPORT_TIMEOUT).await.is_ok();
             is_alive.then(|| (*node, last.saturating_sub(matched.map_or(0, |id| id.index))))
         });
-        let mut lag: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
+        let mut lag: BTreeMap<_, _> = join_all(queries).await.into_iter().flatten().collect();
         lag.insert(self.me, 0);
         let highest_ids = self.shared.read_async(|replicated| replicated.highest_ids.clone()).await;
         LeaderView { lag, highest_ids }
@@ -555,6 +544,10 @@ fn done(message: String, nodes: Vec<u64>) -> Done {
 
 fn unchanged(message: &str, nodes: Vec<u64>) -> Done {
     Done { changed: false, message: message.into(), nodes }
+}
+
+fn not_a_member(node: NodeId) -> Refusal {
+    reject(RefusalKind::NotFound, format!("node {} is not a member of the cluster", node.0))
 }
 
 fn list(nodes: &[u64]) -> String {

@@ -110,11 +110,11 @@ pub(crate) async fn check(
     let began = Instant::now();
     let mut answers = Vec::new();
     loop {
-        let asked = addresses
+        let queries = addresses
             .iter()
             .map(|place| peers.call_address::<NodeHistory>(place, HISTORY, &start, RPC_TIMEOUT));
         // A peer that is unreachable, or also starting, knows nothing.
-        let now: Vec<NodeHistory> = join_all(asked).await.into_iter().flatten().collect();
+        let now: Vec<NodeHistory> = join_all(queries).await.into_iter().flatten().collect();
         let is_there = now.iter().any(|past| past.is_there);
         // Keep earlier replies: a peer may not reply again.
         answers.extend(now);
@@ -203,23 +203,13 @@ pub(crate) fn history_of(
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-    use std::sync::Arc;
-
-    use quorate_storage::disk::sim::SimDisk;
-
     use super::*;
-    use crate::{Components, Node, NodeOptions};
+    use crate::Components;
+    use crate::cluster::tests::single_node;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_starting_node_learns_the_last_committed_entry() {
-        let held = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = held.local_addr().expect("bound").to_string();
-        drop(held);
-        let membership = Membership::Static { number: 1, peers: [(1, address.clone())].into() };
-        let components = Components { disk: Some(Arc::new(SimDisk::new(1))), ..Components::real() };
-        let node = Node::start(NodeOptions::new("", membership, address), components).await.expect("a node");
-        node.serving().await.expect("it serves");
+        let node = single_node(Components::real()).await;
         let source = &node.inner.running.get().expect("it serves").source;
         let committed = source.raft.committed();
         assert!(committed.is_some());

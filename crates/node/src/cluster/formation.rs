@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_raft::{NodeId, NodeInfo};
+use quorate_raft::{CallError, NodeId, NodeInfo};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::{administration, former_cluster};
@@ -127,31 +127,37 @@ pub(crate) async fn first_members(
     cluster: u128,
     addresses: &Addresses,
 ) -> Option<BTreeMap<NodeId, NodeInfo>> {
-    let others: Vec<_> = all.iter().filter(|(other, _)| **other != number).collect();
-    let discover = Discover { number: Some(number) };
-    let answers = join_all(
-        others
-            .iter()
-            .map(|(_, address)| peers.call_address::<Discovered>(address, DISCOVER, &discover, RPC_TIMEOUT)),
-    )
-    .await;
     let mut members = BTreeMap::new();
     let mine = NodeInfo { number, ..administration::info(addresses) };
     members.insert(rules::first_id(number), mine);
-    for (&(other, address), answer) in others.iter().zip(answers) {
+    for (other, address, answer) in discover(number, all, peers).await {
         // If the cluster has formed, this node has joined it, though it has the lowest number. A FORM would then give a
         // blank peer an identity that is not a member, and that peer would wait for ever.
         let answer = answer.ok().filter(|answer| !answer.formed && !answer.undecided)?;
-        let mut info = NodeInfo { number: *other, ..administration::info(&answer.addresses) };
+        let mut info = NodeInfo { number: other, ..administration::info(&answer.addresses) };
         info.peer.clone_from(address);
-        members.insert(rules::first_id(*other), info);
+        members.insert(rules::first_id(other), info);
     }
     let form = Form { cluster: format!("{cluster:032x}") };
-    let told = join_all(
-        others.iter().map(|(_, address)| peers.call_address::<()>(address, FORM, &form, RPC_TIMEOUT)),
-    )
-    .await;
-    told.iter().all(Result::is_ok).then_some(members)
+    let others = all.iter().filter(|(other, _)| **other != number);
+    let calls = others.map(|(_, address)| peers.call_address::<()>(address, FORM, &form, RPC_TIMEOUT));
+    join_all(calls).await.iter().all(Result::is_ok).then_some(members)
+}
+
+/// Queries the identity of every other peer. Returns each one's number, address and response.
+async fn discover<'a>(
+    number: u32,
+    all: &'a BTreeMap<u32, String>,
+    peers: &Peers,
+) -> Vec<(u32, &'a String, Result<Discovered, CallError>)> {
+    let query = &Discover { number: Some(number) };
+    let others: Vec<_> = all.iter().filter(|(other, _)| **other != number).collect();
+    let calls = others.iter().map(|(_, address)| peers.call_address(address, DISCOVER, query, RPC_TIMEOUT));
+    others
+        .iter()
+        .zip(join_all(calls).await)
+        .map(|((other, address), answer)| (**other, *address, answer))
+        .collect()
 }
 
 /// Whether this node is the one that forms the cluster.
@@ -167,19 +173,11 @@ async fn form_or_rejoin(
     newcomer: &Newcomer<'_>,
     report: &mut impl FnMut(String),
 ) -> Option<AssignedIdentity> {
-    let others: Vec<_> = all.iter().filter(|(other, _)| **other != number).collect();
-    let discover = Discover { number: Some(number) };
-    let answers = join_all(
-        others
-            .iter()
-            .map(|(_, address)| peers.call_address::<Discovered>(address, DISCOVER, &discover, RPC_TIMEOUT)),
-    )
-    .await;
     let mut missing = Vec::new();
     let mut begun = BTreeSet::new();
-    for ((other, address), answer) in others.iter().zip(answers) {
+    for (other, address, answer) in discover(number, all, peers).await {
         match answer {
-            Ok(known) if known.number.is_some_and(|said| said != **other) => {
+            Ok(known) if known.number.is_some_and(|said| said != other) => {
                 let said = known.number.unwrap_or_default();
                 report(format!(
                     "{address} should be node {other} but identifies as node {said}; check the settings \
@@ -290,25 +288,14 @@ async fn join_through(
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-    use std::sync::Arc;
-
-    use quorate_storage::disk::sim::SimDisk;
-
     use super::*;
-    use crate::{Components, Node, NodeOptions};
+    use crate::Components;
+    use crate::cluster::tests::{free_addresses, start};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_that_has_joined_gives_no_identity_to_a_blank_peer() {
-        let held: Vec<_> = (0..4).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
-        let mut all: BTreeMap<u32, String> = (1..).zip(addresses).collect();
-        drop(held);
-        let start = async |number: u32, membership| {
-            let options = NodeOptions::new("", membership, all[&number].clone());
-            let disk = Arc::new(SimDisk::new(number.into()));
-            Node::start(options, Components { disk: Some(disk), ..Components::real() }).await.expect("a node")
-        };
+        let mut all = free_addresses(4);
+        let start = async |number, membership| start(membership, &all[&number], Components::real()).await;
         let listing = |number, listed: &[u32]| Membership::Static {
             number,
             peers: listed.iter().map(|listed| (*listed, all[listed].clone())).collect(),
@@ -332,15 +319,10 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_cluster_that_was_begun_by_a_node_that_lost_its_disk_is_formed_all_the_same() {
-        let held: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
-        let peers: BTreeMap<u32, String> = (1..).zip(addresses).collect();
-        drop(held);
-        let start = async |number: u32| {
-            let membership = Membership::Static { number, peers: peers.clone() };
-            let options = NodeOptions::new("", membership, peers[&number].clone());
-            let disk = Arc::new(SimDisk::new(number.into()));
-            Node::start(options, Components { disk: Some(disk), ..Components::real() }).await.expect("a node")
+        let peers = free_addresses(3);
+        let start = async |number| {
+            start(Membership::Static { number, peers: peers.clone() }, &peers[&number], Components::real())
+                .await
         };
         let (two, three) = (start(2).await, start(3).await);
         // The only message that node 1 sent before it lost its disk.

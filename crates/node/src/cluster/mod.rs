@@ -7,5 +7,7 @@ pub(crate) mod administration;
 pub(crate) mod directory_check;
 pub(crate) mod formation;
 pub(crate) mod former_cluster;
+#[cfg(test)]
+pub(crate) mod tests;
 
 pub(crate) use self::administration::{Cluster, LocalNode};

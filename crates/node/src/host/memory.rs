@@ -112,8 +112,9 @@ impl ClusterMemory {
 
     /// Records a peer's report. An older version sends an empty one.
     pub(crate) fn record_peer(&self, node: NodeId, report: &[u8]) {
-        let room = report.first().map_or(MemoryPressure::Normal, |place| MemoryPressure::from_byte(*place));
-        self.others.lock().insert(node, (room, Instant::now()));
+        let pressure =
+            report.first().map_or(MemoryPressure::Normal, |place| MemoryPressure::from_byte(*place));
+        self.others.lock().insert(node, (pressure, Instant::now()));
     }
 
     /// Recomputes the effective pressure from these voters.
@@ -121,15 +122,15 @@ impl ClusterMemory {
         let others = self.others.lock();
         let of = |node: NodeId| match others.get(&node) {
             _ if node == me => self.own(),
-            Some((room, at)) if at.elapsed() < REPORT_AGE_MAX => *room,
+            Some((pressure, at)) if at.elapsed() < REPORT_AGE_MAX => *pressure,
             // A node without a recent report blocks no request.
             _ => MemoryPressure::Normal,
         };
-        let mut rooms: Vec<MemoryPressure> = voters.into_iter().map(of).collect();
-        rooms.sort_unstable();
+        let mut nodes: Vec<MemoryPressure> = voters.into_iter().map(of).collect();
+        nodes.sort_unstable();
         // A majority has at most this pressure.
-        let verdict = rooms.get(rooms.len() / 2).copied().unwrap_or_default();
-        self.effective.store(verdict as u8, Ordering::Relaxed);
+        let effective = nodes.get(nodes.len() / 2).copied().unwrap_or_default();
+        self.effective.store(effective as u8, Ordering::Relaxed);
     }
 
     pub(crate) fn effective(&self) -> MemoryPressure {
@@ -222,18 +223,21 @@ mod tests {
             ("memory/old/memory.usage_in_bytes", "1000\n"),
             ("memory/old/memory.stat", "inactive_file 7\ntotal_inactive_file 30\ntotal_active_file 10\n"),
         ]);
-        let room = |groups: &str, without: &str| {
+        let pressure = |groups: &str, without: &str| {
             let read = |file: &Path| {
                 let file = file.to_str().filter(|file| *file != without)?;
                 files.get(file).map(|text| (*text).to_owned())
             };
             tightest_cgroup(groups, read).map(|usage| (usage.used, usage.pressure()))
         };
-        assert_eq!(room("0::/pod/node\n", "memory.max"), Some((85_000, MemoryPressure::Warning)));
+        assert_eq!(pressure("0::/pod/node\n", "memory.max"), Some((85_000, MemoryPressure::Warning)));
         // In a container, the cgroup has another name than outside, and its files are at the mount root.
-        assert_eq!(room("0::/elsewhere/x\n", ""), Some((46_000, MemoryPressure::RejectData)));
-        assert_eq!(room("4:memory:/old\n1:cpu:/\n0::/\n", ""), Some((960, MemoryPressure::RejectScripts)));
-        assert_eq!(room("", ""), None);
+        assert_eq!(pressure("0::/elsewhere/x\n", ""), Some((46_000, MemoryPressure::RejectData)));
+        assert_eq!(
+            pressure("4:memory:/old\n1:cpu:/\n0::/\n", ""),
+            Some((960, MemoryPressure::RejectScripts))
+        );
+        assert_eq!(pressure("", ""), None);
     }
 
     #[test]
@@ -246,21 +250,21 @@ mod tests {
 
     #[test]
     fn a_majority_of_voters_decides_the_pressure() {
-        let rooms = ClusterMemory::default();
+        let nodes = ClusterMemory::default();
         let voters = [1, 2, 3].map(NodeId);
-        let verdict = |said: [&[u8]; 2]| {
-            rooms.record_peer(NodeId(2), said[0]);
-            rooms.record_peer(NodeId(3), said[1]);
-            rooms.update_effective(voters, NodeId(1));
-            rooms.effective()
+        let effective = |said: [&[u8]; 2]| {
+            nodes.record_peer(NodeId(2), said[0]);
+            nodes.record_peer(NodeId(3), said[1]);
+            nodes.update_effective(voters, NodeId(1));
+            nodes.effective()
         };
-        assert_eq!(verdict([&[], &[]]), MemoryPressure::Normal, "older versions report nothing");
-        assert_eq!(verdict([&[3], &[]]), MemoryPressure::Normal, "one small host is not the cluster");
-        assert_eq!(verdict([&[3], &[2]]), MemoryPressure::RejectData);
-        assert_eq!(verdict([&[9], &[3]]), MemoryPressure::RejectScripts);
-        rooms.own.store(MemoryPressure::RejectData as u8, Ordering::Relaxed);
-        assert_eq!(verdict([&[0], &[0]]), MemoryPressure::Normal);
-        rooms.update_effective([NodeId(1)], NodeId(1));
-        assert_eq!(rooms.effective(), MemoryPressure::RejectData, "a node alone");
+        assert_eq!(effective([&[], &[]]), MemoryPressure::Normal, "older versions report nothing");
+        assert_eq!(effective([&[3], &[]]), MemoryPressure::Normal, "one small host is not the cluster");
+        assert_eq!(effective([&[3], &[2]]), MemoryPressure::RejectData);
+        assert_eq!(effective([&[9], &[3]]), MemoryPressure::RejectScripts);
+        nodes.own.store(MemoryPressure::RejectData as u8, Ordering::Relaxed);
+        assert_eq!(effective([&[0], &[0]]), MemoryPressure::Normal);
+        nodes.update_effective([NodeId(1)], NodeId(1));
+        assert_eq!(nodes.effective(), MemoryPressure::RejectData, "a node alone");
     }
 }

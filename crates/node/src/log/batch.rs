@@ -134,12 +134,6 @@ pub(crate) fn set_timestamp(data: &mut [u8], stamp: Timestamp) -> Result<(), Dec
     Ok(())
 }
 
-/// The sequence number in a sealed batch's header.
-#[cfg(test)]
-pub(crate) fn sequence_of(data: &[u8]) -> Option<u64> {
-    Some(u64::from_le_bytes(data.get(40..48)?.try_into().ok()?))
-}
-
 /// Encodes a tick: only a timestamp, which advances cluster time in an idle cluster.
 pub(crate) fn tick(stamp: Timestamp) -> Bytes {
     timestamp_only(KIND_TICK, stamp)

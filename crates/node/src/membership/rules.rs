@@ -83,7 +83,7 @@ fn check_member(members: &Members, id: NodeId) -> Result<(), Refusal> {
 }
 
 /// Rejects a voter set that is even or has no live majority.
-fn check_voters(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<(), Refusal> {
+fn check_voters(target: &BTreeSet<NodeId>, view: &LeaderView) -> Result<(), Refusal> {
     if target.is_empty() {
         return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
     }
@@ -96,11 +96,11 @@ fn check_voters(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<(), Ref
         );
         return Err(reject(RefusalKind::Unsafe, detail));
     }
-    check_live_majority(target, known)
+    check_live_majority(target, view)
 }
 
-fn check_live_majority(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<(), Refusal> {
-    let alive = target.iter().filter(|id| known.alive(**id)).count();
+fn check_live_majority(target: &BTreeSet<NodeId>, view: &LeaderView) -> Result<(), Refusal> {
+    let alive = target.iter().filter(|id| view.alive(**id)).count();
     if alive <= target.len() / 2 {
         let detail = format!(
             "the change would lose the quorum: only {alive} of the {} voters would be reachable; \
@@ -115,7 +115,7 @@ fn check_live_majority(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<
 /// Returns the voters after promoting `nodes`; `None` if they are voters already.
 pub(crate) fn promote(
     members: &Members,
-    known: &LeaderView,
+    view: &LeaderView,
     nodes: &[NodeId],
     force: bool,
 ) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
@@ -124,27 +124,27 @@ pub(crate) fn promote(
     for id in nodes {
         check_member(members, *id)?;
         if target.insert(*id) && !force {
-            check_caught_up(*id, known)?;
+            check_caught_up(*id, view)?;
         }
     }
     if target == voters(members) {
         return Ok(None);
     }
     if !force {
-        check_voters(&target, known)?;
+        check_voters(&target, view)?;
     }
     Ok(Some(target))
 }
 
-fn check_caught_up(id: NodeId, known: &LeaderView) -> Result<(), Refusal> {
+fn check_caught_up(id: NodeId, view: &LeaderView) -> Result<(), Refusal> {
     let detail = || format!("node {} has not caught up with the log yet; try again later", id.0);
-    if known.caught_up(id) { Ok(()) } else { Err(reject(RefusalKind::Busy, detail())) }
+    if view.caught_up(id) { Ok(()) } else { Err(reject(RefusalKind::Busy, detail())) }
 }
 
 /// Returns the voters after demoting or removing `nodes`; `None` if none of them is a voter.
 pub(crate) fn without(
     members: &Members,
-    known: &LeaderView,
+    view: &LeaderView,
     nodes: &[NodeId],
     force: bool,
 ) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
@@ -161,7 +161,7 @@ pub(crate) fn without(
         return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
     }
     if !force {
-        check_voters(&target, known)?;
+        check_voters(&target, view)?;
     }
     Ok(Some(target))
 }
@@ -169,7 +169,7 @@ pub(crate) fn without(
 /// Returns the voters after replacing `old` with `new`; `None` if that has been done already.
 pub(crate) fn replace(
     members: &Members,
-    known: &LeaderView,
+    view: &LeaderView,
     old: NodeId,
     new: NodeId,
     force: bool,
@@ -185,16 +185,16 @@ pub(crate) fn replace(
         return Err(reject(RefusalKind::Invalid, format!("node {} is not a voter", old.0)));
     }
     if !force {
-        check_caught_up(new, known)?;
+        check_caught_up(new, view)?;
     }
     let mut target = before;
     target.remove(&old);
     target.insert(new);
     if !force && number_of(old) == number_of(new) {
         // A node gets its own vote back even if the operator has forced an even number of voters.
-        check_live_majority(&target, known)?;
+        check_live_majority(&target, view)?;
     } else if !force {
-        check_voters(&target, known)?;
+        check_voters(&target, view)?;
     }
     Ok(Some(target))
 }
@@ -206,7 +206,7 @@ pub(crate) fn replace(
 /// replace the first.
 pub(crate) fn admit(
     members: &Members,
-    known: &LeaderView,
+    view: &LeaderView,
     number: Option<u32>,
     peer: &str,
     disk_lost: bool,
@@ -220,7 +220,7 @@ pub(crate) fn admit(
         if !disk_lost {
             return Ok((*id, true));
         }
-        return Ok((next_id(members, known, info.number), false));
+        return Ok((next_id(members, view, info.number), false));
     }
     let number = match number {
         Some(number) if (1..=NUMBER_MAX).contains(&number) => number,
@@ -228,9 +228,9 @@ pub(crate) fn admit(
             let detail = format!("invalid node number {number}: expected 1 to {NUMBER_MAX}");
             return Err(reject(RefusalKind::Invalid, detail));
         }
-        None => free_number(members, known)?,
+        None => free_number(members, view)?,
     };
-    let other = members.nodes.iter().find(|(id, info)| info.number == number && known.alive(**id));
+    let other = members.nodes.iter().find(|(id, info)| info.number == number && view.alive(**id));
     if let Some((id, info)) = other {
         let detail = format!(
             "node number {number} is in use by node {} at {}, which is running; choose another number, or \
@@ -239,18 +239,18 @@ pub(crate) fn admit(
         );
         return Err(reject(RefusalKind::Invalid, detail));
     }
-    Ok((next_id(members, known, number), false))
+    Ok((next_id(members, view, number), false))
 }
 
-fn next_id(members: &Members, known: &LeaderView, number: u32) -> NodeId {
+fn next_id(members: &Members, view: &LeaderView, number: u32) -> NodeId {
     let member = members.nodes.keys().filter(|id| number_of(**id) == number).max().copied();
-    let ever = known.highest_ids.get(&number).copied();
+    let ever = view.highest_ids.get(&number).copied();
     member.max(ever).map_or(first_id(number), rejoin_id)
 }
 
-fn free_number(members: &Members, known: &LeaderView) -> Result<u32, Refusal> {
+fn free_number(members: &Members, view: &LeaderView) -> Result<u32, Refusal> {
     let taken = |number: &u32| {
-        known.highest_ids.contains_key(number) || members.nodes.keys().any(|id| number_of(*id) == *number)
+        view.highest_ids.contains_key(number) || members.nodes.keys().any(|id| number_of(*id) == *number)
     };
     (1..=NUMBER_MAX)
         .find(|number| !taken(number))
@@ -300,7 +300,7 @@ mod tests {
         Members { voters: vec![ids(voting)], learners: ids(learning), nodes: nodes.collect() }
     }
 
-    fn known(alive: &[(u64, u64)]) -> LeaderView {
+    fn view(alive: &[(u64, u64)]) -> LeaderView {
         LeaderView {
             lag: alive.iter().map(|(id, lag)| (NodeId(*id), *lag)).collect(),
             ..LeaderView::default()
@@ -314,46 +314,46 @@ mod tests {
     #[test]
     fn promotions_keep_the_number_of_voters_odd() {
         let members = members(&[1, 2, 3], &[4, 5]);
-        let known = known(&[(1, 0), (2, 0), (3, 0), (4, 10), (5, 5000)]);
+        let view = view(&[(1, 0), (2, 0), (3, 0), (4, 10), (5, 5000)]);
         let n = |id| NodeId(id);
-        assert_eq!(kind(promote(&members, &known, &[n(4)], false)), RefusalKind::Unsafe);
-        assert_eq!(kind(promote(&members, &known, &[n(4), n(5)], false)), RefusalKind::Busy);
-        assert_eq!(promote(&members, &known, &[n(4), n(5)], true), Ok(Some(ids(&[1, 2, 3, 4, 5]))));
-        assert_eq!(promote(&members, &known, &[n(2)], false), Ok(None));
-        assert_eq!(kind(promote(&members, &known, &[n(9)], false)), RefusalKind::NotFound);
+        assert_eq!(kind(promote(&members, &view, &[n(4)], false)), RefusalKind::Unsafe);
+        assert_eq!(kind(promote(&members, &view, &[n(4), n(5)], false)), RefusalKind::Busy);
+        assert_eq!(promote(&members, &view, &[n(4), n(5)], true), Ok(Some(ids(&[1, 2, 3, 4, 5]))));
+        assert_eq!(promote(&members, &view, &[n(2)], false), Ok(None));
+        assert_eq!(kind(promote(&members, &view, &[n(9)], false)), RefusalKind::NotFound);
     }
 
     #[test]
     fn removals_keep_a_living_majority() {
         let members = members(&[1, 2, 3, 4, 5], &[]);
-        let known = known(&[(1, 0), (2, 0), (3, 0)]);
+        let view = view(&[(1, 0), (2, 0), (3, 0)]);
         let n = |id| NodeId(id);
-        assert_eq!(without(&members, &known, &[n(4), n(5)], false), Ok(Some(ids(&[1, 2, 3]))));
-        assert_eq!(kind(without(&members, &known, &[n(1), n(2)], false)), RefusalKind::Unsafe);
-        assert_eq!(kind(without(&members, &known, &[n(5)], false)), RefusalKind::Unsafe);
-        assert_eq!(without(&members, &known, &[n(5)], true), Ok(Some(ids(&[1, 2, 3, 4]))));
+        assert_eq!(without(&members, &view, &[n(4), n(5)], false), Ok(Some(ids(&[1, 2, 3]))));
+        assert_eq!(kind(without(&members, &view, &[n(1), n(2)], false)), RefusalKind::Unsafe);
+        assert_eq!(kind(without(&members, &view, &[n(5)], false)), RefusalKind::Unsafe);
+        assert_eq!(without(&members, &view, &[n(5)], true), Ok(Some(ids(&[1, 2, 3, 4]))));
         let all = [n(1), n(2), n(3), n(4), n(5)];
-        assert_eq!(kind(without(&members, &known, &all, true)), RefusalKind::Invalid);
+        assert_eq!(kind(without(&members, &view, &all, true)), RefusalKind::Invalid);
     }
 
     #[test]
     fn a_change_waits_for_the_one_before() {
         let mut joint = members(&[1, 2, 3], &[4]);
         joint.voters.push(ids(&[1, 2, 4]));
-        assert_eq!(kind(promote(&joint, &known(&[]), &[NodeId(4)], true)), RefusalKind::Busy);
-        assert_eq!(kind(admit(&joint, &known(&[]), None, "x:1", false)), RefusalKind::Busy);
+        assert_eq!(kind(promote(&joint, &view(&[]), &[NodeId(4)], true)), RefusalKind::Busy);
+        assert_eq!(kind(admit(&joint, &view(&[]), None, "x:1", false)), RefusalKind::Busy);
     }
 
     #[test]
     fn a_lost_disk_gives_a_new_id_and_the_old_place() {
         let before = members(&[1, 2, 3], &[]);
-        let alive = known(&[(1, 0), (2, 0)]);
+        let alive = view(&[(1, 0), (2, 0)]);
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", false), Ok((NodeId(3), true)));
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", true), Ok((NodeId(1003), false)));
         let after = members(&[1, 2, 3], &[1003]);
         assert_eq!(pending_replacements(&after), [(NodeId(3), NodeId(1003))]);
         assert_eq!(obsolete_ids(&after), ids(&[]));
-        let alive = known(&[(1, 0), (2, 0), (1003, 3)]);
+        let alive = view(&[(1, 0), (2, 0), (1003, 3)]);
         assert_eq!(replace(&after, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
         let promoted = members(&[1, 2, 3, 1003], &[]);
         assert_eq!(pending_replacements(&promoted), [(NodeId(3), NodeId(1003))]);
@@ -370,7 +370,7 @@ mod tests {
         let members = members(&[1, 2, 3, 4], &[5, 1003, 1004]);
         assert_eq!(pending_replacements(&members), [(NodeId(4), NodeId(1004)), (NodeId(3), NodeId(1003))]);
         assert_eq!((former_voter(&members, NodeId(5)), unpromoted(&members)), (None, ids(&[5])));
-        let alive = known(&[(1, 0), (2, 0), (5, 0), (1003, 0)]);
+        let alive = view(&[(1, 0), (2, 0), (5, 0), (1003, 0)]);
         let replaced = |new| replace(&members, &alive, NodeId(3), NodeId(new), false);
         assert_eq!(replaced(1003), Ok(Some(ids(&[1, 2, 4, 1003]))));
         assert_eq!(kind(replaced(5)), RefusalKind::Unsafe);
@@ -379,20 +379,20 @@ mod tests {
     #[test]
     fn a_copy_of_a_living_nodes_settings_does_not_take_its_place() {
         let members = members(&[1, 2, 3], &[]);
-        let copied = |known: &LeaderView| admit(&members, known, Some(2), "new:1", true);
-        assert_eq!(kind(copied(&known(&[(1, 0), (2, 0), (3, 0)]))), RefusalKind::Invalid);
-        assert_eq!(copied(&known(&[(1, 0), (3, 0)])), Ok((NodeId(1002), false)), "a new host for a dead one");
+        let copied = |view: &LeaderView| admit(&members, view, Some(2), "new:1", true);
+        assert_eq!(kind(copied(&view(&[(1, 0), (2, 0), (3, 0)]))), RefusalKind::Invalid);
+        assert_eq!(copied(&view(&[(1, 0), (3, 0)])), Ok((NodeId(1002), false)), "a new host for a dead one");
     }
 
     #[test]
     fn ids_are_never_given_twice() {
         let members = members(&[1, 2, 3], &[]);
-        let mut known = known(&[(1, 0), (2, 0), (3, 0)]);
-        assert_eq!(admit(&members, &known, None, "new:1", false), Ok((NodeId(4), false)));
-        known.highest_ids.insert(4, NodeId(1004));
-        assert_eq!(admit(&members, &known, None, "new:1", false), Ok((NodeId(5), false)));
-        assert_eq!(admit(&members, &known, Some(4), "new:1", false), Ok((NodeId(2004), false)));
-        assert_eq!(kind(admit(&members, &known, Some(2), "new:1", false)), RefusalKind::Invalid);
-        assert_eq!(kind(admit(&members, &known, Some(1000), "new:1", false)), RefusalKind::Invalid);
+        let mut view = view(&[(1, 0), (2, 0), (3, 0)]);
+        assert_eq!(admit(&members, &view, None, "new:1", false), Ok((NodeId(4), false)));
+        view.highest_ids.insert(4, NodeId(1004));
+        assert_eq!(admit(&members, &view, None, "new:1", false), Ok((NodeId(5), false)));
+        assert_eq!(admit(&members, &view, Some(4), "new:1", false), Ok((NodeId(2004), false)));
+        assert_eq!(kind(admit(&members, &view, Some(2), "new:1", false)), RefusalKind::Invalid);
+        assert_eq!(kind(admit(&members, &view, Some(1000), "new:1", false)), RefusalKind::Invalid);
     }
 }

@@ -43,8 +43,8 @@ fn entries_of_the_log_are_those_of_the_released_version() {
     };
     let watched = [Watched { db: db(2), key: Bytes::from_static(b"w"), version: Version(9) }];
     let written = [
-        ("request", of(&|batch| batch.push(db(15), args(&["SET", "key", ""])))),
-        ("user", of(&|batch| batch.push_as_user(db(1), b"ann", args(&["EVAL", "return 1", "0"])))),
+        ("request", of(&|batch| batch.push(db(15), None, args(&["SET", "key", ""])))),
+        ("user", of(&|batch| batch.push(db(1), Some(b"ann"), args(&["EVAL", "return 1", "0"])))),
         ("node", of(&|batch| batch.push_internal(args(&["forget", "3"])))),
         ("waited", of(&|batch| batch.push_reblock(db(0), Some(Millis(5)), args(&["BLPOP", "k", "0"])))),
         ("waited-for-ever", of(&|batch| batch.push_reblock(db(0), None, args(&["BLPOP", "k", "0"])))),

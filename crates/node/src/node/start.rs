@@ -298,13 +298,13 @@ impl Startup {
             peers: inner.peers.clone(),
             local: inner.clone(),
             leader: leader.clone(),
-            pipeline: batcher.clone(),
+            batcher: batcher.clone(),
             change_lock: tokio::sync::Mutex::new(()),
         });
         let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.critical_tasks);
         let driver = Forwarder {
             peers: inner.peers.clone(),
-            pipeline: batcher.clone(),
+            batcher: batcher.clone(),
             raft: raft.clone(),
             leader: leader.clone(),
             shared: shared.clone(),
@@ -349,7 +349,7 @@ impl Startup {
         tasks.spawn("contact", async move {
             probe_stop.run_until_cancelled(probe.run()).await.unwrap_or_default();
         });
-        let (first_pipeline, first_source) = (batcher.clone(), source.clone());
+        let (first_batcher, first_source) = (batcher.clone(), source.clone());
         let running = Running {
             identity,
             raft: raft.clone(),
@@ -381,7 +381,7 @@ impl Startup {
         if let Some(password) = &inner.options.first_password {
             let is_settled = || inner.is_caught_up.load(Ordering::Acquire);
             let report = |why| inner.report_startup(why);
-            first_password::propose(password, &first_pipeline, &inner.shared, is_settled, report).await;
+            first_password::propose(password, &first_batcher, &inner.shared, is_settled, report).await;
         }
         if !inner.is_caught_up.load(Ordering::Acquire) {
             inner

@@ -153,8 +153,8 @@ impl ClusterClock {
 
     /// Returns an upper bound on the current time of the leader that was read last.
     pub(crate) fn leader_upper_bound(&self) -> Option<Millis> {
-        let (time, asked) = self.state.lock().leader_reading?;
-        let since = (asked.elapsed() * LEADER_RATE_MAX.0 / LEADER_RATE_MAX.1).as_millis() as i64 + 1;
+        let (time, requested) = self.state.lock().leader_reading?;
+        let since = (requested.elapsed() * LEADER_RATE_MAX.0 / LEADER_RATE_MAX.1).as_millis() as i64 + 1;
         Some(Millis(time.0.saturating_add(since)))
     }
 
@@ -260,13 +260,13 @@ impl ClusterClock {
         // live predecessor is queried too.
         let is_sure = self.is_warmed_up();
         let knows_better = |node: NodeId| takeover.is_transfer && node.0 == takeover.last.node;
-        let asked = others
+        let requested = others
             .filter(|node| !is_sure || knows_better(*node) || self.must_query(*node, takeover))
             .map(|node| {
                 let answer = query(node);
                 async move { (node.0, answer.await) }
             });
-        let mut answers: FuturesUnordered<_> = asked.collect();
+        let mut answers: FuturesUnordered<_> = requested.collect();
         // A voter may be dead, so a quorum is enough. Only `legacy` needs one particular reply.
         let mut missing = rules::others_in_quorum(&members.borrow());
         let mut has_report = takeover.expiry_by_log;
@@ -340,14 +340,8 @@ impl ClusterClock {
         clock.raise(began);
         *led = leader;
         state.follows = leader;
-        let (members, stamps_decide) = (members.clone(), takeover.expiry_by_log);
-        state.leading = Some(LeaderTerm {
-            leader,
-            began,
-            members,
-            expiry_by_log: stamps_decide,
-            read_time_max: Millis(0),
-        });
+        let (members, expiry_by_log) = (members.clone(), takeover.expiry_by_log);
+        state.leading = Some(LeaderTerm { leader, began, members, expiry_by_log, read_time_max: Millis(0) });
         Ok(())
     }
 

@@ -23,7 +23,7 @@ const RESEND_BACKOFF: Duration = Duration::from_millis(5);
 
 pub(crate) struct Forwarder {
     pub(crate) peers: Peers,
-    pub(crate) pipeline: Arc<Batcher>,
+    pub(crate) batcher: Arc<Batcher>,
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<Leader>,
     pub(crate) shared: Arc<SharedState>,
@@ -41,16 +41,16 @@ impl Forwarder {
         let mut metrics = self.raft.metrics_watch();
         let mut full = false;
         loop {
-            self.pipeline.expire(Instant::now());
+            self.batcher.expire(Instant::now());
             self.check_disk_space(&mut full);
             let slept = Instant::now();
             tokio::time::sleep(POLL_INTERVAL).await;
             if self.shared.is_busy() {
-                self.pipeline.note_busy(slept.elapsed());
+                self.batcher.note_busy(slept.elapsed());
             }
-            if !full && self.pipeline.idle() {
+            if !full && self.batcher.idle() {
                 tokio::select! {
-                    () = self.pipeline.activated() => {}
+                    () = self.batcher.activated() => {}
                     // Other nodes' writes fill the disks too.
                     Ok(()) = metrics.changed() => {}
                 }
@@ -75,11 +75,11 @@ impl Forwarder {
                     }
                     link.cancel();
                 }
-                () = self.pipeline.resend_needed() => {
+                () = self.batcher.resend_needed() => {
                     link.cancel();
                     pause = true;
                 }
-                _ = retry.tick(), if self.pipeline.disconnected() => {}
+                _ = retry.tick(), if self.batcher.disconnected() => {}
             }
             if pause {
                 tokio::time::sleep(RESEND_BACKOFF).await;
@@ -97,18 +97,18 @@ impl Forwarder {
                     None
                 }
             };
-            self.pipeline.connect(carrier);
+            self.batcher.connect(carrier);
         }
     }
 
     /// Rejects writes while the disk is full, and accepts them again once there is space. Reads continue.
     fn check_disk_space(&self, full: &mut bool) {
         let metrics = self.raft.metrics();
-        self.pipeline.set_storable_bytes(metrics.entry_bytes_max.unwrap_or(u64::MAX));
+        self.batcher.set_storable_bytes(metrics.entry_bytes_max.unwrap_or(u64::MAX));
         let now = metrics.is_full(&self.raft.members());
         if now != *full {
             *full = now;
-            self.pipeline.set_rejection(now.then_some(DISK_FULL));
+            self.batcher.set_rejection(now.then_some(DISK_FULL));
         }
     }
 
@@ -121,7 +121,7 @@ impl Forwarder {
         if leadership.leader_is_me {
             return Some(Box::new(LocalLeader {
                 leader: self.leader.clone(),
-                pipeline: self.pipeline.clone(),
+                batcher: self.batcher.clone(),
             }));
         }
         self.open_remote_link(leader, link).await
@@ -144,7 +144,7 @@ impl Forwarder {
                 return None;
             }
         };
-        let (pipeline, ended) = (self.pipeline.clone(), link.clone());
+        let (batcher, ended) = (self.batcher.clone(), link.clone());
         tokio::spawn(async move {
             let listening = async {
                 while let Some((_, answer)) = answers.next().await {
@@ -153,7 +153,7 @@ impl Forwarder {
                     }
                 }
                 // The leader rejected a batch, or is gone.
-                pipeline.resend();
+                batcher.resend();
             };
             ended.run_until_cancelled(listening).await;
         });
@@ -167,13 +167,13 @@ pub(crate) const DISK_FULL: &str = "MISCONF The disk of this node is full; the c
 /// The link when this node is the leader.
 struct LocalLeader {
     leader: Arc<Leader>,
-    pipeline: Arc<Batcher>,
+    batcher: Arc<Batcher>,
 }
 
 impl LeaderLink for LocalLeader {
     fn send(&mut self, data: BytesMut) -> bool {
-        let pipeline = self.pipeline.clone();
-        self.leader.propose(Proposal { data, on_rejected: Box::new(move |_| pipeline.resend()) });
+        let batcher = self.batcher.clone();
+        self.leader.propose(Proposal { data, on_rejected: Box::new(move |_| batcher.resend()) });
         true
     }
 }

@@ -10,7 +10,7 @@
 //! | this node applies | a committed entry has stayed unapplied |
 //! | this node's writes reach the log | a batch has stayed open, or there was no connection to send one over |
 //!
-//! This module does no I/O and reads no clock. [`crate::replication::contact`] makes the observations.
+//! This module does no I/O and reads no clock. [`crate::replication::leader_probe`] makes the observations.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -30,7 +30,7 @@ const TICK_INTERVAL_MIN: Duration = Duration::from_millis(25);
 /// The burst of ticks allowed before that interval applies, so that single keys expire on time.
 const TICK_BURST_MAX: u32 = 8;
 /// An idle leader ticks this often, so that the log has a recent time if all nodes stop. Running nodes get the time
-/// from their probes ([`crate::replication::contact`]).
+/// from their probes ([`crate::replication::leader_probe`]).
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(60);
 /// The same below feature level 3: less than [`crate::host::clock::GRANT`].
 const LEGACY_IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);

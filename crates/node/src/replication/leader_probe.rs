@@ -34,7 +34,7 @@ const TIME_ERROR_MAX_MS: u64 = 500;
 /// What this node knows of the leader from its probes.
 pub(crate) struct LeaderProbe {
     source: ReadIndexSource,
-    pipeline: Arc<Batcher>,
+    batcher: Arc<Batcher>,
     interval: Duration,
     /// The readiness timeout.
     timeout: Duration,
@@ -51,7 +51,7 @@ struct State {
 
 impl State {
     fn up_to_date(&self, applied: u64) -> Option<Instant> {
-        let latest = self.latest.filter(|(barrier, _)| barrier.index <= applied);
+        let latest = self.latest.filter(|(read_index, _)| read_index.index <= applied);
         latest.map(|(_, requested)| requested).max(self.up_to_date)
     }
 }
@@ -60,13 +60,13 @@ impl LeaderProbe {
     /// `staleness_max` is what local reads allow, `timeout` the readiness timeout.
     pub(crate) fn new(
         source: ReadIndexSource,
-        pipeline: Arc<Batcher>,
+        batcher: Arc<Batcher>,
         staleness_max: Duration,
         timeout: Duration,
     ) -> LeaderProbe {
         let interval = (staleness_max.min(timeout) / PROBES_PER_TIMEOUT).clamp(INTERVAL_MIN, INTERVAL_MAX);
         let state = Mutex::new(State { health: Health::new(timeout), latest: None, up_to_date: None });
-        LeaderProbe { source, pipeline, interval, timeout, state }
+        LeaderProbe { source, batcher, interval, timeout, state }
     }
 
     /// Whether this node has applied all that was acknowledged so long ago.
@@ -87,8 +87,8 @@ impl LeaderProbe {
 
     /// Whether `time` is the leader's cluster time, roughly. The timestamps of a backlog make a node's own time wrong.
     pub(crate) fn confirms_time(&self, time: Millis) -> bool {
-        self.state.lock().latest.is_some_and(|(barrier, requested)| {
-            let leader = barrier.time.0.saturating_add(requested.elapsed().as_millis() as i64);
+        self.state.lock().latest.is_some_and(|(read_index, requested)| {
+            let leader = read_index.time.0.saturating_add(requested.elapsed().as_millis() as i64);
             leader.abs_diff(time.0) <= TIME_ERROR_MAX_MS
         })
     }
@@ -115,7 +115,7 @@ impl LeaderProbe {
             let is_idle = std::mem::replace(&mut applied, shared.applied()) == applied;
             has_failed = tokio::select! {
                 biased;
-                barrier = self.probe(is_idle || has_failed) => barrier.is_none(),
+                read_index = self.probe(is_idle || has_failed) => read_index.is_none(),
                 // A leader that lost its power does not reply.
                 Ok(()) = leadership.changed() => true,
             };
@@ -133,17 +133,17 @@ impl LeaderProbe {
                 self.source.request_in_background().await
             }
         };
-        let barrier = timeout(PROBE_TIMEOUT, request).await.ok()??;
+        let read_index = timeout(PROBE_TIMEOUT, request).await.ok()??;
         // Below that level the time is not the leader's clock, and the leader proposes ticks instead.
         if self.source.shared.level() >= EXPIRY_BY_LOG {
-            self.source.leader.time.observe_probe(barrier.time);
+            self.source.leader.time.observe_probe(read_index.time);
         }
         let applied = self.source.shared.applied();
         let mut state = self.state.lock();
         state.up_to_date = state.up_to_date(applied);
-        state.latest = Some((barrier, requested));
-        state.health.confirm(Instant::now(), barrier.index);
-        Some(barrier)
+        state.latest = Some((read_index, requested));
+        state.health.confirm(Instant::now(), read_index.index);
+        Some(read_index)
     }
 
     fn observe(&self) {
@@ -169,8 +169,8 @@ impl LeaderProbe {
             durable: metrics.durable.map_or(0, |id| id.index),
             committed: metrics.committed.map_or(0, |id| id.index),
             applied: shared.applied(),
-            oldest_batch: self.pipeline.oldest_batch(),
-            can_forward: !self.pipeline.disconnected(),
+            oldest_batch: self.batcher.oldest_batch(),
+            can_forward: !self.batcher.disconnected(),
         }
     }
 }

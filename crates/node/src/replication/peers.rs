@@ -428,17 +428,17 @@ impl Peers {
 }
 
 /// Encodes the response to a lease request.
-pub(crate) fn encode_lease(barrier: ReadIndex, lease: Option<Lease>) -> Bytes {
+pub(crate) fn encode_lease(read_index: ReadIndex, lease: Option<Lease>) -> Bytes {
     let (from, lasts) = lease.map_or((0, 0), |lease| (lease.from, lease.duration.as_micros() as u64));
-    [&barrier.encode()[..], &from.to_le_bytes(), &lasts.to_le_bytes()].concat().into()
+    [&read_index.encode()[..], &from.to_le_bytes(), &lasts.to_le_bytes()].concat().into()
 }
 
 pub(crate) fn decode_lease(bytes: &[u8]) -> Option<(ReadIndex, Option<Lease>)> {
-    let (barrier, lease) = bytes.split_first_chunk::<16>()?;
+    let (read_index, lease) = bytes.split_first_chunk::<16>()?;
     let (from, lasts) = lease.split_first_chunk::<8>()?;
     let lasts = Duration::from_micros(decode_u64(lasts)?);
     let lease = Lease { from: u64::from_le_bytes(*from), duration: lasts };
-    Some((ReadIndex::decode(barrier)?, (!lasts.is_zero()).then_some(lease)))
+    Some((ReadIndex::decode(read_index)?, (!lasts.is_zero()).then_some(lease)))
 }
 
 /// Decodes a little-endian `u64`, such as an index or a term.
@@ -490,10 +490,10 @@ mod tests {
 
     #[test]
     fn a_lease_round_trips() {
-        let barrier = ReadIndex { index: 7, time: Millis(-1) };
+        let read_index = ReadIndex { index: 7, time: Millis(-1) };
         for lease in [None, Some(Lease { from: 9, duration: Duration::from_millis(175) })] {
-            let bytes = encode_lease(barrier, lease);
-            assert_eq!(decode_lease(&bytes), Some((barrier, lease)));
+            let bytes = encode_lease(read_index, lease);
+            assert_eq!(decode_lease(&bytes), Some((read_index, lease)));
             assert_eq!(decode_lease(&bytes[..31]), None);
         }
     }

@@ -156,10 +156,10 @@ impl ReadIndexQueue {
             }
             loop {
                 leadership.mark_unchanged();
-                let (asked, mut confirmed) = (Instant::now(), None);
+                let (requested, mut confirmed) = (Instant::now(), None);
                 let attempt = tokio::time::timeout(ATTEMPT_TIMEOUT, async {
-                    let barrier = *confirmed.insert(source.request(wants_lease).await?);
-                    Some(source.wait_applied(barrier, asked).await)
+                    let read_index = *confirmed.insert(source.request(wants_lease).await?);
+                    Some(source.wait_applied(read_index, requested).await)
                 });
                 let reached = tokio::select! {
                     biased;
@@ -176,9 +176,9 @@ impl ReadIndexQueue {
                     }
                     break;
                 }
-                if let Some(barrier) = confirmed {
+                if let Some(read_index) = confirmed {
                     // Keep this index: a newer one would be further ahead, and a lagging node would never reach any.
-                    let lagging = release_late(source.clone(), barrier, asked, waiters, self.hold);
+                    let lagging = release_late(source.clone(), read_index, requested, waiters, self.hold);
                     tokio::spawn(stop.clone().run_until_cancelled_owned(lagging));
                     break;
                 }
@@ -279,7 +279,7 @@ impl ReadIndexSource {
         let wants_lease = wants_lease && self.shared.level() >= LEASES;
         let leadership = *self.raft.leadership().borrow();
         let (requested, wall) = (Instant::now(), self.wall.wall());
-        let (barrier, lease) = if leadership.leader_is_me {
+        let (read_index, lease) = if leadership.leader_is_me {
             self.serve(None, wants_lease).await.ok()?
         } else {
             let leader = leadership.leader?;
@@ -302,7 +302,7 @@ impl ReadIndexSource {
             self.lease_ends
                 .store(wall.0.saturating_add(lease.duration.as_millis() as i64), Ordering::Release);
         }
-        Some(barrier)
+        Some(read_index)
     }
 
     /// Serves a read index request on the leader. `requester` carries a follower's leadership ack, which for a lease is
@@ -333,13 +333,10 @@ impl ReadIndexSource {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-
-    use quorate_storage::disk::sim::SimDisk;
-
     use super::*;
+    use crate::cluster::tests::single_node;
     use crate::host::clock::{SystemClock, WallClock};
-    use crate::{Components, Membership, Node, NodeOptions};
+    use crate::{Components, Node};
 
     /// The system clock plus the milliseconds for which the host was suspended.
     #[derive(Clone, Default)]
@@ -353,14 +350,7 @@ mod tests {
 
     /// A cluster of one.
     async fn start(clock: Suspended) -> (Node, ReadIndexSource) {
-        let held = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = held.local_addr().expect("bound").to_string();
-        drop(held);
-        let membership = Membership::Static { number: 1, peers: [(1, address.clone())].into() };
-        let disk = Arc::new(SimDisk::new(1));
-        let components = Components { disk: Some(disk), clock: Box::new(clock), ..Components::real() };
-        let node = Node::start(NodeOptions::new("", membership, address), components).await.expect("a node");
-        node.serving().await.expect("it serves");
+        let node = single_node(Components { clock: Box::new(clock), ..Components::real() }).await;
         let source = node.inner.running.get().expect("it serves").source.clone();
         (node, source)
     }
@@ -389,12 +379,11 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn waiting_reads_are_rejected_when_the_node_stops() {
         let (node, source) = start(Suspended::default()).await;
-        let (barriers, stop) = (ReadIndexQueue::new(Duration::from_secs(10)), CancellationToken::new());
+        let (queue, stop) = (ReadIndexQueue::new(Duration::from_secs(10)), CancellationToken::new());
         stop.cancel();
         let refused = Err(Failure::Refused(STOPPING.into()));
         // The first one waits before the task has run at all.
-        let end =
-            async { tokio::join!(barriers.wait(false), barriers.run(source, stop), barriers.wait(true)) };
+        let end = async { tokio::join!(queue.wait(false), queue.run(source, stop), queue.wait(true)) };
         let ended = tokio::time::timeout(Duration::from_secs(30), end).await.expect("nobody waits for ever");
         assert_eq!(ended, (refused.clone(), (), refused), "one waited, and one comes too late");
         node.kill().await;
@@ -402,8 +391,8 @@ mod tests {
 
     #[test]
     fn a_read_index_round_trips() {
-        let barrier = ReadIndex { index: 7, time: Millis(-1) };
-        assert_eq!(ReadIndex::decode(&barrier.encode()), Some(barrier));
-        assert_eq!(ReadIndex::decode(&barrier.encode()[..15]), None);
+        let read_index = ReadIndex { index: 7, time: Millis(-1) };
+        assert_eq!(ReadIndex::decode(&read_index.encode()), Some(read_index));
+        assert_eq!(ReadIndex::decode(&read_index.encode()[..15]), None);
     }
 }

@@ -9,7 +9,7 @@
 //! The next batch fills while one is in flight, so a single client never waits and a busy node amortises each round
 //! (group commit). A round is mostly waiting for disks, peers and threads, so a further batch is sent as soon as the
 //! queue is as large as everything in flight. The first group also waits for all other ready connections
-//! ([`crate::requests::together`]).
+//! ([`crate::requests::coalesce`]).
 //!
 //! A batch in flight is resent, under the same number, to each new leader until this node has applied it. The
 //! replicated table of origins admits it once ([`crate::log::origins`]). Slowness alone causes no resend: either the

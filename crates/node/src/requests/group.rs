@@ -93,13 +93,10 @@ impl Slot {
             Slot::Write { db, command, request, caller, .. } => {
                 let hashed = command.with_hashed_passwords(request);
                 let args = hashed.as_ref().unwrap_or(request).args();
-                match caller {
-                    None => batch.push(*db, args),
-                    Some(caller) => batch.push_as_user(*db, caller.name(), args),
-                }
+                batch.push(*db, caller.as_ref().map(|user| &user.name()[..]), args);
             }
             Slot::Wait { db, request, seat, .. } => match seat.deadline {
-                None => batch.push(*db, request.args()),
+                None => batch.push(*db, None, request.args()),
                 Some(deadline) => batch.push_reblock(*db, deadline, request.args()),
             },
             Slot::Unblock { ticket, how, .. } => batch.push_unblock(*ticket, *how),

@@ -1,7 +1,7 @@
 //! The session's side of blocking commands, and `CLIENT UNBLOCK`.
 //!
 //! `BLPOP` and similar commands block in the replicated state, in one cluster-wide order. `XREAD BLOCK` blocks only on
-//! this node. The registry that wakes blocked clients is in [`crate::clients::waiting`].
+//! this node. The registry that wakes blocked clients is in [`crate::clients::blocked`].
 //!
 //! Invariants:
 //! - A blocking request runs alone, after the replies to all earlier requests have been taken.
@@ -331,7 +331,7 @@ impl<B: Backend> Session<B> {
         let args: Vec<&[u8]> = request.args().collect();
         let wait = quorate_commands::xread_block(Args::new(&args));
         let keys = wait.as_ref().map_or(&[][..], |wait| &args[wait.keys.clone()]);
-        // Register before the first read, so that no change is missed: see `clients::waiting::readers`.
+        // Register before the first read, so that no change is missed: see `clients::blocked::readers`.
         let reader = self.backend.wait_for(self.db, keys.iter().copied());
         let resolved = self.backend.with_state(|state| {
             let (db, now, seed) = (self.db, now.max(state.clock), self.seed);

@@ -73,7 +73,7 @@ mod tests {
     }
 
     fn push(batch: &mut BatchBuilder, request: Words<'_>) {
-        batch.push(DbIndex::ZERO, request.iter().map(|arg| arg.as_bytes()));
+        batch.push(DbIndex::ZERO, None, request.iter().map(|arg| arg.as_bytes()));
     }
 
     #[test]

@@ -76,7 +76,11 @@ impl Machine {
 fn batch(origin: Origin, sequence: u64, requests: &[&str]) -> BytesMut {
     let mut batch = BatchBuilder::with_capacity(0);
     for request in requests {
-        batch.push(DbIndex::ZERO, request.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
+        batch.push(
+            DbIndex::ZERO,
+            None,
+            request.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter(),
+        );
     }
     batch.seal(origin, sequence)
 }

@@ -21,7 +21,7 @@ impl Cluster {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
         if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= EXPIRY_BY_LOG {
             let _as_it_is =
-                tokio::time::timeout(TIMESTAMP_TIMEOUT, internal_requests::refresh_timestamp(&self.pipeline))
+                tokio::time::timeout(TIMESTAMP_TIMEOUT, internal_requests::refresh_timestamp(&self.batcher))
                     .await;
         }
         self.raft.snapshot().await

@@ -44,38 +44,22 @@ impl BatchBuilder {
         BatchBuilder { buffer, requests: 0 }
     }
 
-    pub(crate) fn push<'a>(&mut self, db: DbIndex, args: impl ExactSizeIterator<Item = &'a [u8]>) {
-        self.put_request(db, FLAGS_PLAIN, args);
-        self.requests += 1;
-    }
-
-    /// Adds a request of a user with restricted permissions.
-    pub(crate) fn push_as_user<'a>(
+    /// Adds a client's request. `user` is set if its permissions are restricted.
+    pub(crate) fn push<'a>(
         &mut self,
         db: DbIndex,
-        user: &[u8],
+        user: Option<&[u8]>,
         args: impl ExactSizeIterator<Item = &'a [u8]>,
     ) {
-        self.put_request_as(db, user, args);
+        self.put_request(db, user, args);
         self.requests += 1;
-    }
-
-    fn put_request_as<'a>(
-        &mut self,
-        db: DbIndex,
-        user: &[u8],
-        args: impl ExactSizeIterator<Item = &'a [u8]>,
-    ) {
-        let start = self.begin_request(db, FLAGS_AS_USER);
-        self.put_len(user.len());
-        self.buffer.put_slice(user);
-        self.put_args(args);
-        self.end_request(start);
     }
 
     /// Adds an internal request, which only nodes send.
     pub(crate) fn push_internal<'a>(&mut self, args: impl ExactSizeIterator<Item = &'a [u8]>) {
-        self.put_request(DbIndex::ZERO, FLAGS_INTERNAL, args);
+        let start = self.begin_request(DbIndex::ZERO, FLAGS_INTERNAL);
+        self.put_args(args);
+        self.end_request(start);
         self.requests += 1;
     }
 
@@ -98,10 +82,7 @@ impl BatchBuilder {
         }
         self.put_len(requests.len());
         for (db, user, args) in requests {
-            match user {
-                None => self.put_request(db, FLAGS_PLAIN, args),
-                Some(user) => self.put_request_as(db, user, args),
-            }
+            self.put_request(db, user, args);
         }
         self.end_request(start);
         self.requests += 1;
@@ -131,8 +112,17 @@ impl BatchBuilder {
         self.requests += 1;
     }
 
-    fn put_request<'a>(&mut self, db: DbIndex, flags: u8, args: impl ExactSizeIterator<Item = &'a [u8]>) {
-        let start = self.begin_request(db, flags);
+    fn put_request<'a>(
+        &mut self,
+        db: DbIndex,
+        user: Option<&[u8]>,
+        args: impl ExactSizeIterator<Item = &'a [u8]>,
+    ) {
+        let start = self.begin_request(db, if user.is_some() { FLAGS_AS_USER } else { FLAGS_PLAIN });
+        if let Some(user) = user {
+            self.put_len(user.len());
+            self.buffer.put_slice(user);
+        }
         self.put_args(args);
         self.end_request(start);
     }
@@ -213,7 +203,7 @@ pub(crate) type WatchedKey<'a> = (DbIndex, Version, &'a [u8]);
 pub(crate) enum BatchItem<'a> {
     /// One request, with its original deadline if it blocks again after its waiter was lost.
     Request(BatchRequest<'a>, Option<Option<Millis>>),
-    /// An internal request of a node, such as those of [`crate::clients::notifications::report`].
+    /// An internal request of a node; see [`crate::state::internal`].
     Internal(RequestArgs<'a>),
     /// Requests that are executed together, unless a watched key has changed.
     Transaction { watched: Vec<WatchedKey<'a>>, requests: Vec<BatchRequest<'a>> },
@@ -229,10 +219,9 @@ impl BatchBuilder {
             BatchItem::Request(request, Some(deadline)) => {
                 self.push_reblock(request.db, *deadline, request.args.iter().copied());
             }
-            BatchItem::Request(request, None) => match request.user {
-                Some(user) => self.push_as_user(request.db, user, request.args.iter().copied()),
-                None => self.push(request.db, request.args.iter().copied()),
-            },
+            BatchItem::Request(request, None) => {
+                self.push(request.db, request.user, request.args.iter().copied())
+            }
             BatchItem::Internal(args) => self.push_internal(args.iter().copied()),
             BatchItem::Transaction { watched, requests } => {
                 let watched: Vec<_> = watched

@@ -10,8 +10,8 @@ const STAMP: Timestamp = Timestamp { time: Millis(1_700_000_000_123), seed: 0xfe
 
 fn sealed() -> BytesMut {
     let mut builder = BatchBuilder::with_capacity(64);
-    builder.push(DbIndex::new(0).unwrap(), [&b"SET"[..], b"key", b"value"].into_iter());
-    builder.push(DbIndex::new(15).unwrap(), [&b"PING"[..], b""].into_iter());
+    builder.push(DbIndex::new(0).unwrap(), None, [&b"SET"[..], b"key", b"value"].into_iter());
+    builder.push(DbIndex::new(15).unwrap(), None, [&b"PING"[..], b""].into_iter());
     let watched = [
         Watched { db: DbIndex::new(2).unwrap(), key: Bytes::from_static(b"w"), version: Version(9) },
         Watched { db: DbIndex::ZERO, key: Bytes::new(), version: Version(0) },
@@ -23,7 +23,7 @@ fn sealed() -> BytesMut {
     builder.push_transaction(&watched, requests.into_iter());
     builder.push_reblock(DbIndex::ZERO, Some(Millis(5)), [&b"BLPOP"[..], b"k", b"0"].into_iter());
     builder.push_unblock(Ticket(8), Unblock::Gone);
-    builder.push_as_user(DbIndex::ZERO, b"bob", [&b"EVAL"[..], b"", b"0"].into_iter());
+    builder.push(DbIndex::ZERO, Some(b"bob"), [&b"EVAL"[..], b"", b"0"].into_iter());
     BytesMut::from(&builder.seal(ORIGIN, 42)[..])
 }
 
@@ -31,7 +31,6 @@ fn sealed() -> BytesMut {
 fn a_stamped_batch_reads_back() {
     let mut data = sealed();
     set_timestamp(&mut data, STAMP).unwrap();
-    assert_eq!(sequence_of(&data), Some(42));
     let EntryData::Batch { stamp, origin, sequence, requests } = EntryData::decode(&data).unwrap() else {
         panic!("a batch reads back as a batch")
     };

@@ -184,8 +184,8 @@ impl Cluster {
         if self.expiry_by_log && self.of(self.leader.node).time.until(due).is_zero() {
             self.tick();
         }
-        let barrier = self.of(self.leader.node).time.read_time(self.leader.term, || self.applied);
-        self.publish(barrier.expect("its first stamp is applied"));
+        let read_time = self.of(self.leader.node).time.read_time(self.leader.term, || self.applied);
+        self.publish(read_time.expect("its first stamp is applied"));
         for node in self.up() {
             if node != self.leader.node && self.stamped == self.leader {
                 self.of(node).time.observe(self.applied);
@@ -208,8 +208,8 @@ impl Cluster {
         if self.leader.node == node {
             advance(election).await;
             self.leaderless += election;
-            let heir = self.up()[0];
-            self.led_by(heir).await;
+            let successor = self.up()[0];
+            self.led_by(successor).await;
         }
     }
 
@@ -234,12 +234,12 @@ fn any<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
     of[rng.below(of.len() as u64) as usize]
 }
 
-async fn history(seed: u64, stamps_decide: bool) {
+async fn history(seed: u64, expiry_by_log: bool) {
     let rng = &mut Rng::from_u64(seed);
     let wrong = [0, 0, 0, 30, -700, 5_000, -5_000, DAY, -DAY, 30 * DAY, -3600 * 1000];
     let mut cluster = Cluster::new([0; 3].map(|_| any(rng, &wrong)), Millis(0));
-    cluster.expiry_by_log = stamps_decide;
-    let election = if stamps_decide { 5 } else { 750 };
+    cluster.expiry_by_log = expiry_by_log;
+    let election = if expiry_by_log { 5 } else { 750 };
     cluster.ping();
     cluster.led_by(1 + rng.below(3)).await;
     for count in 1..4_000 {
@@ -263,9 +263,9 @@ async fn history(seed: u64, stamps_decide: bool) {
 /// Over any history of clocks, transfers and deaths.
 #[tokio::test(start_paused = true)]
 async fn a_lock_of_a_second_lasts_a_second() {
-    for (seed, stamps_decide) in (0..24).flat_map(|seed| [(seed, false), (seed, true)]) {
-        let panicked = tokio::spawn(history(seed, stamps_decide)).await.is_err();
-        assert!(!panicked, "the history of seed {seed}, stamps decide: {stamps_decide}");
+    for (seed, expiry_by_log) in (0..24).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let panicked = tokio::spawn(history(seed, expiry_by_log)).await.is_err();
+        assert!(!panicked, "the history of seed {seed}, expiry by log: {expiry_by_log}");
     }
 }
 
@@ -364,8 +364,8 @@ async fn a_transfer_during_a_long_correction_makes_no_leap() {
         (1..=3).for_each(|node| cluster.set_clock(node, wrong_by));
         cluster.run(Duration::from_secs(120)).await;
         let before = cluster.ahead();
-        let heir = 1 + cluster.leader.node % 3;
-        cluster.led_by(heir).await;
+        let successor = 1 + cluster.leader.node % 3;
+        cluster.led_by(successor).await;
         let leap = cluster.ahead() - before;
         assert!((-20..=20).contains(&leap), "it leapt by {leap} ms");
     }

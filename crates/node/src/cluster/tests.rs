@@ -1,0 +1,28 @@
+//! Starts whole nodes on simulated disks, for the unit tests of all layers.
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use quorate_storage::disk::sim::SimDisk;
+
+use crate::{Components, Membership, Node, NodeOptions};
+
+/// Returns a free loopback address for each of the nodes 1 to `count`.
+pub(crate) fn free_addresses(count: u32) -> BTreeMap<u32, String> {
+    let held: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
+    (1..).zip(held.iter().map(|socket| socket.local_addr().expect("bound").to_string())).collect()
+}
+
+pub(crate) async fn start(membership: Membership, address: &str, components: Components) -> Node {
+    let components = Components { disk: Some(Arc::new(SimDisk::new(1))), ..components };
+    Node::start(NodeOptions::new("", membership, address), components).await.expect("a node")
+}
+
+/// Starts a cluster of one, and waits until it serves.
+pub(crate) async fn single_node(components: Components) -> Node {
+    let peers = free_addresses(1);
+    let node = start(Membership::Static { number: 1, peers: peers.clone() }, &peers[&1], components).await;
+    node.serving().await.expect("it serves");
+    node
+}
