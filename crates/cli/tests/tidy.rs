@@ -253,6 +253,22 @@ fn node_layers_use_only_lower_layers() {
     assert_none("imports from a higher layer or from the crate root", &found);
 }
 
+/// The protocol takes the time and its inputs as arguments. Only its tests may read a clock.
+#[test]
+fn the_raft_protocol_does_no_io() {
+    let libraries = ["openraft", "tokio", "futures_util", "parking_lot", "tracing", "rand_", "getrandom"];
+    let std = ["async", "await", "sync::", "thread", "fs::", "io::", "net::", "now()", "elapsed()"];
+    let own = ["adapters", "transport", "Transport", "wire", "types", "Log::", "SnapshotStore"];
+    let mut found = Vec::new();
+    for file in files("crates/raft/src/protocol", ".rs") {
+        for line in read(&root().join(&file)).lines().take_while(|line| *line != "mod tests {") {
+            let used = libraries.iter().chain(&std).chain(&own).filter(|text| mentions(line, text));
+            found.extend(used.map(|text| format!("{file} uses {text}")));
+        }
+    }
+    assert_none("what belongs in raft's adapters", &found);
+}
+
 #[test]
 fn files_have_a_readable_length() {
     let mut found = Vec::new();
