@@ -9,12 +9,13 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_history::Fault;
+use rand_xoshiro::SplitMix64;
 use rustix::process::Signal;
 
 use crate::Run;
-use crate::chance::Chance;
 use crate::cluster::{Cluster, run_command};
 use crate::network::Partition;
+use crate::random::Draw;
 
 /// Time for all servers to recover from a fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -98,7 +99,7 @@ pub struct Faults {
 
 impl Faults {
     /// Injects one fault after another until the workload's duration is over.
-    pub(crate) fn inject_all(&mut self, run: &Run, chance: &mut Chance) -> Vec<Fault> {
+    pub(crate) fn inject_all(&mut self, run: &Run, rng: &mut SplitMix64) -> Vec<Fault> {
         let mut injected = Vec::new();
         let end = run.options.duration;
         let kind_count = self.kinds.len() + self.commands.len();
@@ -115,10 +116,10 @@ impl Faults {
             if bag.is_empty() {
                 bag = (0..kind_count).collect();
             }
-            let kind = bag.swap_remove(chance.place(bag.len()));
+            let kind = bag.swap_remove(rng.index(bag.len()));
             let from = run.micros();
             let result = match kind.checked_sub(self.kinds.len()) {
-                None => self.inject(self.kinds[kind], run, chance),
+                None => self.inject(self.kinds[kind], run, rng),
                 Some(command) => {
                     let (name, line) = &self.commands[command];
                     run.set_activity(name);
@@ -162,9 +163,9 @@ impl Faults {
         }
     }
 
-    fn inject(&mut self, kind: FaultKind, run: &Run, chance: &mut Chance) -> io::Result<String> {
+    fn inject(&mut self, kind: FaultKind, run: &Run, rng: &mut SplitMix64) -> io::Result<String> {
         let Some(cluster) = &mut self.cluster else { return Err(io::ErrorKind::Unsupported.into()) };
-        let node = victim(cluster, chance);
+        let node = victim(cluster, rng);
         let names = FaultKind::ALL.iter().find(|(_, known, _)| *known == kind);
         let name = names.map_or("", |(name, ..)| name);
         let name = match kind {
@@ -172,7 +173,7 @@ impl Faults {
             _ => format!("{name} {}", node + 1),
         };
         run.set_activity(&name);
-        let mut wait = |from, to| thread::sleep(Duration::from_millis(chance.between(from, to)));
+        let mut wait = |from, to| thread::sleep(Duration::from_millis(rng.between(from, to)));
         match kind {
             FaultKind::Kill => {
                 cluster.kill(node);
@@ -225,9 +226,9 @@ impl Faults {
                 cluster.spawn(node)?;
             }
             FaultKind::Clock => {
-                let ahead = CLOCK_SKEWS_SECONDS[chance.place(CLOCK_SKEWS_SECONDS.len())];
+                let ahead = CLOCK_SKEWS_SECONDS[rng.index(CLOCK_SKEWS_SECONDS.len())];
                 cluster.set_clock(node, ahead)?;
-                thread::sleep(Duration::from_millis(chance.between(3000, 8000)));
+                thread::sleep(Duration::from_millis(rng.between(3000, 8000)));
                 cluster.set_clock(node, 0)?;
                 return Ok(format!("{name} {ahead:+} s"));
             }
@@ -262,9 +263,9 @@ pub(crate) fn not_healed(run: &Run, why: &dyn Display) -> Fault {
 }
 
 /// Picks the node for a fault: the leader half of the time, otherwise any node.
-fn victim(cluster: &Cluster, chance: &mut Chance) -> usize {
-    let any = chance.place(cluster.len());
-    let wants_leader = chance.below(2) == 0;
+fn victim(cluster: &Cluster, rng: &mut SplitMix64) -> usize {
+    let any = rng.index(cluster.len());
+    let wants_leader = rng.below(2) == 0;
     let members = if wants_leader { cluster.members().unwrap_or_default() } else { Vec::new() };
     members.iter().position(|member| member.is_some_and(|member| member.is_leader)).unwrap_or(any)
 }

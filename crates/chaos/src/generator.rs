@@ -8,9 +8,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_history::{Action, KeyOp, Reply, Step};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::SeedableRng;
 
-use crate::chance::Chance;
 use crate::lock;
+use crate::random::Draw;
 
 /// Requests of a workload between changes of its key names.
 const REQUESTS_PER_GENERATION: u64 = 300;
@@ -86,7 +88,7 @@ impl SharedState {
 #[derive(Debug)]
 pub struct Generator<'a> {
     workload: Workload,
-    chance: Chance,
+    rng: SplitMix64,
     shared: &'a SharedState,
     /// The client reads keys and lists, but never changes them.
     is_read_only: bool,
@@ -98,9 +100,9 @@ pub struct Generator<'a> {
 impl<'a> Generator<'a> {
     /// Creates a generator.
     pub fn new(workload: Workload, seed: u64, shared: &'a SharedState) -> Self {
-        let mut chance = Chance::new(seed);
-        let is_read_only = chance.below(3) == 0;
-        Self { workload, chance, shared, is_read_only, text: None, lock: None, entries: Vec::new() }
+        let mut rng = SplitMix64::seed_from_u64(seed);
+        let is_read_only = rng.below(3) == 0;
+        Self { workload, rng, shared, is_read_only, text: None, lock: None, entries: Vec::new() }
     }
 
     /// Returns whether the client never changes keys.
@@ -110,7 +112,7 @@ impl<'a> Generator<'a> {
 
     /// Returns a random number below `end`, which must be positive.
     pub fn below(&mut self, end: u64) -> u64 {
-        self.chance.below(end)
+        self.rng.below(end)
     }
 
     /// Returns the next action, or `None` to skip a turn.
@@ -149,11 +151,10 @@ impl<'a> Generator<'a> {
     }
 
     fn key(&mut self, name: impl Fn(&str) -> String) -> Action {
-        let member = format!("m{}", self.chance.below(4));
-        let by = i64::try_from(self.chance.between(1, 5)).unwrap_or(1);
+        let member = format!("m{}", self.rng.below(4));
+        let by = i64::try_from(self.rng.between(1, 5)).unwrap_or(1);
         let value = self.shared.unique();
-        let chosen =
-            if self.is_read_only { READS[self.chance.place(READS.len())] } else { self.chance.below(21) };
+        let chosen = if self.is_read_only { READS[self.rng.index(READS.len())] } else { self.rng.below(21) };
         let (kind, ask) = match chosen {
             0..=2 => ("text", KeyOp::Get),
             3 | 4 => ("text", KeyOp::Set(value)),
@@ -175,10 +176,10 @@ impl<'a> Generator<'a> {
     }
 
     fn transaction(&mut self, lists: &[String; 3]) -> Action {
-        let count = self.chance.between(1, 5);
+        let count = self.rng.between(1, 5);
         let steps = (0..count).map(|_| {
-            let list = lists[self.chance.place(lists.len())].clone();
-            if self.is_read_only || self.chance.below(2) == 0 {
+            let list = lists[self.rng.index(lists.len())].clone();
+            if self.is_read_only || self.rng.below(2) == 0 {
                 Step::Read(list)
             } else {
                 Step::Append(list, self.shared.unique())
@@ -188,9 +189,9 @@ impl<'a> Generator<'a> {
     }
 
     fn queue(&mut self, queue: String) -> Action {
-        match self.chance.below(5) {
+        match self.rng.below(5) {
             0..=2 => {
-                let elements = (0..self.chance.between(1, 3)).map(|_| self.shared.unique()).collect();
+                let elements = (0..self.rng.between(1, 3)).map(|_| self.shared.unique()).collect();
                 Action::Push { queue, elements }
             }
             way => Action::Pop { queue, waits: way == 3 },
@@ -199,9 +200,9 @@ impl<'a> Generator<'a> {
 
     fn expiry(&mut self, name: &str) -> Option<Action> {
         let mut expiring = lock(&self.shared.expiring);
-        if self.chance.below(5) == 0 {
+        if self.rng.below(5) == 0 {
             let key = format!("{name}-{}", self.shared.unique());
-            let ttl_ms = self.chance.between(100, 1500);
+            let ttl_ms = self.rng.between(100, 1500);
             expiring.push_back(key.clone());
             if expiring.len() > EXPIRING_KEYS_MAX {
                 expiring.pop_front();
@@ -211,24 +212,24 @@ impl<'a> Generator<'a> {
         if expiring.is_empty() {
             return None;
         }
-        Some(Action::Look { key: expiring[self.chance.place(expiring.len())].clone() })
+        Some(Action::Look { key: expiring[self.rng.index(expiring.len())].clone() })
     }
 
     fn locks(&mut self, lock: String) -> Option<Action> {
         if let Some((lock, token)) = self.lock.take() {
             // Leave some locks to expire.
-            return (self.chance.below(3) > 0).then_some(Action::Release { lock, token });
+            return (self.rng.below(3) > 0).then_some(Action::Release { lock, token });
         }
         let token = self.shared.unique();
-        Some(Action::Acquire { lock, token, ttl_ms: self.chance.between(100, 1500) })
+        Some(Action::Acquire { lock, token, ttl_ms: self.rng.between(100, 1500) })
     }
 
     fn message(&mut self) -> Action {
         let channel = self.shared.channel();
-        if self.chance.below(4) > 0 {
+        if self.rng.below(4) > 0 {
             return Action::Publish { channel, message: self.shared.unique() };
         }
-        let messages = (0..self.chance.between(2, 5)).map(|_| self.shared.unique());
+        let messages = (0..self.rng.between(2, 5)).map(|_| self.shared.unique());
         Action::Announce { channel, messages: messages.collect() }
     }
 
@@ -236,11 +237,11 @@ impl<'a> Generator<'a> {
         let group = GROUP.to_owned();
         // Leave some entries for other consumers to claim.
         if let Some((stream, id)) = self.entries.pop()
-            && self.chance.below(4) > 0
+            && self.rng.below(4) > 0
         {
             return Action::Confirm { stream, group, id };
         }
-        match self.chance.below(12) {
+        match self.rng.below(12) {
             0..=6 => Action::Add { stream, value: self.shared.unique() },
             7 => Action::Claim { stream, group },
             way => Action::Deliver { stream, group, waits: way < 10 },

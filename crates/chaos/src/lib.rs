@@ -15,7 +15,6 @@
 //! Invariants: all times come from one monotonic clock; a call is recorded before its first byte is sent; each key
 //! belongs to one run; every server that a run starts ends with it.
 
-mod chance;
 mod client;
 mod clock;
 mod cluster;
@@ -26,6 +25,7 @@ mod final_reads;
 mod generator;
 mod network;
 mod page;
+mod random;
 mod subscriber;
 mod target;
 mod worker;
@@ -38,6 +38,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_history::{Fault, History, Operation};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::SeedableRng;
 
 pub use clock::find_faketime;
 pub use cluster::{Cluster, ClusterOptions};
@@ -50,7 +52,6 @@ pub use page::page;
 pub use subscriber::message_payload;
 pub use target::{Login, Sentinels, Target};
 
-use crate::chance::Chance;
 use crate::client::Client;
 use crate::faults::not_healed;
 
@@ -176,7 +177,7 @@ pub fn run(
             }
         }
         let injector = scope.spawn(|| {
-            let done = faults.inject_all(run, &mut Chance::new(run.options.seed));
+            let done = faults.inject_all(run, &mut SplitMix64::seed_from_u64(run.options.seed));
             // The servers must have recovered before the clients learn that the run is over.
             run.set_activity("waiting for all servers");
             let healed = faults.wait_recovered(run, FINAL_RECOVERY_TIMEOUT);

@@ -10,7 +10,7 @@ use quorate_commands::{
     Args, Argument, ArgumentKind, Command, DenialReason, EventClasses, Events, Flag, Group, Route, State,
     User, WriteContext, all_commands, resolve, write,
 };
-use quorate_conformance::random::Chance;
+use quorate_conformance::random::{Draw, seeded};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
@@ -73,7 +73,7 @@ fn flattened(arguments: &'static [Argument]) -> Vec<&'static Argument> {
 }
 
 struct Generator {
-    rng: Chance,
+    rng: Rng,
     /// The option names of the command.
     tokens: Vec<&'static str>,
 }
@@ -182,7 +182,7 @@ fn check(level: u32, command: &Command, request: &[&str], others: Group) -> Resu
 /// Checks random requests of a command; how many succeeded.
 fn check_command(level: u32, command: &'static Command) -> Result<usize, String> {
     let tokens = flattened(command.arguments).iter().filter_map(|argument| argument.token).collect();
-    let mut generator = Generator { rng: Chance::new(34, 5), tokens };
+    let mut generator = Generator { rng: seeded(34, 5), tokens };
     let mut succeeded = 0;
     for _ in 0..if command.flags.has(Flag::MovableKeys) { 400 } else { 25 } {
         let mut request: Vec<&str> = command.parent.into_iter().chain([command.name]).collect();

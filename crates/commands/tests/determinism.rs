@@ -10,7 +10,7 @@ use quorate_commands::{
     AclDenied, Args, CallOutcome, Command, EventClasses, Events, LocalNode, LogLevel, PubsubEvent, Route,
     Settings, State, User, WriteContext, resolve, write,
 };
-use quorate_conformance::random::{Chance, Generator, Known, Request};
+use quorate_conformance::random::{Draw, Generator, Known, Request, seeded};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
@@ -121,10 +121,10 @@ impl Machine {
 
 /// A log of random commands.
 fn log(seed: u64) -> Vec<Entry> {
-    let mut rng = Chance::new(seed, 0);
+    let mut rng = seeded(seed, 0);
     let known = Known::default();
-    let mut generator = Generator::new(Chance::new(seed, 1), &known, "");
-    let limit = (State::BASE_BYTES + 20_000 + rng.below(200_000)).to_string();
+    let mut generator = Generator::new(seeded(seed, 1), &known, "");
+    let limit = (State::BASE_BYTES + 20_000 + rng.index(200_000)).to_string();
     let policy = *rng.pick(&["allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl", "noeviction"]);
     let settings: [&str; 6] = ["CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", &limit];
     let mut first = vec![(DbIndex::ZERO, settings.map(|word| word.as_bytes().to_vec()).to_vec())];
@@ -132,7 +132,7 @@ fn log(seed: u64) -> Vec<Entry> {
     let mut entries = Vec::new();
     for index in 1..=ENTRIES as u64 {
         let mut requests = std::mem::take(&mut first);
-        for request in (0..1 + rng.below(20)).flat_map(|_| generator.step()) {
+        for request in (0..1 + rng.index(20)).flat_map(|_| generator.step()) {
             match request.as_slice() {
                 [name, number] if name == b"SELECT" => {
                     db = DbIndex::new(i64::from(number == b"1")).expect("a database");
@@ -140,7 +140,7 @@ fn log(seed: u64) -> Vec<Entry> {
                 _ => requests.push((db, request)),
             }
         }
-        time += [0, 1, 50, 1_000, 60_000][rng.below(5)];
+        time += [0, 1, 50, 1_000, 60_000][rng.index(5)];
         entries.push(Entry { index, time: Millis(time), seed: index ^ seed << 32, requests });
     }
     entries
@@ -148,7 +148,7 @@ fn log(seed: u64) -> Vec<Entry> {
 
 /// Applies a log to all machines, and describes the first divergence.
 fn divergence(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String> {
-    let mut rng = Chance::new(seed, 2);
+    let mut rng = seeded(seed, 2);
     let mut machines = [Machine::new("1", true), Machine::new("2", false), Machine::new("3", true)];
     for entry in log(seed) {
         spoil(&mut machines[2], &entry);
@@ -168,8 +168,8 @@ fn divergence(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String>
                 requests.collect::<Vec<_>>().join("\n")
             ));
         }
-        if rng.below(10) == 0 {
-            let from = rng.below(2);
+        if rng.index(10) == 0 {
+            let from = rng.index(2);
             let snapshot = machines[from].state.capture();
             machines[2].state = State::decode(snapshot.encode()).expect("a whole snapshot");
         }
@@ -209,14 +209,14 @@ fn a_planted_divergence_is_detected() {
 /// If scores differ, names are unordered, and a tree restored from a snapshot has a different shape.
 #[test]
 fn lex_ranges_do_not_depend_on_the_tree_shape() {
-    let mut rng = Chance::new(7, 0);
+    let mut rng = seeded(7, 0);
     let entry = |index, requests: Vec<String>| Entry {
         index,
         time: Millis(1_700_000_000_000),
         seed: index,
         requests: requests.iter().map(|request| (DbIndex::ZERO, words(request))).collect(),
     };
-    let mut number = |below| rng.below(below);
+    let mut number = |below| rng.index(below);
     let adding = (0..2_000).map(|_| format!("ZADD set {} {:04}", number(50), number(10_000))).collect();
     let mut grown = Machine::new("1", true);
     grown.apply(&entry(1, adding));

@@ -4,7 +4,7 @@
 //! the state goes through a snapshot. `QUORATE_SEED` repeats one run, and `QUORATE_RUNS` sets their number.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, rdb, resolve, write};
-use quorate_conformance::random::{Chance, FAMILIES, Generator, Known, values};
+use quorate_conformance::random::{Draw, FAMILIES, Generator, Known, seeded, values};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
@@ -46,14 +46,14 @@ impl Node {
 }
 
 /// Corrupts a few bytes and repairs the checksum.
-fn corrupt(payload: &mut Vec<u8>, rng: &mut Chance) {
+fn corrupt(payload: &mut Vec<u8>, rng: &mut Rng) {
     payload.truncate(payload.len() - 8);
-    for _ in 0..1 + rng.below(3) {
+    for _ in 0..1 + rng.index(3) {
         // Early bytes are lengths and counts more often than late ones. The type and the version stay.
-        let at = 1 + (rng.below(payload.len() - 3) >> rng.below(4));
-        match rng.below(4) {
-            0 => payload[at] ^= 1 << rng.below(8),
-            1 => payload[at] = rng.below(256) as u8,
+        let at = 1 + (rng.index(payload.len() - 3) >> rng.index(4));
+        match rng.index(4) {
+            0 => payload[at] ^= 1 << rng.index(8),
+            1 => payload[at] = rng.index(256) as u8,
             2 => payload[at] = *rng.pick(&[0x00, 0x7f, 0x80, 0xff]),
             _ => {
                 // Numbers of fixed width, such as times and ids.
@@ -66,7 +66,7 @@ fn corrupt(payload: &mut Vec<u8>, rng: &mut Chance) {
 }
 
 fn run(seed: u64) -> usize {
-    let mut rng = Chance::new(seed, 0);
+    let mut rng = seeded(seed, 0);
     let mut node = Node { state: State::new(Seed([3; 16])), version: 0 };
     node.state.begin(Millis(1_700_000_000_000), u32::MAX);
     let mut taken = 0;
@@ -83,8 +83,8 @@ fn run(seed: u64) -> usize {
             continue;
         }
         taken += 1;
-        let (seed, known) = (rng.below(usize::MAX) as u64, Known::default());
-        let mut generator = Generator::new(Chance::new(seed, 1), &known, "");
+        let (seed, known) = (rng.index(usize::MAX) as u64, Known::default());
+        let mut generator = Generator::new(seeded(seed, 1), &known, "");
         for request in (0..COMMANDS).flat_map(|_| generator.step()) {
             node.run(&request);
         }

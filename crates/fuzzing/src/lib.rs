@@ -18,14 +18,15 @@
 //! QUORATE_CORPUS=DIR     writes the valid inputs to subdirectories of DIR, for fuzz/
 //! ```
 
-mod chance;
 mod measure;
 mod mutate;
+mod random;
 mod shrink;
 
 use std::{fmt::Write as _, ops::Range, path::Path};
 
-pub use self::chance::Chance;
+pub use self::random::Draw;
+pub use rand_xoshiro::{SplitMix64, rand_core::SeedableRng};
 pub use tikv_jemallocator::Jemalloc as Allocator;
 
 /// The maximum input length: long enough to tell linear from quadratic time.
@@ -114,14 +115,14 @@ impl Parser {
 
     /// Returns the input of a seed.
     fn input(&self, seed: u64) -> Vec<u8> {
-        let mut chance = Chance::new(seed);
-        let mut input = chance.pick(&self.valid).clone();
+        let mut rng = SplitMix64::seed_from_u64(seed);
+        let mut input = rng.pick(&self.valid).clone();
         let mutator = mutate::Mutator { valid: &self.valid, words: &self.words };
         if seed % LONG_ONE_IN == LONG_ONE_IN - 1 {
-            mutate::lengthen(&mut input, &mut chance);
+            mutate::lengthen(&mut input, &mut rng);
         }
-        for _ in 0..=chance.below(4) {
-            mutator.mutate(&mut input, &mut chance);
+        for _ in 0..=rng.below(4) {
+            mutator.mutate(&mut input, &mut rng);
         }
         input.truncate(INPUT_BYTES_MAX);
         input

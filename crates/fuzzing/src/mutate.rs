@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use crate::{Chance, INPUT_BYTES_MAX};
+use rand_xoshiro::rand_core::Rng;
+
+use crate::{Draw, INPUT_BYTES_MAX, SplitMix64};
 
 /// Boundary values as text.
 const TEXT_NUMBERS: &[&str] = &[
@@ -100,62 +102,62 @@ pub(crate) struct Mutator<'a> {
 
 impl Mutator<'_> {
     /// Applies one mutation.
-    pub(crate) fn mutate(&self, input: &mut Vec<u8>, chance: &mut Chance) {
-        match chance.below(16) {
-            0 | 1 => self.change_length_prefixed(input, chance),
-            2 | 3 => change_text_number(input, chance),
-            4 | 5 => change_number(input, chance),
-            6 => self.splice(input, chance),
-            7 => change_lines(input, chance),
-            _ => self.change_bytes(input, chance),
+    pub(crate) fn mutate(&self, input: &mut Vec<u8>, rng: &mut SplitMix64) {
+        match rng.below(16) {
+            0 | 1 => self.change_length_prefixed(input, rng),
+            2 | 3 => change_text_number(input, rng),
+            4 | 5 => change_number(input, rng),
+            6 => self.splice(input, rng),
+            7 => change_lines(input, rng),
+            _ => self.change_bytes(input, rng),
         }
     }
 
     /// Applies a small mutation at a random position.
-    fn change_bytes(&self, input: &mut Vec<u8>, chance: &mut Chance) {
-        let at = chance.below(input.len() + 1);
-        let part = at..at + chance.below((input.len() - at).min(32) + 1);
-        match chance.below(8) {
-            0 | 1 if at < input.len() => input[at] ^= 1 << chance.below(8),
-            2 if at < input.len() => input[at] = chance.number() as u8,
+    fn change_bytes(&self, input: &mut Vec<u8>, rng: &mut SplitMix64) {
+        let at = rng.below(input.len() + 1);
+        let part = at..at + rng.below((input.len() - at).min(32) + 1);
+        match rng.below(8) {
+            0 | 1 if at < input.len() => input[at] ^= 1 << rng.below(8),
+            2 if at < input.len() => input[at] = rng.next_u64() as u8,
             3 => drop(input.drain(part)),
             4 => {
                 let copy = input[part].to_vec();
-                let to = chance.below(input.len() + 1);
+                let to = rng.below(input.len() + 1);
                 insert(input, to, &copy);
             }
             5 => input.truncate(at),
             6 if !self.words.is_empty() => {
-                let word = chance.pick(self.words).clone();
+                let word = rng.pick(self.words).clone();
                 // Replace a range, or insert.
-                if chance.below(2) == 0 {
+                if rng.below(2) == 0 {
                     input.splice(part, word);
                 } else {
                     insert(input, at, &word);
                 }
             }
             _ => {
-                let some: Vec<u8> = (0..=chance.below(8)).map(|_| chance.number() as u8).collect();
+                let some: Vec<u8> = (0..=rng.below(8)).map(|_| rng.next_u64() as u8).collect();
                 insert(input, at, &some);
             }
         }
     }
 
     /// Joins a prefix of this input with a suffix of another.
-    fn splice(&self, input: &mut Vec<u8>, chance: &mut Chance) {
-        let other = chance.pick(self.valid);
-        let (from, to) = (chance.below(other.len() + 1), chance.below(input.len() + 1));
+    fn splice(&self, input: &mut Vec<u8>, rng: &mut SplitMix64) {
+        let other = rng.pick(self.valid);
+        let (from, to) = (rng.below(other.len() + 1), rng.below(input.len() + 1));
         input.truncate(to);
         insert(input, to, &other[from..]);
     }
 
     /// Mutates a length-prefixed part and updates its length, so that the surrounding structure stays valid.
-    fn change_length_prefixed(&self, input: &mut Vec<u8>, chance: &mut Chance) {
+    fn change_length_prefixed(&self, input: &mut Vec<u8>, rng: &mut SplitMix64) {
         for _ in 0..16 {
-            let at = chance.below(input.len());
-            let Some((length, body)) = length_prefix_at(input, at, chance) else { continue };
+            let at = rng.below(input.len());
+            let Some((length, body)) = length_prefix_at(input, at, rng) else { continue };
             let mut part = input[body.clone()].to_vec();
-            self.change_bytes(&mut part, chance);
+            self.change_bytes(&mut part, rng);
             let count = match &length {
                 Length::Text(_) => part.len().to_string().into_bytes(),
                 Length::Binary(range, is_big) => {
@@ -171,7 +173,7 @@ impl Mutator<'_> {
             input.splice(prefix, count);
             return;
         }
-        self.change_bytes(input, chance);
+        self.change_bytes(input, rng);
     }
 }
 
@@ -184,7 +186,7 @@ enum Length {
 }
 
 /// Tries to read a length prefix at `at`. Returns it and the range that it covers.
-fn length_prefix_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Length, Range<usize>)> {
+fn length_prefix_at(input: &[u8], at: usize, rng: &mut SplitMix64) -> Option<(Length, Range<usize>)> {
     let digits = input[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     if digits > 0 && input[at + digits..].starts_with(b"\r\n") {
         let start = at + digits + 2;
@@ -192,7 +194,7 @@ fn length_prefix_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Len
         let end = start.checked_add(count).filter(|end| *end <= input.len())?;
         return Some((Length::Text(at..at + digits), start..end));
     }
-    let (width, is_big) = (*chance.pick(&WIDTHS), chance.below(4) == 0);
+    let (width, is_big) = (*rng.pick(&WIDTHS), rng.below(4) == 0);
     let mut word = [0; 8];
     word[..width].copy_from_slice(input.get(at..at + width)?);
     if is_big {
@@ -205,22 +207,22 @@ fn length_prefix_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Len
 }
 
 /// Sets a binary integer to a boundary value, or changes it slightly.
-fn change_number(input: &mut [u8], chance: &mut Chance) {
-    let width = *chance.pick(&WIDTHS);
+fn change_number(input: &mut [u8], rng: &mut SplitMix64) {
+    let width = *rng.pick(&WIDTHS);
     let Some(last) = input.len().checked_sub(width) else { return };
-    let at = chance.below(last + 1);
+    let at = rng.below(last + 1);
     let bytes = &mut input[at..at + width];
     let mut word = [0; 8];
     word[..width].copy_from_slice(bytes);
-    let is_big = chance.below(4) == 0;
+    let is_big = rng.below(4) == 0;
     if is_big {
         word[..width].reverse();
     }
     let number = u64::from_le_bytes(word);
-    let number = match chance.below(4) {
-        0 => number.wrapping_add(1 + chance.below(3) as u64),
-        1 => number.wrapping_sub(1 + chance.below(3) as u64),
-        _ => *chance.pick(BINARY_NUMBERS),
+    let number = match rng.below(4) {
+        0 => number.wrapping_add(1 + rng.below(3) as u64),
+        1 => number.wrapping_sub(1 + rng.below(3) as u64),
+        _ => *rng.pick(BINARY_NUMBERS),
     };
     bytes.copy_from_slice(&number.to_le_bytes()[..width]);
     if is_big {
@@ -229,22 +231,22 @@ fn change_number(input: &mut [u8], chance: &mut Chance) {
 }
 
 /// Replaces a decimal number with a boundary value.
-fn change_text_number(input: &mut Vec<u8>, chance: &mut Chance) {
-    let from = chance.below(input.len());
+fn change_text_number(input: &mut Vec<u8>, rng: &mut SplitMix64) {
+    let from = rng.below(input.len());
     let is_digit = |byte: &u8| byte.is_ascii_digit();
     let Some(start) = input[from..].iter().position(is_digit).map(|skipped| from + skipped) else { return };
     let end = start + input[start..].iter().take_while(|byte| is_digit(byte)).count();
-    input.splice(start..end, chance.pick(TEXT_NUMBERS).bytes());
+    input.splice(start..end, rng.pick(TEXT_NUMBERS).bytes());
 }
 
 /// Removes a line, duplicates one, or swaps two.
-fn change_lines(input: &mut Vec<u8>, chance: &mut Chance) {
+fn change_lines(input: &mut Vec<u8>, rng: &mut SplitMix64) {
     let mut lines: Vec<&[u8]> = input.split_inclusive(|byte| *byte == b'\n').collect();
     if lines.is_empty() {
         return;
     }
-    let (from, to) = (chance.below(lines.len()), chance.below(lines.len()));
-    match chance.below(3) {
+    let (from, to) = (rng.below(lines.len()), rng.below(lines.len()));
+    match rng.below(3) {
         0 => drop(lines.remove(from)),
         1 => lines.insert(to, lines[from]),
         _ => lines.swap(from, to),
@@ -257,9 +259,9 @@ fn insert(input: &mut Vec<u8>, at: usize, part: &[u8]) {
 }
 
 /// Repeats a part until the input has the maximum length.
-pub(crate) fn lengthen(input: &mut Vec<u8>, chance: &mut Chance) {
-    let at = chance.below(input.len());
-    let end = at + 1 + chance.below((input.len().saturating_sub(at + 1)).min(256));
+pub(crate) fn lengthen(input: &mut Vec<u8>, rng: &mut SplitMix64) {
+    let at = rng.below(input.len());
+    let end = at + 1 + rng.below((input.len().saturating_sub(at + 1)).min(256));
     let Some(part) = input.get(at..end).map(<[u8]>::to_vec) else { return };
     let times = (INPUT_BYTES_MAX.saturating_sub(input.len())) / part.len();
     insert(input, end, &part.repeat(times));

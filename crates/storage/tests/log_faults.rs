@@ -15,6 +15,8 @@ use quorate_storage::{
         sim::{Operation, SimDisk},
     },
 };
+use rand::{RngExt, SeedableRng};
+use rand_xoshiro::SplitMix64;
 use support::*;
 
 const FIRST_SEGMENT: &str = "log/0000000000000001.log";
@@ -455,16 +457,14 @@ fn a_missing_segment_is_reported() {
 
 #[test]
 fn random_bytes_never_panic() {
-    let mut state = 1_u64;
+    let mut rng = SplitMix64::seed_from_u64(1);
     for _ in 0..300 {
         let disk = SimDisk::new(1);
         let (log, _) = open_sim(&disk, small()).unwrap();
         append(&log, entries(1, 0..20)).unwrap();
         drop(log);
         for _ in 0..8 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            let (offset, mask) = ((state >> 20) as usize % 2600, (state >> 50) as u8 | 1);
-            disk.corrupt(FIRST_SEGMENT, offset, mask);
+            disk.corrupt(FIRST_SEGMENT, rng.random_range(0..2600), rng.random_range(1..=u8::MAX));
         }
         disk.restart_process();
         if let Ok((log, _)) = open_sim(&disk, small()) {

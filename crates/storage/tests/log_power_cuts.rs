@@ -8,24 +8,9 @@ mod support;
 use std::collections::BTreeMap;
 
 use quorate_storage::{Entry, Log, LogId, LogOptions, Vote, disk::sim::SimDisk};
+use rand::{Rng, RngExt, SeedableRng};
+use rand_xoshiro::SplitMix64;
 use support::*;
-
-/// A small generator of the test's own: SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Model {
@@ -70,29 +55,29 @@ impl Model {
         Self { entries, purged: state.purged, vote: state.vote }
     }
 
-    fn random_step(&self, random: &mut Random, term: &mut u64) -> Step {
+    fn random_step(&self, rng: &mut SplitMix64, term: &mut u64) -> Step {
         let last = self.last();
         let next = last.map_or(0, |last| last.index + 1);
-        let random_held = |random: &mut Random| {
-            let count = self.entries.len() as u64;
-            (count > 0).then(|| self.entries.values().nth(random.below(count) as usize)).flatten()
+        let random_held = |rng: &mut SplitMix64| {
+            let count = self.entries.len();
+            (count > 0).then(|| self.entries.values().nth(rng.random_range(0..count))).flatten()
         };
-        match random.below(20) {
+        match rng.random_range(0..20) {
             0 => {
                 *term += 1;
                 Step::Vote(vote(*term))
             }
             1 | 2 => {
                 *term += 1;
-                Step::Truncate(random_held(random).map(|entry| entry.id).or(self.purged))
+                Step::Truncate(random_held(rng).map(|entry| entry.id).or(self.purged))
             }
-            3 => match random_held(random) {
+            3 => match random_held(rng) {
                 Some(entry) => Step::Purge(entry.id),
-                None => Step::Purge(id(*term, next + random.below(20))),
+                None => Step::Purge(id(*term, next + rng.random_range(0..20))),
             },
             4 => Step::Append(vec![entry_of(*term, next, 6000)]),
             _ => {
-                let count = 1 + random.below(12);
+                let count = rng.random_range(1..=12);
                 Step::Append((next..next + count).map(|index| entry(*term, index)).collect())
             }
         }
@@ -109,17 +94,17 @@ fn run(log: &Log, step: &Step) -> bool {
 }
 
 fn check_seed(seed: u64) {
-    let mut random = Random(seed);
-    let disk = SimDisk::new(random.next());
+    let mut rng = SplitMix64::seed_from_u64(seed);
+    let disk = SimDisk::new(rng.next_u64());
     let (mut model, mut term) = (Model::default(), 1);
     for life in 0..12 {
-        if random.below(4) == 0 {
+        if rng.random_range(0..4) == 0 {
             // Also cut the power during recovery.
-            disk.cut_power_after(random.below(8));
+            disk.cut_power_after(rng.random_range(0..8));
         }
         let options = LogOptions {
-            recent_bytes_max: random.below(3) as usize * 1000,
-            salt_seed: Some(random.next()),
+            recent_bytes_max: rng.random_range(0..3) * 1000,
+            salt_seed: Some(rng.next_u64()),
             ..small()
         };
         let log = match open_sim(&disk, options) {
@@ -134,14 +119,14 @@ fn check_seed(seed: u64) {
         disk.clear_faults();
         let found = Model::of(&log);
         assert_eq!(found, model, "seed {seed}, life {life}");
-        disk.cut_power_after(random.below(120));
+        disk.cut_power_after(rng.random_range(0..120));
         let pending = loop {
-            if random.below(5) == 0
+            if rng.random_range(0..5) == 0
                 && let Some(last) = model.last()
             {
                 log.save_committed(last);
             }
-            let step = model.random_step(&mut random, &mut term);
+            let step = model.random_step(&mut rng, &mut term);
             if !run(&log, &step) {
                 assert!(disk.is_powered_off(), "seed {seed}, life {life}: {step:?} failed with the power on");
                 break step;
@@ -162,7 +147,7 @@ fn check_seed(seed: u64) {
         }
         log.close().unwrap();
         drop(log);
-        if random.below(2) == 0 { disk.restart() } else { disk.restart_process() }
+        if rng.random_range(0..2) == 0 { disk.restart() } else { disk.restart_process() }
     }
 }
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use quorate_commands::{Argument, ArgumentKind, Command, Group, Route, commands};
-use quorate_conformance::random::Chance;
+use quorate_conformance::random::{Draw, Rng, seeded};
 use quorate_testkit::{Client, Cluster};
 
 use super::{assert_within_cap, call, capped, term};
@@ -69,15 +69,15 @@ fn no_command_kills_a_node_or_starts_an_election() {
     let rows = commands().flat_map(|command| std::iter::once(command).chain(command.subcommands));
     let mut rows: Vec<&Command> = rows.filter(|row| !EXCLUDED.contains(&&*row.full_name())).collect();
     for round in 0..count(1, 20) {
-        let mut chance = Chance::new(seed, round);
-        chance.shuffle(&mut rows);
+        let mut rng = seeded(seed, round);
+        rng.shuffle(&mut rows);
         for (number, command) in rows.iter().enumerate() {
             if number % REQUESTS_PER_REFILL == 0 {
                 refill(&cluster);
             }
             let mut request: Vec<String> = command.full_name().split('|').map(str::to_owned).collect();
-            command.arguments.iter().for_each(|argument| draw(command, argument, &mut chance, &mut request));
-            let way = send(cluster.client(chance.below(3)), command, &request, &mut chance);
+            command.arguments.iter().for_each(|argument| draw(command, argument, &mut rng, &mut request));
+            let way = send(cluster.client(rng.index(3)), command, &request, &mut rng);
             let shown: Vec<String> = request.iter().take(12).map(|arg| format!("{arg:.40}")).collect();
             let after = format!("{shown:?} {way} (QUORATE_SEED={seed}, round {round})");
             assert_within_cap(&cluster, &after);
@@ -100,7 +100,7 @@ fn refill(cluster: &Cluster) {
 }
 
 /// Sends a request alone, or several times in a pipeline, a transaction or a script. Returns which.
-fn send(mut client: Client, command: &Command, request: &[String], chance: &mut Chance) -> &'static str {
+fn send(mut client: Client, command: &Command, request: &[String], rng: &mut Rng) -> &'static str {
     let request: Vec<&str> = request.iter().map(String::as_str).collect();
     // The node may close the connection: whether it is alive is checked afterwards.
     if command.waits.is_possible() || matches!(command.route, Route::Session(_)) {
@@ -108,7 +108,7 @@ fn send(mut client: Client, command: &Command, request: &[String], chance: &mut 
         return "alone";
     }
     let script = [&["EVAL", REPEAT, "0"], &request[..]].concat();
-    let (way, requests): (_, Vec<&[&str]>) = match chance.below(4) {
+    let (way, requests): (_, Vec<&[&str]>) = match rng.index(4) {
         0 => ("alone", vec![&request]),
         1 => ("in a pipeline", vec![&request; 3]),
         2 => ("in a transaction", [&[&["MULTI"][..]], &[&request[..]; 6][..], &[&["EXEC"][..]]].concat()),
@@ -120,11 +120,11 @@ fn send(mut client: Client, command: &Command, request: &[String], chance: &mut 
 }
 
 /// Appends random values for one argument of a command.
-fn draw(command: &Command, argument: &Argument, chance: &mut Chance, request: &mut Vec<String>) {
-    if argument.optional && chance.percent(50) {
+fn draw(command: &Command, argument: &Argument, rng: &mut Rng, request: &mut Vec<String>) {
+    if argument.optional && rng.percent(50) {
         return;
     }
-    let times = if argument.multiple { *chance.pick(&[1, 2, 300]) } else { 1 };
+    let times = if argument.multiple { *rng.pick(&[1, 2, 300]) } else { 1 };
     if argument.multiple && request.last().is_some_and(|last| last == "numkeys") {
         *request.last_mut().expect("it was just seen") = times.to_string();
     }
@@ -135,29 +135,29 @@ fn draw(command: &Command, argument: &Argument, chance: &mut Chance, request: &m
         let value = match argument.kind {
             ArgumentKind::PureToken => continue,
             ArgumentKind::OneOf(choices) => {
-                draw(command, chance.pick(choices), chance, request);
+                draw(command, rng.pick(choices), rng, request);
                 continue;
             }
             ArgumentKind::Block(parts) => {
-                parts.iter().for_each(|part| draw(command, part, chance, request));
+                parts.iter().for_each(|part| draw(command, part, rng, request));
                 continue;
             }
-            ArgumentKind::Key if chance.percent(70) => key_of(command.group),
-            ArgumentKind::Key => chance.pick(KEYS),
+            ArgumentKind::Key if rng.percent(70) => key_of(command.group),
+            ArgumentKind::Key => rng.pick(KEYS),
             ArgumentKind::Integer if argument.name == "numkeys" && command.runs_script => "0",
             ArgumentKind::Integer if argument.name == "numkeys" => "numkeys",
             ArgumentKind::Integer if command.name == "setbit" && argument.name == "value" => "1",
-            ArgumentKind::Integer | ArgumentKind::UnixTime => chance.pick(INTEGERS),
-            ArgumentKind::Double => chance.pick(DOUBLES),
+            ArgumentKind::Integer | ArgumentKind::UnixTime => rng.pick(INTEGERS),
+            ArgumentKind::Double => rng.pick(DOUBLES),
             ArgumentKind::Pattern => "*",
-            ArgumentKind::String if argument.name == "script" => chance.pick(SCRIPTS),
+            ArgumentKind::String if argument.name == "script" => rng.pick(SCRIPTS),
             ArgumentKind::String if argument.name == "group" => "group",
             ArgumentKind::String if argument.name == "encoding" => "u8",
             // Not in repeated arguments: the size of a request is the client's own cost.
-            ArgumentKind::String if times == 1 && request.len() < 8 && chance.percent(10) => {
+            ArgumentKind::String if times == 1 && request.len() < 8 && rng.percent(10) => {
                 &"x".repeat(1 << 20)
             }
-            ArgumentKind::String => chance.pick(WORDS),
+            ArgumentKind::String => rng.pick(WORDS),
         };
         request.push(value.to_owned());
     }

@@ -6,7 +6,7 @@ use quorate_commands::{
     Args, BlockContext, EventClasses, Events, Flag, Group, MemoryCeiling, PendingDelivery, PubsubEvent,
     State, Ticket, WriteContext, all_commands, resolve, write_or_block,
 };
-use quorate_conformance::random::{Chance, Generator, Known, Request, values};
+use quorate_conformance::random::{Draw, Generator, Known, Request, seeded, values};
 use quorate_keyspace::{Changes, DATABASES, DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
 
@@ -117,9 +117,9 @@ fn script(end: &str, requests: &[Request]) -> Request {
     script
 }
 
-fn draw(rng: &mut Chance, generator: &mut Generator<'_>, count_max: usize) -> Vec<Request> {
+fn draw(rng: &mut Rng, generator: &mut Generator<'_>, count_max: usize) -> Vec<Request> {
     let mut requests = Vec::new();
-    for _ in 0..rng.below(count_max + 1) {
+    for _ in 0..rng.index(count_max + 1) {
         if rng.percent(12) {
             requests.extend(rng.pick(EXTRA).split(';').map(words));
         } else {
@@ -138,8 +138,8 @@ fn draw(rng: &mut Chance, generator: &mut Generator<'_>, count_max: usize) -> Ve
 /// One machine runs scripts that are aborted at a random step. The other never sees them, and is at a feature level without
 /// a journal. Both run everything else, other scripts included, and must stay equal.
 fn check_history(seed: u64) {
-    let (mut rng, known) = (Chance::new(seed, 0), Known::default());
-    let mut generator = Generator::new(Chance::new(seed, 1), &known, "");
+    let (mut rng, known) = (seeded(seed, 0), Known::default());
+    let mut generator = Generator::new(seeded(seed, 1), &known, "");
     let mut both = [State::SCRIPT_ROLLBACK, State::SCRIPT_ROLLBACK - 1].map(Machine::new);
     let mut setup =
         vec![words(&format!("CONFIG SET maxmemory-policy {}", rng.pick(&["noeviction", "allkeys-lfu"])))];
@@ -155,9 +155,9 @@ fn check_history(seed: u64) {
             setup.extend(values(None));
             setup.push(words("BLPOP l2 0"));
         }
-        let later = [0, 15, 1500][rng.below(3)];
+        let later = [0, 15, 1500][rng.index(3)];
         let (before, inside) = (draw(&mut rng, &mut generator, 4), draw(&mut rng, &mut generator, 30));
-        let completed = script(OTHER_ENDS[rng.below(3)], &draw(&mut rng, &mut generator, 8));
+        let completed = script(OTHER_ENDS[rng.index(3)], &draw(&mut rng, &mut generator, 8));
         for machine in &mut both {
             for request in &setup {
                 machine.version.0 += 1;
@@ -171,9 +171,9 @@ fn check_history(seed: u64) {
         setup.clear();
 
         let context = format!("QUORATE_SEED={seed}, round {round}");
-        let budget = 1000 + rng.below(inside.len() * 250 + 1);
+        let budget = 1000 + rng.index(inside.len() * 250 + 1);
         both[0].run(&words(&format!("CONFIG SET script-max-steps {budget}")), false);
-        let reply = both[0].run(&script(ABORTING_ENDS[rng.below(3)], &inside), false);
+        let reply = both[0].run(&script(ABORTING_ENDS[rng.index(3)], &inside), false);
         assert!(reply.starts_with(b"-ERR Script aborted"), "{context}: {}", reply.escape_ascii());
         both[0].run(&words("CONFIG SET script-max-steps 100000000"), false);
         if rng.percent(50) {

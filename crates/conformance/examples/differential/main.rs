@@ -28,7 +28,7 @@ use std::time::Instant;
 
 use quorate_commands::{Args, resolve};
 use quorate_conformance::golden::{quote, render};
-use quorate_conformance::random::{Chance, Generator, Known, Reference, Request, Step, values};
+use quorate_conformance::random::{Generator, Known, Reference, Request, Step, seeded, values};
 use quorate_resp::{Protocol, Value};
 
 use crate::compare::{Verdict, compare};
@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     for (reason, times) in explained {
         println!("{times:8} explained: {reason}");
     }
-    let generator = Generator::new(Chance::new(0, 0), &pair.known, &options.only);
+    let generator = Generator::new(seeded(0, 0), &pair.known, &options.only);
     let mut rare: Vec<_> =
         generator.names().map(|name| (successes.get(&name).copied().unwrap_or(0), name)).collect();
     rare.sort();
@@ -164,8 +164,8 @@ impl Pair {
     }
 
     fn round(&mut self, options: &Options, round: u64) -> Outcome {
-        let chance = Chance::new(options.seed, round);
-        let mut generator = Generator::new(chance, &self.known, &options.only);
+        let rng = seeded(options.seed, round);
+        let mut generator = Generator::new(rng, &self.known, &options.only);
         let mut steps: Vec<Step> = (0..ROUND_STEPS).map(|_| generator.step()).collect();
         if !round.is_multiple_of(5) {
             steps.insert(0, values(None));

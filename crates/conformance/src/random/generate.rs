@@ -4,8 +4,9 @@
 //! single arguments. No request takes seconds, needs gigabytes or blocks: see [`is_harmless`].
 
 use quorate_commands::{Argument, ArgumentKind, BeginSearch, Command, Flag, Group, KeySpec, Route, commands};
+use quorate_keyspace::Rng;
 
-use super::chance::Chance;
+use super::draw::Draw;
 use super::reference::{Known, Reference};
 use super::setup;
 use super::values::{self, Leaf, WORDS};
@@ -44,7 +45,7 @@ pub struct Generator<'a> {
     commands: Vec<&'static Command>,
     /// The commands and options of the reference server. No others are generated.
     known: &'a Known,
-    chance: Chance,
+    rng: Rng,
     /// The number of keys in the latest key list of the current request.
     keys_len: usize,
     /// The position of a count argument that is still to be filled in.
@@ -54,7 +55,7 @@ pub struct Generator<'a> {
 impl<'a> Generator<'a> {
     /// Creates a generator of the commands whose full name begins with `only`. Half of the generators keep to one
     /// group, so that their commands operate on each other's values.
-    pub fn new(mut chance: Chance, known: &'a Known, only: &str) -> Generator<'a> {
+    pub fn new(mut rng: Rng, known: &'a Known, only: &str) -> Generator<'a> {
         let mut all: Vec<&'static Command> = Vec::new();
         for command in commands() {
             match command.route {
@@ -67,17 +68,17 @@ impl<'a> Generator<'a> {
         });
         let mut commands: Vec<_> = commands.collect();
         assert!(!commands.is_empty(), "no command is called {only}");
-        let group = *chance.pick(&GROUPS);
-        if chance.percent(50) && commands.iter().any(|command| command.group == group) {
+        let group = *rng.pick(&GROUPS);
+        if rng.percent(50) && commands.iter().any(|command| command.group == group) {
             // Keep some of the generic commands.
-            let stays = |command: &Command, chance: &mut Chance| match command.group {
+            let stays = |command: &Command, rng: &mut Rng| match command.group {
                 same if same == group => true,
-                Group::Generic => chance.percent(30),
+                Group::Generic => rng.percent(30),
                 _ => false,
             };
-            commands.retain(|command| stays(command, &mut chance));
+            commands.retain(|command| stays(command, &mut rng));
         }
-        Generator { commands, known, chance, keys_len: 0, numkeys_at: None }
+        Generator { commands, known, rng, keys_len: 0, numkeys_at: None }
     }
 
     /// Returns the names of the commands that are generated.
@@ -87,23 +88,23 @@ impl<'a> Generator<'a> {
 
     /// Generates the next step.
     pub fn step(&mut self) -> Step {
-        if self.chance.below(400) == 0 {
+        if self.rng.index(400) == 0 {
             let request =
-                self.chance.pick(&["SELECT 1", "SELECT 0", "SELECT 0", "DBSIZE", "FLUSHDB", "SWAPDB 0 1"]);
+                self.rng.pick(&["SELECT 1", "SELECT 0", "SELECT 0", "DBSIZE", "FLUSHDB", "SWAPDB 0 1"]);
             return vec![request.split(' ').map(|word| word.as_bytes().to_vec()).collect()];
         }
-        if self.chance.below(60) == 0 {
-            let group = self.chance.pick(&self.commands).group;
+        if self.rng.index(60) == 0 {
+            let group = self.rng.pick(&self.commands).group;
             return setup::values(Some(group).filter(|group| *group != Group::Generic));
         }
         loop {
-            let command = *self.chance.pick(&self.commands);
+            let command = *self.rng.pick(&self.commands);
             let request = self.request(command);
             if !is_harmless(self.known.reference(), &request) {
                 continue;
             }
-            if self.chance.below(50) == 0 {
-                let wrapper = self.chance.pick(&["GETKEYS", "GETKEYSANDFLAGS"]);
+            if self.rng.index(50) == 0 {
+                let wrapper = self.rng.pick(&["GETKEYS", "GETKEYSANDFLAGS"]);
                 return vec![[vec![b"COMMAND".to_vec(), wrapper.as_bytes().to_vec()], request].concat()];
             }
             let mut step = vec![request];
@@ -119,7 +120,7 @@ impl<'a> Generator<'a> {
             command.parent.into_iter().map(|parent| parent.as_bytes().to_vec()).collect();
         request.push(command.name.to_ascii_uppercase().into_bytes());
         self.arguments(command, command.arguments, &mut request);
-        if self.chance.percent(7) {
+        if self.rng.percent(7) {
             self.corrupt(&mut request);
         }
         request
@@ -133,8 +134,8 @@ impl<'a> Generator<'a> {
             self.argument(command, argument, out);
         }
         let mut options: Vec<&Argument> = options.iter().collect();
-        if self.chance.percent(25) {
-            self.chance.shuffle(&mut options);
+        if self.rng.percent(25) {
+            self.rng.shuffle(&mut options);
         }
         for argument in options {
             self.argument(command, argument, out);
@@ -145,7 +146,7 @@ impl<'a> Generator<'a> {
         let waits = argument.token == Some("BLOCK");
         if waits
             || !self.known.has_option(command, argument)
-            || argument.optional && self.chance.percent(if argument.token.is_some() { 65 } else { 50 })
+            || argument.optional && self.rng.percent(if argument.token.is_some() { 65 } else { 50 })
         {
             return;
         }
@@ -161,13 +162,13 @@ impl<'a> Generator<'a> {
                 ArgumentKind::OneOf(choices) => {
                     let is_known = |choice: &&Argument| self.known.has_option(command, choice);
                     let choices: Vec<&Argument> = choices.iter().filter(is_known).collect();
-                    let choice = Argument { optional: false, ..**self.chance.pick(&choices) };
+                    let choice = Argument { optional: false, ..**self.rng.pick(&choices) };
                     self.argument(command, &choice, out);
                 }
                 ArgumentKind::Block(parts) => self.arguments(command, parts, out),
                 ArgumentKind::Key => {
-                    let kind = values::family(command, &mut self.chance);
-                    out.push(values::key(kind, &mut self.chance));
+                    let kind = values::family(command, &mut self.rng);
+                    out.push(values::key(kind, &mut self.rng));
                 }
                 _ if matches!(argument.name, "numkeys" | "numids" | "numfields" | "num-vertices") => {
                     self.numkeys_at = Some(out.len());
@@ -176,7 +177,7 @@ impl<'a> Generator<'a> {
                 kind => {
                     let leaf =
                         Leaf { command: command.name, group: command.group, name: argument.name, kind };
-                    out.push(values::value(leaf, &mut self.chance));
+                    out.push(values::value(leaf, &mut self.rng));
                 }
             }
         }
@@ -186,8 +187,8 @@ impl<'a> Generator<'a> {
         if argument.multiple
             && let Some(at) = self.numkeys_at.take()
         {
-            out[at] = match self.chance.below(20) {
-                0 => values::integer(&mut self.chance),
+            out[at] = match self.rng.index(20) {
+                0 => values::integer(&mut self.rng),
                 1 => (times + 1).to_string().into_bytes(),
                 _ => times.to_string().into_bytes(),
             };
@@ -196,18 +197,18 @@ impl<'a> Generator<'a> {
 
     fn times(&mut self, command: &Command, argument: &Argument) -> usize {
         let with_keys = argument.name == "weight" || argument.name == "ID" && is_after_keyword(command);
-        if with_keys && self.keys_len > 0 && !self.chance.percent(5) {
+        if with_keys && self.keys_len > 0 && !self.rng.percent(5) {
             return self.keys_len;
         }
-        match (argument.multiple, self.chance.below(60)) {
+        match (argument.multiple, self.rng.index(60)) {
             (false, _) => 1,
-            (true, 0) if !matches!(argument.kind, ArgumentKind::Key) => 5 + self.chance.below(130),
+            (true, 0) if !matches!(argument.kind, ArgumentKind::Key) => 5 + self.rng.index(130),
             (true, draw) => [1, 1, 1, 2, 2, 3, 4][draw % 7],
         }
     }
 
     fn in_any_case(&mut self, token: &str) -> Vec<u8> {
-        match self.chance.below(8) {
+        match self.rng.index(8) {
             0 => token.to_ascii_lowercase().into_bytes(),
             _ => token.as_bytes().to_vec(),
         }
@@ -215,15 +216,15 @@ impl<'a> Generator<'a> {
 
     /// Mutates a request, which may make it invalid.
     fn corrupt(&mut self, request: &mut Request) {
-        let chance = &mut self.chance;
-        let at = 1 + chance.below(request.len());
-        match chance.below(6) {
+        let rng = &mut self.rng;
+        let at = 1 + rng.index(request.len());
+        match rng.index(6) {
             0 if at < request.len() => {
                 request.remove(at);
             }
-            1 => request.insert(at, chance.pick(WORDS).to_vec()),
-            2 if at < request.len() => request[at] = values::integer(chance),
-            3 if at < request.len() => request[at] = chance.pick(WORDS).to_vec(),
+            1 => request.insert(at, rng.pick(WORDS).to_vec()),
+            2 if at < request.len() => request[at] = values::integer(rng),
+            3 if at < request.len() => request[at] = rng.pick(WORDS).to_vec(),
             4 if at + 1 < request.len() => request.swap(at, at + 1),
             _ => {
                 let again = request[at.min(request.len() - 1)].clone();

@@ -1,12 +1,14 @@
 //! Seeded generation of valid and invalid commands from the command table.
 
-mod chance;
+mod draw;
 mod generate;
 mod reference;
 mod setup;
 mod values;
 
-pub use self::chance::Chance;
+pub use quorate_keyspace::Rng;
+
+pub use self::draw::{Draw, seeded};
 pub use self::generate::{Generator, Request, Step};
 pub use self::reference::{Known, Reference, Tokens};
 pub use self::setup::values;

@@ -1,8 +1,9 @@
 //! Values for single arguments: few keys and words, so that commands interact, and edge-case numbers.
 
 use quorate_commands::{ArgumentKind, Command, Group};
+use quorate_keyspace::Rng;
 
-use super::chance::Chance;
+use super::draw::Draw;
 
 /// An argument that is neither a token nor a list of arguments.
 #[derive(Clone, Copy)]
@@ -189,105 +190,105 @@ const PATTERNS: &[&[u8]] = &[
 ];
 
 /// Picks a key family, usually the one of the command's type.
-pub(crate) fn family(command: &Command, chance: &mut Chance) -> usize {
-    if chance.percent(8) {
-        return chance.below(FAMILIES.len());
+pub(crate) fn family(command: &Command, rng: &mut Rng) -> usize {
+    if rng.percent(8) {
+        return rng.index(FAMILIES.len());
     }
     match command.group {
         Group::String => 0,
         Group::List => 1,
         Group::Set => 2,
         // Sorted set unions and intersections also accept plain sets.
-        Group::SortedSet if chance.percent(90) => 3,
+        Group::SortedSet if rng.percent(90) => 3,
         Group::SortedSet => 2,
         Group::Hash => 4,
         Group::Stream => 5,
         Group::Bitmap => 6,
         Group::HyperLogLog => 7,
         Group::Geo => 8,
-        _ if command.name.starts_with("sort") => 1 + chance.below(3),
-        _ => chance.below(FAMILIES.len()),
+        _ if command.name.starts_with("sort") => 1 + rng.index(3),
+        _ => rng.index(FAMILIES.len()),
     }
 }
 
-pub(crate) fn key(family: usize, chance: &mut Chance) -> Vec<u8> {
-    chance.pick(FAMILIES[family]).to_vec()
+pub(crate) fn key(family: usize, rng: &mut Rng) -> Vec<u8> {
+    rng.pick(FAMILIES[family]).to_vec()
 }
 
 /// Picks an integer, usually a small one.
-pub(crate) fn integer(chance: &mut Chance) -> Vec<u8> {
-    match chance.below(20) {
-        0..=2 => chance.pick(INTEGERS).to_vec(),
-        3 | 4 => chance.pick(&[10, 7, 20, 64, 100, 150, -10, -100]).to_string().into_bytes(),
-        5..=8 => (-(chance.below(4) as i64)).to_string().into_bytes(),
-        _ => chance.below(6).to_string().into_bytes(),
+pub(crate) fn integer(rng: &mut Rng) -> Vec<u8> {
+    match rng.index(20) {
+        0..=2 => rng.pick(INTEGERS).to_vec(),
+        3 | 4 => rng.pick(&[10, 7, 20, 64, 100, 150, -10, -100]).to_string().into_bytes(),
+        5..=8 => (-(rng.index(4) as i64)).to_string().into_bytes(),
+        _ => rng.index(6).to_string().into_bytes(),
     }
 }
 
 /// Picks a value for an argument.
-pub(crate) fn value(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
+pub(crate) fn value(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
     match leaf.kind {
-        ArgumentKind::Integer => integer_for(leaf, chance),
-        ArgumentKind::UnixTime => unix_time(leaf.name.ends_with("milliseconds"), chance),
-        ArgumentKind::Double => double_for(leaf, chance),
-        ArgumentKind::Pattern => chance.pick(PATTERNS).to_vec(),
-        _ => string_for(leaf, chance),
+        ArgumentKind::Integer => integer_for(leaf, rng),
+        ArgumentKind::UnixTime => unix_time(leaf.name.ends_with("milliseconds"), rng),
+        ArgumentKind::Double => double_for(leaf, rng),
+        ArgumentKind::Pattern => rng.pick(PATTERNS).to_vec(),
+        _ => string_for(leaf, rng),
     }
 }
 
-fn integer_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
+fn integer_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
     match (leaf.name, leaf.command) {
-        ("cursor", _) if chance.percent(85) => b"0".to_vec(),
-        ("count", "scan" | "hscan" | "sscan" | "zscan") if chance.percent(80) => b"1000".to_vec(),
+        ("cursor", _) if rng.percent(85) => b"0".to_vec(),
+        ("count", "scan" | "hscan" | "sscan" | "zscan") if rng.percent(80) => b"1000".to_vec(),
         ("offset", "setbit" | "setrange" | "bitfield" | "bitfield_ro" | "getbit") => {
-            offset(leaf.command, chance)
+            offset(leaf.command, rng)
         }
-        ("seconds", _) if chance.percent(75) => (1000 + chance.below(1_000_000)).to_string().into_bytes(),
-        ("milliseconds" | "ttl", _) if chance.percent(75) => {
-            (1_000_000 + chance.below(1_000_000_000)).to_string().into_bytes()
+        ("seconds", _) if rng.percent(75) => (1000 + rng.index(1_000_000)).to_string().into_bytes(),
+        ("milliseconds" | "ttl", _) if rng.percent(75) => {
+            (1_000_000 + rng.index(1_000_000_000)).to_string().into_bytes()
         }
         ("ttl", _) => b"0".to_vec(),
-        ("ms", _) if chance.percent(80) => chance.pick(&["0", "500000000"]).as_bytes().to_vec(),
-        ("min-idle-time", _) => idle(chance),
+        ("ms", _) if rng.percent(80) => rng.pick(&["0", "500000000"]).as_bytes().to_vec(),
+        ("min-idle-time", _) => idle(rng),
         ("db" | "destination-db", _) => {
-            chance.pick(&["0", "1", "1", "15", "16", "-1", "abc"]).as_bytes().to_vec()
+            rng.pick(&["0", "1", "1", "15", "16", "-1", "abc"]).as_bytes().to_vec()
         }
-        ("weight", _) => double_for(leaf, chance),
-        ("increment" | "decrement", _) if chance.percent(20) => chance.pick(WORDS).to_vec(),
-        _ => integer(chance),
+        ("weight", _) => double_for(leaf, rng),
+        ("increment" | "decrement", _) if rng.percent(20) => rng.pick(WORDS).to_vec(),
+        _ => integer(rng),
     }
 }
 
-fn idle(chance: &mut Chance) -> Vec<u8> {
-    chance.pick(&["0", "0", "0", "1000000", "1000000000", "-1", "abc", "1.5"]).as_bytes().to_vec()
+fn idle(rng: &mut Rng) -> Vec<u8> {
+    rng.pick(&["0", "0", "0", "1000000", "1000000000", "-1", "abc", "1.5"]).as_bytes().to_vec()
 }
 
 /// Picks an offset within a small string, or an invalid one.
-fn offset(command: &str, chance: &mut Chance) -> Vec<u8> {
+fn offset(command: &str, rng: &mut Rng) -> Vec<u8> {
     let beyond: &[&str] =
         &["-1", "4294967296", "9223372036854775807", "abc", "#-1", "#", "#1x", "18446744073709551616"];
-    match chance.below(12) {
-        0 => chance.pick(beyond).as_bytes().to_vec(),
-        1..=6 if command.starts_with("bitfield") => format!("#{}", chance.below(20)).into_bytes(),
-        7 => chance.below(2000).to_string().into_bytes(),
-        _ => chance.below(100).to_string().into_bytes(),
+    match rng.index(12) {
+        0 => rng.pick(beyond).as_bytes().to_vec(),
+        1..=6 if command.starts_with("bitfield") => format!("#{}", rng.index(20)).into_bytes(),
+        7 => rng.index(2000).to_string().into_bytes(),
+        _ => rng.index(100).to_string().into_bytes(),
     }
 }
 
 /// Picks a time far from now: in the past, or in the year 2100.
-fn unix_time(milliseconds: bool, chance: &mut Chance) -> Vec<u8> {
+fn unix_time(milliseconds: bool, rng: &mut Rng) -> Vec<u8> {
     let unit = if milliseconds { 1000 } else { 1 };
-    match chance.below(10) {
+    match rng.index(10) {
         0 => b"1".to_vec(),
-        1 => chance
+        1 => rng
             .pick(&["0", "-1", "9223372036854775807", "-9223372036854775808", "9223372036854776", "abc"])
             .as_bytes()
             .to_vec(),
-        _ => ((4_102_444_800 + chance.below(1000)) * unit).to_string().into_bytes(),
+        _ => ((4_102_444_800 + rng.index(1000)) * unit).to_string().into_bytes(),
     }
 }
 
-fn double_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
+fn double_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
     let pool: &[&[u8]] = match leaf.name {
         "longitude" => {
             &[b"13.361389", b"15.087269", b"2.35", b"0", b"-122.4", b"180", b"-180", b"179.9", b"181", b"x"]
@@ -320,75 +321,75 @@ fn double_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
             b"inf",
         ],
         "min" | "max" => {
-            return match chance.below(10) {
-                0 => chance.pick(DOUBLES).to_vec(),
-                1 => [b"(", *chance.pick(DOUBLES)].concat(),
+            return match rng.index(10) {
+                0 => rng.pick(DOUBLES).to_vec(),
+                1 => [b"(", *rng.pick(DOUBLES)].concat(),
                 2 | 3 => b"-inf".to_vec(),
                 4 | 5 => b"+inf".to_vec(),
-                6 => format!("({}", chance.below(5)).into_bytes(),
-                _ => chance.below(5).to_string().into_bytes(),
+                6 => format!("({}", rng.index(5)).into_bytes(),
+                _ => rng.index(5).to_string().into_bytes(),
             };
         }
-        _ if chance.percent(60) => return (chance.below(8) as i64 - 2).to_string().into_bytes(),
+        _ if rng.percent(60) => return (rng.index(8) as i64 - 2).to_string().into_bytes(),
         _ => DOUBLES,
     };
-    chance.pick(pool).to_vec()
+    rng.pick(pool).to_vec()
 }
 
-fn string_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
+fn string_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
     let is_stream = leaf.group == Group::Stream;
     let pool: &[&[u8]] = match leaf.name {
         // These ids are greater than most existing ones, so that streams get entries.
-        "id" if leaf.command == "xadd" && chance.percent(60) => {
+        "id" if leaf.command == "xadd" && rng.percent(60) => {
             &[b"5-*", b"20-*", b"40-*", b"59-*", b"60-*", b"60-*", b"7000000000000-*"]
         }
-        "ID" if leaf.command == "xreadgroup" && chance.percent(60) => &[b">"],
-        "ID" | "id" | "last-id" | "lastid" | "max-deleted-id" => return id(chance),
+        "ID" if leaf.command == "xreadgroup" && rng.percent(60) => &[b">"],
+        "ID" | "id" | "last-id" | "lastid" | "max-deleted-id" => return id(rng),
         "start" | "end" if is_stream => {
-            return match chance.below(4) {
+            return match rng.index(4) {
                 0 => b"-".to_vec(),
                 1 => b"+".to_vec(),
-                _ => id(chance),
+                _ => id(rng),
             };
         }
-        "threshold" => return if chance.percent(50) { integer(chance) } else { id(chance) },
-        "group" if chance.percent(75) => &[b"one", b"two"],
+        "threshold" => return if rng.percent(50) { integer(rng) } else { id(rng) },
+        "group" if rng.percent(75) => &[b"one", b"two"],
         "group" => &[b"one", b"two", b"none", b""],
         "consumer" => &[b"alice", b"bob", b"alice", b"bob", b"carol", b""],
-        "min-idle-time" => return idle(chance),
+        "min-idle-time" => return idle(rng),
         "encoding" => &[
             b"i8", b"u8", b"i64", b"u63", b"i1", b"u1", b"i5", b"u16", b"i33", b"u64", b"i65", b"i0", b"u0",
             b"x8", b"i", b"", b"u8x", b"I8",
         ],
         "min" | "max" | "start" | "stop" => {
             // ZRANGE takes positions, scores or members, as its options say.
-            return match (leaf.command.contains("lex"), chance.below(10)) {
-                (true, _) | (false, 0 | 1) => chance.pick(LEX).to_vec(),
-                (false, 2) => double_for(Leaf { name: "min", ..leaf }, chance),
-                (false, 3) => chance.pick(&["-inf", "+inf", "(1", "(2"]).as_bytes().to_vec(),
-                _ => integer(chance),
+            return match (leaf.command.contains("lex"), rng.index(10)) {
+                (true, _) | (false, 0 | 1) => rng.pick(LEX).to_vec(),
+                (false, 2) => double_for(Leaf { name: "min", ..leaf }, rng),
+                (false, 3) => rng.pick(&["-inf", "+inf", "(1", "(2"]).as_bytes().to_vec(),
+                _ => integer(rng),
             };
         }
         "serialized-value" => PAYLOADS,
         "type" => &[b"string", b"list", b"set", b"zset", b"hash", b"stream", b"STRING", b"none", b""],
         "subcommand" => &[b"ENCODING", b"decode", b"TODENSE", b"GETREG", b"foo"],
         // Integers keep a set an intset, and a small pool of words causes collisions.
-        "member" | "element" | "field" if chance.percent(40) => {
-            return chance.below(20).to_string().into_bytes();
+        "member" | "element" | "field" if rng.percent(40) => {
+            return rng.index(20).to_string().into_bytes();
         }
-        "member" | "element" | "field" | "pivot" if chance.percent(50) => &WORDS[..8],
+        "member" | "element" | "field" | "pivot" if rng.percent(50) => &WORDS[..8],
         _ => WORDS,
     };
-    chance.pick(pool).to_vec()
+    rng.pick(pool).to_vec()
 }
 
-fn id(chance: &mut Chance) -> Vec<u8> {
-    match chance.below(10) {
-        0 | 1 => chance.pick(IDS).to_vec(),
+fn id(rng: &mut Rng) -> Vec<u8> {
+    match rng.index(10) {
+        0 | 1 => rng.pick(IDS).to_vec(),
         2..=4 => {
-            chance.pick(&["1-1", "1-2", "2-0", "3-0", "5-5", "8-1", "10-3", "2-1", "4-0"]).as_bytes().to_vec()
+            rng.pick(&["1-1", "1-2", "2-0", "3-0", "5-5", "8-1", "10-3", "2-1", "4-0"]).as_bytes().to_vec()
         }
-        5 | 6 => chance.below(60).to_string().into_bytes(),
-        _ => format!("{}-{}", chance.below(60), chance.below(4)).into_bytes(),
+        5 | 6 => rng.index(60).to_string().into_bytes(),
+        _ => format!("{}-{}", rng.index(60), rng.index(4)).into_bytes(),
     }
 }

@@ -9,6 +9,7 @@ use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use quorate_fuzzing::{Draw, SeedableRng, SplitMix64};
 use quorate_script::{Limits, Runtime};
 
 use super::{Echo, V2, run_within};
@@ -230,81 +231,60 @@ local wrapped = coroutine.wrap(function(...) while true do coroutine.yield(...) 
 local v1, v2, v3, v4
 ";
 
-/// SplitMix64.
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, most: usize) -> usize {
-        (self.next() % most as u64) as usize
-    }
-
-    fn pick<'a, T: ?Sized + 'a + AsRef<str>>(&mut self, from: &'a [impl std::borrow::Borrow<T>]) -> &'a str {
-        from[self.below(from.len())].borrow().as_ref()
-    }
-}
-
 /// Writes a script.
 struct ScriptGenerator<'a> {
-    dice: Dice,
+    rng: SplitMix64,
     functions: &'a [String],
 }
 
 impl ScriptGenerator<'_> {
     fn script(seed: u64, functions: &[String]) -> String {
-        let mut generator = ScriptGenerator { dice: Dice(seed), functions };
+        let mut generator = ScriptGenerator { rng: SplitMix64::seed_from_u64(seed), functions };
         let mut code = PRELUDE.to_owned();
-        for _ in 0..2 + generator.dice.below(12) {
+        for _ in 0..2 + generator.rng.below(12) {
             generator.statement(&mut code, 0);
         }
         let returned = generator.value();
         writeln!(code, "return {{v1, v2, v3, v4}}, {returned}").expect("text");
-        match generator.dice.below(4) {
+        match generator.rng.below(4) {
             0 => code.replace("return {v1, v2, v3, v4}, ", "return "),
             _ => code,
         }
     }
 
     fn variable(&mut self) -> String {
-        format!("v{}", 1 + self.dice.below(4))
+        format!("v{}", 1 + self.rng.below(4))
     }
 
     fn value(&mut self) -> String {
-        match self.dice.below(12) {
-            0..=3 => self.dice.pick::<str>(NUMBERS).to_owned(),
-            4..=6 => self.dice.pick::<str>(TEXTS).to_owned(),
-            7..=8 => self.dice.pick::<str>(OTHERS).to_owned(),
-            9 => self.dice.pick::<str>(self.functions).to_owned(),
+        match self.rng.below(12) {
+            0..=3 => self.rng.pick(NUMBERS).to_string(),
+            4..=6 => self.rng.pick(TEXTS).to_string(),
+            7..=8 => self.rng.pick(OTHERS).to_string(),
+            9 => self.rng.pick(self.functions).clone(),
             _ => self.variable(),
         }
     }
 
     fn values(&mut self) -> String {
-        let count = self.dice.below(6);
+        let count = self.rng.below(6);
         (0..count).map(|_| self.value()).collect::<Vec<_>>().join(", ")
     }
 
     fn statement(&mut self, code: &mut String, depth: usize) {
-        let (target, function) = (self.variable(), self.dice.pick::<str>(self.functions).to_owned());
+        let (target, function) = (self.variable(), self.rng.pick(self.functions).clone());
         let (arguments, value) = (self.values(), self.value());
         let comma = if arguments.is_empty() { "" } else { ", " };
-        let line = match self.dice.below(if depth < 3 { 16 } else { 9 }) {
+        let line = match self.rng.below(if depth < 3 { 16 } else { 9 }) {
             0..=4 => format!("do local ok, r = pcall({function}{comma}{arguments}) {target} = r end"),
             // Sometimes nothing catches.
-            5 if self.dice.below(4) == 0 => format!("{target} = {function}({arguments})"),
+            5 if self.rng.below(4) == 0 => format!("{target} = {function}({arguments})"),
             5 => format!(
                 "do local ok, r = xpcall(function() return {function}({arguments}) end, {value}) {target} = r end"
             ),
             6 => {
                 let operators = ["+", "-", "*", "/", "%", "^", "..", "==", "<", "<=", "and", "or"];
-                let (operator, other) = (self.dice.pick::<str>(&operators).to_owned(), self.value());
+                let (operator, other) = (self.rng.pick(&operators).to_string(), self.value());
                 format!("pcall(function() {target} = ({value}) {operator} ({other}) end)")
             }
             7 => format!("pcall(function() {target} = #({value}) end)"),
@@ -312,13 +292,16 @@ impl ScriptGenerator<'_> {
                 let key = self.value();
                 format!("pcall(function() local t = {target} t[{key}] = {value} {target} = t[{value}] end)")
             }
-            9 => return self.block(code, depth, &format!("for i = 1, {} do", 1 + self.dice.0 % 300), "end"),
+            9 => {
+                let header = format!("for i = 1, {} do", 1 + self.rng.below(300));
+                return self.block(code, depth, &header, "end");
+            }
             10 => return self.block(code, depth, "pcall(function()", "end)"),
             11 => return self.block(code, depth, "coroutine.resume(coroutine.create(function(...)", "end))"),
             12 => {
                 let opening = format!(
                     "for a, b in {} do",
-                    ["pairs(wide)", "string.gmatch(('ab '):rep(50), '%w')"][self.dice.below(2)]
+                    ["pairs(wide)", "string.gmatch(('ab '):rep(50), '%w')"][self.rng.below(2)]
                 );
                 return self.block(code, depth, &opening, "break end");
             }
@@ -342,7 +325,7 @@ impl ScriptGenerator<'_> {
 
     fn block(&mut self, code: &mut String, depth: usize, opening: &str, closing: &str) {
         writeln!(code, "{opening}").expect("text");
-        for _ in 0..1 + self.dice.below(3) {
+        for _ in 0..1 + self.rng.below(3) {
             self.statement(code, depth + 1);
         }
         writeln!(code, "{closing}").expect("text");

@@ -15,6 +15,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
 use super::{Disk, File, LockGuard};
 
@@ -59,7 +61,8 @@ struct Inner {
     name_changes: Vec<NameChange>,
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
-    random: u64,
+    /// The state of a [`SplitMix64`], which has no `Default`.
+    rng_state: [u8; 8],
     /// Incremented at each restart, which invalidates open files.
     epoch: u64,
     powered_off: bool,
@@ -113,7 +116,7 @@ impl SimDisk {
     /// An empty disk whose losses follow `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self { inner: Arc::new(Mutex::new(Inner { random: seed, ..Inner::default() })) }
+        Self { inner: Arc::new(Mutex::new(Inner { rng_state: seed.to_le_bytes(), ..Inner::default() })) }
     }
 
     /// Cuts the power during the `changes`-th changing operation from now (0: the next one). It and every later
@@ -236,13 +239,11 @@ impl Inner {
         self.next_inode
     }
 
-    /// SplitMix64.
     fn next_random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        let mut rng = SplitMix64::from_seed(self.rng_state);
+        let value = rng.next_u64();
+        self.rng_state = rng.state();
+        value
     }
 
     fn used_bytes(&self) -> u64 {

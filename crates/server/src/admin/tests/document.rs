@@ -1,7 +1,7 @@
 //! Requests generated from the OpenAPI document: valid ones succeed, and invalid ones get a problem response.
 //! `QUORATE_SEED` replays one body.
 
-use quorate_fuzzing::Chance;
+use quorate_fuzzing::{Draw, SeedableRng, SplitMix64};
 
 use super::*;
 
@@ -9,7 +9,7 @@ use super::*;
 const BODIES: u64 = 400;
 
 /// Returns a random value that is likely to have the wrong type.
-fn odd_value(rng: &mut Chance) -> Value {
+fn odd_value(rng: &mut SplitMix64) -> Value {
     let odd = [
         json!(null),
         json!(true),
@@ -31,7 +31,7 @@ fn odd_value(rng: &mut Chance) -> Value {
 }
 
 /// Mutates a random part of a value.
-fn mutate(value: &mut Value, rng: &mut Chance) {
+fn mutate(value: &mut Value, rng: &mut SplitMix64) {
     if rng.below(3) == 0 {
         *value = odd_value(rng);
         return;
@@ -168,7 +168,7 @@ async fn the_openapi_document_predicts_which_requests_succeed() {
                 }
             }
             for seed in replayed.map_or(0..BODIES, |seed| seed..seed + 1).filter(|_| !body.is_null()) {
-                let mut rng = Chance::new(seed);
+                let mut rng = SplitMix64::seed_from_u64(seed);
                 let mut value = document.example(body);
                 for _ in 0..=rng.below(2) {
                     mutate(&mut value, &mut rng);
