@@ -8,6 +8,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use criterion::Criterion;
+use quorate_benches::resident_bytes;
 use quorate_keyspace::{Blob, CowTree, Rng, TreeItem};
 
 #[global_allocator]
@@ -27,21 +28,15 @@ fn scored(n: usize) -> Scored {
     Scored { score: n as f64, _member: Blob::new(b"member") }
 }
 
-fn resident_bytes() -> usize {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok()).unwrap_or(0);
-    pages * 4096
-}
-
 fn main() {
-    let before = resident_bytes();
+    let before = resident_bytes("self");
     let appended: CowTree<Scored> = (0..ITEMS).map(scored).collect();
-    let appended_bytes = resident_bytes() - before;
+    let appended_bytes = resident_bytes("self") - before;
     let mut rng = Rng::from_u64(1);
-    let before = resident_bytes();
+    let before = resident_bytes("self");
     let mut tree = CowTree::new();
     (0..ITEMS).for_each(|n| tree.insert(rng.index(n + 1), scored(n)));
-    let inserted_bytes = resident_bytes() - before;
+    let inserted_bytes = resident_bytes("self") - before;
     println!(
         "memory: an item of {} B takes {:.1} B where the tree grew at its end, {:.1} B where it grew everywhere",
         size_of::<Scored>(),

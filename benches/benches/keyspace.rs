@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use criterion::Criterion;
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
+use quorate_benches::{preemptions, resident_bytes};
 use quorate_keyspace::{DbIndex, Keyspace, Millis, Rng, Seed, Value, Version};
 
 #[global_allocator]
@@ -63,16 +64,10 @@ fn filled(key_bytes: usize, value_bytes: usize) -> Keyspace {
     keyspace
 }
 
-fn resident_bytes() -> usize {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok()).unwrap_or(0);
-    pages * 4096
-}
-
 fn print_memory(key_bytes: usize, value_bytes: usize) {
-    let before = resident_bytes();
+    let before = resident_bytes("self");
     let keyspace = filled(key_bytes, value_bytes);
-    let resident = resident_bytes().saturating_sub(before) as f64 / KEYS as f64;
+    let resident = resident_bytes("self").saturating_sub(before) as f64 / KEYS as f64;
     let accounted = keyspace.memory_bytes() as f64 / KEYS as f64;
     println!(
         "memory: key of {key_bytes} B, value of {value_bytes} B: {resident:.0} B resident, {accounted:.0} B accounted"
@@ -84,13 +79,6 @@ fn thread_time() -> Duration {
     let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanos = schedstat.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0);
     Duration::from_nanos(nanos)
-}
-
-/// Returns this thread's count of involuntary context switches.
-fn preemptions() -> u64 {
-    let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));
-    line.and_then(|count| count.trim().parse().ok()).unwrap_or(0)
 }
 
 /// Criterion's measure of [`thread_time`].

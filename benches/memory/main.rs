@@ -14,6 +14,7 @@ mod redis;
 use std::process::Command;
 
 use cases::{Case, cases};
+use quorate_benches::resident_bytes;
 use quorate_conformance::measured::Measured;
 use redis::Redis;
 
@@ -63,23 +64,17 @@ fn measure_in_child(case: &Case) -> [u64; 3] {
 /// Fills a state and returns the allocated, accounted and resident bytes.
 fn measure(case: &Case) -> [u64; 3] {
     let mut node = Measured::new();
-    let before = (allocated_bytes(), resident_bytes());
+    let before = (allocated_bytes(), resident_bytes("self"));
     (case.fill)(&mut |request| {
         let request: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
         node.run(&request);
     });
-    let resident = resident_bytes().saturating_sub(before.1);
+    let resident = resident_bytes("self").saturating_sub(before.1);
     let allocated = allocated_bytes() - before.0;
-    [allocated, node.state.keyspace.memory_bytes() as u64, resident]
+    [allocated, node.state.keyspace.memory_bytes() as u64, resident as u64]
 }
 
 fn allocated_bytes() -> u64 {
     tikv_jemalloc_ctl::epoch::advance().expect("the allocator keeps statistics");
     tikv_jemalloc_ctl::stats::allocated::read().expect("the allocator keeps statistics") as u64
-}
-
-fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0);
-    pages * 4096
 }

@@ -7,6 +7,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
+use quorate_benches::preemptions;
 use quorate_conformance::measured::Measured;
 use quorate_keyspace::{Garbage, Millis, Rng};
 
@@ -199,10 +200,3 @@ fn retry_if_slow(mut once: impl FnMut() -> (Duration, Vec<Garbage>)) -> (Duratio
 const TRIES_MAX: usize = 3;
 /// A slower removal was probably preempted.
 const FAST_REMOVAL_MAX: Duration = Duration::from_micros(200);
-
-/// Returns this thread's count of involuntary context switches.
-fn preemptions() -> u64 {
-    let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));
-    line.and_then(|count| count.trim().parse().ok()).unwrap_or(0)
-}

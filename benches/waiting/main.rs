@@ -36,9 +36,7 @@ impl Node {
     }
 
     fn resident_bytes(&self) -> usize {
-        let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.pid)).expect("a running node");
-        let pages: usize = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("pages");
-        pages * 4096
+        quorate_benches::resident_bytes(self.pid)
     }
 }
 

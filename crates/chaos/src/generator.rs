@@ -105,11 +105,6 @@ impl<'a> Generator<'a> {
         Self { workload, rng, shared, is_read_only, text: None, lock: None, entries: Vec::new() }
     }
 
-    /// Returns whether the client never changes keys.
-    pub fn is_read_only(&self) -> bool {
-        self.is_read_only
-    }
-
     /// Returns a random number below `end`, which must be positive.
     pub fn below(&mut self, end: u64) -> u64 {
         self.rng.below(end)

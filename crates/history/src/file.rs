@@ -8,7 +8,6 @@
 //!
 //! A torn last line is ignored, because the recorder may have crashed.
 
-use std::fmt;
 use std::io::{self, BufRead, Write};
 
 use serde::{Deserialize, Serialize};
@@ -33,27 +32,18 @@ struct FaultLine {
 }
 
 /// Why a history file cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum FileError {
     /// An I/O error.
+    #[error("cannot read the history: {0}")]
     Io(io::Error),
     /// The line with this number, counted from 1, is invalid.
+    #[error("invalid history record on line {0}: {1}")]
     Line(usize, serde_json::Error),
     /// The header is missing, or has a later version.
+    #[error("not a history file, or written by a later version")]
     Header,
 }
-
-impl fmt::Display for FileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) => write!(f, "cannot read the history: {error}"),
-            Self::Line(line, error) => write!(f, "invalid history record on line {line}: {error}"),
-            Self::Header => write!(f, "not a history file, or written by a later version"),
-        }
-    }
-}
-
-impl std::error::Error for FileError {}
 
 impl From<io::Error> for FileError {
     fn from(error: io::Error) -> Self {
