@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::{QUORATE, calm};
+use crate::{prepare_cluster, start_cluster};
 
 const PASSWORD: &str = "a-password-of-the-backup";
 /// The stride of the bytes that are corrupted in turn.
@@ -106,7 +105,7 @@ fn logged_in(cluster: &Cluster, i: usize) -> Client {
 
 /// Takes a backup of a follower in a running cluster, right after a write on another node.
 fn backed_up(dir: &Path) -> PathBuf {
-    let mut old = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut old = start_cluster(3, &[]);
     fill(&mut old.client(0));
     // A blocked client belongs to the old cluster, so the new one must not serve it.
     let mut waiter = logged_in(&old, 1);
@@ -137,7 +136,7 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     let dir = TempDir::with_prefix("quorate-backup").expect("a folder");
     let file = backed_up(dir.path());
 
-    let mut new = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut new = prepare_cluster(3, &[]);
     let first = json(&restore(&new, 0, &file, &[]));
     let id = first["cluster"].as_str().expect("the new cluster's id").to_owned();
     // Restoring twice, or with different options than the other nodes, is rejected.
@@ -148,10 +147,7 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     assert_eq!(other.status.code(), Some(3), "{}", stderr(&other));
     // The third node starts empty and catches up from the others.
     json(&restore(&new, 1, &file, &["--cluster", &id]));
-    for i in 0..3 {
-        new.spawn(i);
-    }
-    new.wait_ready();
+    new.start_all();
     for i in 0..3 {
         check(&mut logged_in(&new, i));
     }
@@ -184,10 +180,7 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
 
     // The restored cluster survives a restart.
     new.kill_all();
-    for i in 0..3 {
-        new.spawn(i);
-    }
-    new.wait_ready();
+    new.start_all();
     assert_eq!(logged_in(&new, 1).integer(&["EXISTS", "ann:0", "ann:1", "ann:2"]), 3);
     check_after_writes(&mut logged_in(&new, 0));
 }
@@ -204,7 +197,7 @@ fn corrupt_backups_are_rejected_and_users_and_settings_can_be_omitted() {
     let file = backed_up(dir.path());
 
     // A single node, without the old users and settings.
-    let mut new = Cluster::prepare(QUORATE, 1, &calm(&[]));
+    let mut new = prepare_cluster(1, &[]);
     let whole = std::fs::read(&file).expect("the backup");
     let bad = dir.path().join("bad");
     for at in (0..whole.len()).step_by(CORRUPTION_STRIDE * (whole.len() / (CORRUPTION_STRIDE * 12)).max(1)) {
@@ -225,8 +218,7 @@ fn corrupt_backups_are_rejected_and_users_and_settings_can_be_omitted() {
     assert!(!new.nodes[0].data.join("identity").exists(), "what cannot be restored leaves no node");
 
     json(&restore(&new, 0, &file, &["--without-users", "--without-settings"]));
-    new.spawn(0);
-    new.wait_ready();
+    new.start_node(0);
     let mut client = new.client(0);
     check(&mut client);
     let Ok(Value::Array(setting)) = client.call(&["CONFIG", "GET", "maxmemory"]) else { panic!("a setting") };

@@ -9,10 +9,10 @@ use std::thread;
 
 use bytes::BytesMut;
 use quorate_resp::{Decoder, Limits, Protocol, Reply, Request, Value};
-use quorate_testkit::{Client, Cluster};
+use quorate_testkit::{Client, until};
 use serde_json::Value as Json;
 
-use crate::{QUORATE, calm, count};
+use crate::{QUORATE, count, start_cluster};
 
 /// Starts `quorate bench`.
 fn bench(addresses: &[SocketAddr], line: &str) -> std::process::Child {
@@ -42,7 +42,7 @@ fn number(report: &Json, path: &str) -> u64 {
 
 #[test]
 fn every_request_is_counted_once_by_its_outcome() {
-    let cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let cluster = start_cluster(1, &[]);
     let addresses = [cluster.nodes[0].resp];
     let line = "-n 3000 -c 7 -t 2 -p 5 --keys 50 --key-prefix k: --prefill --mix set=2,get=1";
     let (code, report) = wait_for_report(bench(&addresses, line));
@@ -75,7 +75,7 @@ fn every_request_is_counted_once_by_its_outcome() {
 
 #[test]
 fn verification_passes_when_the_leader_dies() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.resp).collect();
     let seconds = count(5, 60);
     let running = bench(
@@ -85,7 +85,7 @@ fn verification_passes_when_the_leader_dies() {
     let leader = cluster.leader();
     let mut client = cluster.client((leader + 1) % 3);
     // Wait until the workload is running.
-    quorate_testkit::until("events", std::time::Duration::from_secs(60), || {
+    until("events", std::time::Duration::from_secs(60), || {
         (client.integer(&["ZCARD", "m:ev:idx:zset"]) > 20).then_some(())
     });
     cluster.kill(leader);
@@ -103,7 +103,7 @@ fn verification_passes_when_the_leader_dies() {
 /// The rare maintenance operations run constantly here. They must delete only the data that they created.
 #[test]
 fn upkeep_removes_nothing_that_was_acknowledged() {
-    let cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let cluster = start_cluster(1, &[]);
     let line = "--profile upkeep --scale 0 -n 600 -c 3 -t 1 --verify --timeout 60s";
     let (code, report) = wait_for_report(bench(&[cluster.nodes[0].resp], line));
     assert_eq!(code, 0, "{report}");
@@ -199,7 +199,7 @@ fn forward_requests(mut stream: TcpStream, server: SocketAddr, lie: impl Fn(&Req
 
 #[test]
 fn verification_detects_a_faulty_server() {
-    let cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let cluster = start_cluster(1, &[]);
     let server = cluster.nodes[0].resp;
     let all = [
         ("ZADD", "xfer:ak:", Lie::Lose, "/verified/creates/lost"),

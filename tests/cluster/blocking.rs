@@ -7,15 +7,15 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, wait_until};
 
 use crate::load::{Reconnecting, Stop};
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster, wait_until_blocked, wait_until_info};
 
 /// First come, first served across the cluster, whichever node receives the push.
 #[test]
 fn blocked_clients_on_all_nodes_are_served_in_arrival_order() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut waiting: Vec<Client> = (0..9).map(|i| cluster.client(i % 3)).collect();
     for round in 0..3 {
         for (i, client) in waiting.iter_mut().enumerate() {
@@ -48,7 +48,7 @@ fn blocked_clients_on_all_nodes_are_served_in_arrival_order() {
 /// Timeouts follow cluster time: a blocking command ends on time on any node, and is then unblocked on all.
 #[test]
 fn a_blocked_client_times_out_and_takes_nothing_afterwards() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     for node in 0..3 {
         let mut client = cluster.client(node);
         for (request, least) in [
@@ -68,7 +68,7 @@ fn a_blocked_client_times_out_and_takes_nothing_afterwards() {
 /// A graceful shutdown disconnects blocked clients instead of waiting for them.
 #[test]
 fn blocked_clients_do_not_delay_a_graceful_shutdown() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let stopped = cluster.follower();
     let mut waiting = Vec::new();
     for request in
@@ -91,7 +91,7 @@ fn blocked_clients_do_not_delay_a_graceful_shutdown() {
 
 #[test]
 fn disconnected_and_unblocked_clients_take_nothing() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let mut producer = cluster.client(0);
     for node in 0..3 {
         let mut gone = cluster.client(node);
@@ -132,14 +132,12 @@ fn disconnected_and_unblocked_clients_take_nothing() {
         wait_until_blocked(&cluster, victim, 1);
         cluster.kill(victim);
         if comes_back {
-            cluster.spawn(victim);
-            cluster.wait_ready();
+            cluster.start_node(victim);
         }
         let mut producer = cluster.client(survivor);
         wait_until_waiters(&mut producer, 0);
         if !comes_back {
-            cluster.spawn(victim);
-            cluster.wait_ready();
+            cluster.start_node(victim);
         }
     }
 }
@@ -147,7 +145,7 @@ fn disconnected_and_unblocked_clients_take_nothing() {
 /// A node that was only slow registers its blocked clients again.
 #[test]
 fn a_node_that_timed_out_and_returns_still_serves_its_blocked_clients() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let (leader, silent) = (cluster.leader(), cluster.follower());
     let mut waiting = cluster.client(silent);
     waiting.send(&[&["BLPOP", "patient", "0"]]).expect("an open connection");
@@ -164,7 +162,7 @@ fn a_node_that_timed_out_and_returns_still_serves_its_blocked_clients() {
 /// An element that is pushed during `CLIENT UNBLOCK` goes to the blocked client or stays, and the reply says which.
 #[test]
 fn client_unblock_racing_with_a_push_has_one_outcome() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let races: [(&[&str], &[&str], &[&str]); 4] = [
         (&["BLPOP", "race", "0"], &["RPUSH", "race", "x"], &["LLEN", "race"]),
         (&["BLMOVE", "race", "goal", "LEFT", "RIGHT", "0"], &["RPUSH", "race", "x"], &["LLEN", "race"]),
@@ -215,7 +213,7 @@ fn client_unblock_racing_with_a_push_has_one_outcome() {
 /// No element is lost or delivered twice while leaders die.
 #[test]
 fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let (kills, share) = (count(2, 20), count(200, 2_000));
     let (mut sent, mut got) = (Sent::new(), Vec::new());
     for round in 0..kills {
@@ -227,9 +225,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
         let producers: Vec<_> = (0..6)
             .map(|i| produce(&cluster, others[i % 2], format!("{round}.{i}"), share, &stop, &pushed))
             .collect();
-        until("a third is pushed", STARTUP_TIMEOUT, || {
-            (pushed.load(Ordering::Relaxed) > 2 * share).then_some(())
-        });
+        wait_until("a third is pushed", || pushed.load(Ordering::Relaxed) > 2 * share);
         cluster.kill(leader);
         for producer in producers {
             let (name, outcome) = producer.join().expect("no error on a living node");
@@ -246,8 +242,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
             assert_eq!(taken.broken + taken.refused, 0, "on a living node");
             got.push(taken.elements);
         }
-        cluster.spawn(leader);
-        cluster.wait_ready();
+        cluster.start_node(leader);
     }
     let missing = check_delivery(&sent, &got);
     assert_eq!(missing, 0, "every client's node lived");
@@ -258,7 +253,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
 /// repeated.
 #[test]
 fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let kills = count(2, 60);
     let (stop_pushing, stop) = (Stop::default(), Stop::default());
     let pushed = Arc::new(AtomicU64::new(0));
@@ -270,17 +265,14 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
     for _ in 0..kills {
         let begun = Instant::now();
         let more = |than: u64| {
-            until("producers go on", STARTUP_TIMEOUT, || {
-                (pushed.load(Ordering::Relaxed) >= than).then_some(())
-            });
+            wait_until("producers go on", || pushed.load(Ordering::Relaxed) >= than);
         };
         more(pushed.load(Ordering::Relaxed) + 100);
         let leader = cluster.leader();
         cluster.kill(leader);
         deaths[leader] += 1;
         more(pushed.load(Ordering::Relaxed) + 100);
-        cluster.spawn(leader);
-        cluster.wait_ready();
+        cluster.start_node(leader);
         if count(0, 1) == 1 {
             std::thread::sleep(Duration::from_secs(5).saturating_sub(begun.elapsed()));
         }
@@ -380,7 +372,7 @@ fn check_delivery(sent: &Sent, got: &[Vec<(String, u64)>]) -> usize {
 }
 
 fn take_all(client: &mut Client) {
-    until("all is taken", STARTUP_TIMEOUT, || (client.integer(&["LLEN", "jobs"]) == 0).then_some(()));
+    wait_until("all is taken", || client.integer(&["LLEN", "jobs"]) == 0);
 }
 
 /// Pops elements on a thread until `stop`.
@@ -463,18 +455,7 @@ fn popped(reply: std::io::Result<Value>) -> Option<(String, String)> {
     }
 }
 
-pub(crate) fn wait_until_blocked(cluster: &Cluster, node: usize, wanted: usize) {
-    wait_until_info(&mut cluster.client(node), &format!("blocked_clients:{wanted}"));
-}
-
 /// Waits until the whole cluster has `wanted` blocked clients.
 fn wait_until_waiters(client: &mut Client, wanted: usize) {
     wait_until_info(client, &format!("quorate_waiters:{wanted}"));
-}
-
-pub(crate) fn wait_until_info(client: &mut Client, line: &str) {
-    until(line, STARTUP_TIMEOUT, || {
-        let info = client.text(&["INFO", "everything"]).expect("a text");
-        info.lines().any(|found| found == line).then_some(())
-    });
 }

@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 
 use quorate_resp::Value;
-use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
-use crate::{QUORATE, calm, tls};
+use crate::{start_cluster, tls};
 
 /// The addresses in `CLUSTER SLOTS`, the master first.
 fn slots(client: &mut Client) -> Option<Vec<SocketAddr>> {
@@ -23,14 +23,14 @@ fn slots(client: &mut Client) -> Option<Vec<SocketAddr>> {
 
 #[test]
 fn all_nodes_report_the_leader_as_master_and_its_successor_after_a_failure() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--cluster-enabled", "yes"]));
+    let mut cluster = start_cluster(3, &["--cluster-enabled", "yes"]);
     let check = |cluster: &Cluster, nodes: &[usize]| {
         let mut clients: Vec<_> = nodes.iter().map(|i| cluster.client(*i)).collect();
-        until("all nodes report the leader and its live replicas", STARTUP_TIMEOUT, || {
+        wait_until("all nodes report the leader and its live replicas", || {
             let leader = cluster.leader_among(nodes);
             let order = std::iter::once(&leader).chain(nodes.iter().filter(|i| **i != leader));
             let expected: Vec<_> = order.map(|i| cluster.nodes[*i].resp).collect();
-            clients.iter_mut().all(|client| slots(client).as_ref() == Some(&expected)).then_some(())
+            clients.iter_mut().all(|client| slots(client).as_ref() == Some(&expected))
         });
     };
     check(&cluster, &[0, 1, 2]);
@@ -56,15 +56,15 @@ fn tls_clients_are_given_the_tls_port_of_each_node() {
     let flags = ["--cluster-enabled", "yes", "--tls-port", "127.0.0.1:0", "--tls-auth-clients", "no"];
     let mut cluster = tls::prepare(&Authority::new("ours"), &flags);
     cluster.add_args(2, &["--cluster-announce-tls-port", "7003"]);
-    tls::start(&mut cluster);
+    cluster.start_all();
     let ports = [tls::port(&cluster, 0), tls::port(&cluster, 1), 7003];
-    until("the reply has the three TLS ports", STARTUP_TIMEOUT, || {
+    wait_until("the reply has the three TLS ports", || {
         let mut stream = tls::tls_client(&cluster, 0, "127.0.0.1").expect("a handshake");
         stream.write_all(b"CLUSTER NODES\r\nQUIT\r\n").and_then(|()| stream.flush()).expect("it is sent");
         let mut reply = Vec::new();
         let _closed = stream.read_to_end(&mut reply);
         let reply = String::from_utf8_lossy(&reply);
-        ports.iter().all(|port| reply.contains(&format!(" 127.0.0.1:{port}@0 "))).then_some(())
+        ports.iter().all(|port| reply.contains(&format!(" 127.0.0.1:{port}@0 ")))
     });
     let plain = until("a slot map", STARTUP_TIMEOUT, || slots(&mut cluster.client(0)));
     assert!(plain.iter().all(|address| cluster.nodes.iter().any(|node| node.resp == *address)), "{plain:?}");

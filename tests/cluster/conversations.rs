@@ -33,10 +33,10 @@ use std::time::{Duration, Instant};
 
 use quorate_conformance::golden::{render, split};
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, wait_until};
 
 use crate::golden::{Settings, reset_server, settings};
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster};
 
 /// How long to wait for an expected line.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +50,7 @@ fn connections_on_all_nodes_see_of_each_other_what_they_see_on_one() {
     if let Ok(redis) = std::env::var("QUORATE_REDIS") {
         return against_redis(redis.parse().expect("an address"));
     }
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let nodes: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.resp).collect();
     let defaults: Vec<_> = (0..3).map(|node| settings(&mut cluster.client(node))).collect();
     let mut differences = Vec::new();
@@ -205,13 +205,12 @@ impl<'a> Conversation<'a> {
         let connect = |address: &SocketAddr| Client::connect(*address).expect("an undisturbed node");
         reset_server(&mut connect(&addresses[0]), defaults);
         let mut observers: Vec<_> = addresses.iter().map(connect).collect();
-        until("nobody is subscribed", STARTUP_TIMEOUT, || {
+        wait_until("nobody is subscribed", || {
             let first = &mut observers[0];
             let none = |reply| matches!(reply, Ok(Value::Array(channels)) if channels.is_empty());
-            (none(first.call(&["PUBSUB", "CHANNELS"]))
+            none(first.call(&["PUBSUB", "CHANNELS"]))
                 && none(first.call(&["PUBSUB", "SHARDCHANNELS"]))
-                && first.integer(&["PUBSUB", "NUMPAT"]) == 0)
-                .then_some(())
+                && first.integer(&["PUBSUB", "NUMPAT"]) == 0
         });
         Conversation { addresses, connections: BTreeMap::new(), observers }
     }

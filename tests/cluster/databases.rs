@@ -3,19 +3,18 @@
 use quorate_resp::Value;
 use quorate_testkit::Cluster;
 
-use crate::blocking::wait_until_info;
-use crate::{QUORATE, calm};
+use crate::{call_ok, start_cluster, wait_until_info};
 
 #[test]
 fn further_databases_are_replicated_serve_blocked_clients_and_survive_a_restart() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let in_database = |cluster: &Cluster, node: usize, db: &str| {
         let mut client = cluster.client(node);
         assert_eq!(client.text(&["SELECT", db]).as_deref(), Some("OK"), "node {node}");
         client
     };
     let mut admin = cluster.client(0);
-    assert_eq!(admin.text(&["CONFIG", "SET", "databases", "256"]).as_deref(), Some("OK"));
+    call_ok(&mut admin, &["CONFIG", "SET", "databases", "256"]);
     let (mut worker, mut producer) = (in_database(&cluster, 1, "255"), in_database(&cluster, 2, "255"));
     worker.send(&[&["BLPOP", "jobs", "0"]]).expect("an open connection");
     wait_until_info(&mut admin, "quorate_waiters:1");
@@ -25,11 +24,10 @@ fn further_databases_are_replicated_serve_blocked_clients_and_survive_a_restart(
     wait_until_info(&mut admin, "quorate_hand_overs:0");
 
     // One node restarts from a snapshot, and the others from the log.
-    assert_eq!(admin.text(&["SAVE"]).as_deref(), Some("OK"));
+    call_ok(&mut admin, &["SAVE"]);
     assert_eq!(producer.integer(&["COPY", "jobs", "jobs", "DB", "16"]), 1);
     cluster.kill_all();
-    (0..3).for_each(|node| cluster.spawn(node));
-    cluster.wait_ready();
+    cluster.start_all();
     for (node, db) in (0..3).flat_map(|node| [(node, "16"), (node, "255")]) {
         let first = in_database(&cluster, node, db).text(&["LINDEX", "jobs", "0"]);
         assert_eq!(first.as_deref(), Some("second"), "node {node}, database {db}");

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, wait_until};
 use tempfile::TempDir;
 
 use crate::load::{Load, check_counter, increments, ok};
@@ -54,10 +53,7 @@ impl SmallDisks {
         for (node, disk) in cluster.nodes.iter().zip(&self.mounted) {
             link(&disk.join("data"), &node.data);
         }
-        for i in 0..3 {
-            cluster.spawn(i);
-        }
-        cluster.wait_ready();
+        cluster.start_all();
         cluster
     }
 
@@ -124,9 +120,9 @@ fn full_disks_reject_writes_serve_reads_and_recover() {
         disks.free_space(i);
     }
     for node in 0..3 {
-        until(&format!("node {node} takes writes again"), STARTUP_TIMEOUT, || {
+        wait_until(&format!("node {node} takes writes again"), || {
             let reply = cluster.client(node).call(&["SET", &format!("healed:{node}"), "1"]);
-            reply.is_ok_and(|reply| reply == ok()).then_some(())
+            reply.is_ok_and(|reply| reply == ok())
         });
     }
     let load = Load::start(increments(&cluster, &[0, 1, 2], "counter"));
@@ -167,9 +163,9 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
         other => panic!("GET gave {other:?}"),
     }
     disks.free_space(full);
-    until("the node takes writes again", STARTUP_TIMEOUT, || {
+    wait_until("the node takes writes again", || {
         let reply = cluster.client(full).call(&["SET", "healed", "1"]);
-        reply.is_ok_and(|reply| reply == ok()).then_some(())
+        reply.is_ok_and(|reply| reply == ok())
     });
     let tally = load.stop();
     tally.assert_no_errors();

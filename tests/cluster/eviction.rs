@@ -1,10 +1,9 @@
 //! Eviction in a cluster: all nodes evict the same keys, and a read through any node counts as an access.
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
 
-use crate::{QUORATE, calm};
+use crate::{call_ok, start_cluster};
 
 /// The memory usage of an empty state.
 const BASE_BYTES: i64 = 1 << 20;
@@ -18,21 +17,21 @@ fn info(cluster: &Cluster, node: usize, name: &str) -> i64 {
 
 #[test]
 fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut writer = cluster.client(leader);
     let mut reader = cluster.client(follower);
     let limit = LIMIT_BYTES.to_string();
     let settings = ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", &limit];
-    assert_eq!(writer.text(&settings).as_deref(), Some("OK"));
-    assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory-samples", "10"]).as_deref(), Some("OK"));
+    call_ok(&mut writer, &settings);
+    call_ok(&mut writer, &["CONFIG", "SET", "maxmemory-samples", "10"]);
     let value = "x".repeat(4000);
-    assert_eq!(writer.text(&["SET", "hot", &value]).as_deref(), Some("OK"));
+    call_ok(&mut writer, &["SET", "hot", &value]);
     // Two dozen values fit. Without the reads, "hot" would be among the first to be evicted.
     let mut n = 0;
     for _round in 0..12 {
         for _ in 0..4 {
-            assert_eq!(writer.text(&["SET", &format!("cold:{n}"), &value]).as_deref(), Some("OK"));
+            call_ok(&mut writer, &["SET", &format!("cold:{n}"), &value]);
             n += 1;
         }
         assert_eq!(reader.text(&["GET", "hot"]).as_deref(), Some(&*value), "after {n} keys");
@@ -58,10 +57,10 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
 
 #[test]
 fn writes_are_rejected_on_every_node_without_an_eviction_policy() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut writer = cluster.client(cluster.follower());
     let limit = (BASE_BYTES + 20_000).to_string();
-    assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory", &limit]).as_deref(), Some("OK"));
+    call_ok(&mut writer, &["CONFIG", "SET", "maxmemory", &limit]);
     let value = "x".repeat(1000);
     let mut n = 0;
     let refusal = until("the limit is reached", STARTUP_TIMEOUT, || {
@@ -82,7 +81,7 @@ fn writes_are_rejected_on_every_node_without_an_eviction_policy() {
         assert_eq!(cluster.client(node).text(&["GET", "key:1"]).as_deref(), Some(&*value), "reads go on");
     }
     // With an eviction policy, writes succeed again.
-    assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]).as_deref(), Some("OK"));
+    call_ok(&mut writer, &["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]);
     let taken = || writer.text(&["SET", "one more", &value]).filter(|reply| reply == "OK");
     until("there is room", STARTUP_TIMEOUT, taken);
 }

@@ -1,15 +1,14 @@
 //! Transparent failover: the leader dies or pauses, and clients of the other nodes see no error.
 
 use quorate_resp::Value;
-use quorate_testkit::Cluster;
 
 use crate::load::{Load, check_counter, check_written, create_and_read, increments, recorded_writes};
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster};
 
 /// Commands are linearizable over all nodes, and executed exactly once, while leaders die.
 #[test]
 fn writes_are_visible_on_other_nodes_at_once_while_leaders_are_killed() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let (pairs, kills) = (count(3_000, 100_000), count(3, 10));
     let share = pairs / kills;
     let (mut read, mut counted) = (0, 0);
@@ -29,8 +28,7 @@ fn writes_are_visible_on_other_nodes_at_once_while_leaders_are_killed() {
         counter.wait(10);
         cluster.kill(leader);
         pairs.wait(2 * share / 3);
-        cluster.spawn(leader);
-        cluster.wait_ready();
+        cluster.start_node(leader);
         pairs.wait(share);
         counter.wait_more(10);
         let (pairs, counter) = (pairs.stop(), counter.stop());
@@ -48,7 +46,7 @@ fn writes_are_visible_on_other_nodes_at_once_while_leaders_are_killed() {
 /// An acknowledged write is on the disks of a majority.
 #[test]
 fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let written = crate::load::Written::default();
     for (round, order) in [[2, 0, 1], [1, 2, 0]].into_iter().enumerate() {
         let writers = (0..6)
@@ -72,7 +70,7 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
 /// Clients see no error and no stale data, even while a deposed leader still believes that it leads.
 #[test]
 fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
     let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
     // Connect before the pause, so that the node finds the requests in its sockets when it resumes.

@@ -12,7 +12,7 @@ use quorate_conformance::golden::{Server, Target, replay};
 use quorate_resp::{Protocol, Value};
 use quorate_testkit::{Client, Cluster};
 
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster};
 
 /// The longest wait in a script. Time cannot be set here, so the test really sleeps.
 const WAIT_MS_MAX: i64 = 1_500;
@@ -23,7 +23,7 @@ const TRIES_MAX: usize = 12;
 
 #[test]
 fn every_node_answers_the_golden_scripts_to_the_letter() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut differences = Vec::new();
     let (mut steps, mut marked, mut cut) = (0, 0, 0);
     let all = count(0, 1) == 1;

@@ -5,18 +5,17 @@ pub(crate) mod proxy;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 use serde_json::{Value as Json, json};
 
 use self::proxy::{Fault, Proxy};
-use crate::{QUORATE, calm};
+use crate::{call_ok, prepare_cluster, start_cluster};
 
 const WITH_SENTINEL: [&str; 4] = ["--sentinel-bind", "127.0.0.1:0", "--roles", "any"];
 
 #[test]
 fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
-    let mut cluster = Cluster::start(QUORATE, 5, &calm(&WITH_SENTINEL));
+    let mut cluster = start_cluster(5, &WITH_SENTINEL);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut sentinel = sentinel(&cluster, follower);
     let dying: Vec<_> = (0..5).filter(|i| ![leader, follower].contains(i)).collect();
@@ -27,15 +26,12 @@ fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
     let url = cluster.nodes[follower].admin.to_string();
     let health = cluster.binary_command().args(["health", "--url", &url]).output().expect("it runs");
     assert_eq!(health.status.code(), Some(4));
-    until("the Sentinel port names no master", STARTUP_TIMEOUT, || {
-        master_port(&mut sentinel).is_none().then_some(())
-    });
+    wait_until("the Sentinel port names no master", || master_port(&mut sentinel).is_none());
 
     assert_eq!(status(&cluster, follower)["failures_tolerated"], 0);
 
     for (i, tolerated) in dying.into_iter().zip(0..) {
-        cluster.spawn(i);
-        cluster.wait_ready();
+        cluster.start_node(i);
         wait_tolerated(&cluster, follower, tolerated);
     }
     cluster.wait_logged(follower, "ready again");
@@ -43,13 +39,13 @@ fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
 
 #[test]
 fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&WITH_SENTINEL));
+    let mut cluster = prepare_cluster(3, &WITH_SENTINEL);
     cluster.add_args(2, &["--hold-max", "4s"]);
     let proxies = Proxy::start_all(&mut cluster);
     make_leader(&cluster, 0);
     let mut sentinel = sentinel(&cluster, 2);
     proxies[2].set(Fault::BlockLog);
-    assert_eq!(cluster.client(0).text(&["SET", "key", "new"]).as_deref(), Some("OK"));
+    call_ok(&mut cluster.client(0), &["SET", "key", "new"]);
 
     wait_not_ready(&cluster, 2, "too far behind the leader");
     let reply = format!("{:?}", cluster.client(2).call(&["GET", "key"]));
@@ -68,7 +64,7 @@ fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
 
 #[test]
 fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     let proxies = Proxy::start_all(&mut cluster);
     make_leader(&cluster, 0);
     cluster.kill(2);
@@ -95,29 +91,27 @@ fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
 
 #[test]
 fn no_node_is_ready_while_heartbeats_flow_and_nothing_commits() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     let proxies = Proxy::start_all(&mut cluster);
     let mut writer = cluster.client(cluster.leader());
     proxies.iter().for_each(|proxy| proxy.set(Fault::BlockLog));
     writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
-    until("no node is ready", STARTUP_TIMEOUT, || {
-        cluster.nodes.iter().all(|node| node.get("/readyz").is_err()).then_some(())
-    });
+    wait_until("no node is ready", || cluster.nodes.iter().all(|node| node.get("/readyz").is_err()));
     proxies.iter().for_each(|proxy| proxy.set(Fault::None));
     cluster.wait_ready();
 }
 
 #[test]
 fn a_follower_that_cannot_forward_writes_is_not_ready() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     let proxies = Proxy::start_all(&mut cluster);
     let follower = cluster.follower();
     proxies.iter().for_each(|proxy| proxy.set(Fault::BlockForwardedWrites));
     let mut writer = cluster.client(follower);
     writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
-    until("a follower is not ready", STARTUP_TIMEOUT, || {
+    wait_until("a follower is not ready", || {
         let mut causes = cluster.nodes.iter().filter_map(|node| node.get("/readyz").err());
-        causes.any(|cause| cause.contains("writes from this node do not reach the log")).then_some(())
+        causes.any(|cause| cause.contains("writes from this node do not reach the log"))
     });
     proxies.iter().for_each(|proxy| proxy.set(Fault::None));
     cluster.wait_ready();
@@ -125,8 +119,8 @@ fn a_follower_that_cannot_forward_writes_is_not_ready() {
 
 #[test]
 fn disks_can_be_replaced_one_after_another_as_soon_as_each_node_is_ready() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    assert_eq!(cluster.client(0).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    let mut cluster = start_cluster(3, &[]);
+    call_ok(&mut cluster.client(0), &["SET", "key", "value"]);
     for i in 0..3 {
         cluster.kill(i);
         cluster.lose_disk(i);
@@ -140,7 +134,7 @@ fn disks_can_be_replaced_one_after_another_as_soon_as_each_node_is_ready() {
 
 #[test]
 fn a_dead_node_is_not_a_connected_replica() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&WITH_SENTINEL));
+    let mut cluster = start_cluster(3, &WITH_SENTINEL);
     wait_connected_slaves(&cluster, 0, 2);
     cluster.kill(2);
     wait_connected_slaves(&cluster, 0, 1);
@@ -161,7 +155,7 @@ fn a_dead_node_is_not_a_connected_replica() {
 fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
     /// The node timeout takes at least four seconds.
     const SOONER: Duration = Duration::from_secs(3);
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     for is_leader in [false, true] {
         // A busy machine may spoil an attempt.
         let attempts = (0..4).map(|_| {
@@ -172,9 +166,7 @@ fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
             assert_eq!(counter.integer(&["PUBLISH", "channel", "hello"]), 1);
             cluster.kill(dying);
             let killed = Instant::now();
-            until("it is forgotten", STARTUP_TIMEOUT, || {
-                (counter.integer(&["PUBLISH", "channel", "hello"]) == 0).then_some(())
-            });
+            wait_until("it is forgotten", || counter.integer(&["PUBLISH", "channel", "hello"]) == 0);
             let took = killed.elapsed();
             cluster.spawn(dying);
             took
@@ -188,16 +180,14 @@ fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
 /// Node 2 forms the cluster, so the lowest number in `peers` belongs to a node that joins.
 #[test]
 fn nodes_added_to_peers_are_named_until_they_are_promoted() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     let all = peers(&cluster, &[0, 1, 2]);
     cluster.add_args(1, &["--peers", &peers(&cluster, &[1])]);
-    cluster.spawn(1);
-    cluster.wait_ready();
-    assert_eq!(cluster.client(1).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    cluster.start_node(1);
+    call_ok(&mut cluster.client(1), &["SET", "key", "value"]);
     cluster.stop(1);
     cluster.add_args(1, &["--peers", &all]);
-    (0..3).for_each(|i| cluster.spawn(i));
-    cluster.wait_ready();
+    cluster.start_all();
     assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
 
     cluster.wait_logged(1, "quorate cluster promote 1 3");
@@ -210,13 +200,11 @@ fn nodes_added_to_peers_are_named_until_they_are_promoted() {
     let table = run(&["status"]);
     assert!(table.contains("failures tolerated: 0\n") && table.contains("cluster promote 1 3\n"), "{table}");
     run(&["promote", "1", "3", "--wait", "60s"]);
-    until("the cluster survives a failure", STARTUP_TIMEOUT, || {
+    wait_until("the cluster survives a failure", || {
         let table = run(&["status"]);
-        (table.contains("failures tolerated: 1\n") && !table.contains("promote")).then_some(())
+        table.contains("failures tolerated: 1\n") && !table.contains("promote")
     });
-    until("JSON says the same", STARTUP_TIMEOUT, || {
-        run(&["status", "--json"]).contains(r#""failures_tolerated":1"#).then_some(())
-    });
+    wait_until("JSON says the same", || run(&["status", "--json"]).contains(r#""failures_tolerated":1"#));
 }
 
 #[test]
@@ -225,8 +213,7 @@ fn the_first_node_of_a_cluster_that_grew_by_joins_rejoins_it_with_an_empty_disk(
     let id = status(&cluster, 0)["cluster"].clone();
     cluster.kill(0);
     cluster.lose_disk(0);
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     assert_eq!(status(&cluster, 0)["cluster"], id);
     assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
 }
@@ -252,16 +239,14 @@ fn all_of_peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
 
 /// Returns a cluster with one key, formed by `formed` nodes and joined by `joined` more. All are voters.
 fn grown(formed: u32, joined: usize) -> Cluster {
-    let mut cluster = Cluster::start(QUORATE, formed, &calm(&[]));
-    assert_eq!(cluster.client(0).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    let mut cluster = start_cluster(formed, &[]);
+    call_ok(&mut cluster.client(0), &["SET", "key", "value"]);
     let nodes: Vec<_> = (0..joined).map(|_| cluster.join() + 1).collect();
     cluster.wait_ready();
     until("they are promoted", STARTUP_TIMEOUT, || {
         cluster.nodes[0].request("POST", "/v1/voters", Some(json!({ "nodes": nodes }))).ok()
     });
-    until("all know it", STARTUP_TIMEOUT, || {
-        (0..cluster.nodes.len()).all(|i| status(&cluster, i)["joint"] == false).then_some(())
-    });
+    wait_until("all know it", || (0..cluster.nodes.len()).all(|i| status(&cluster, i)["joint"] == false));
     cluster
 }
 
@@ -290,8 +275,8 @@ fn wait_not_ready(cluster: &Cluster, i: usize, cause: &str) {
 }
 
 fn wait_tolerated(cluster: &Cluster, i: usize, failures: u64) {
-    until(&format!("the cluster survives {failures} more failures"), STARTUP_TIMEOUT, || {
-        (status(cluster, i)["failures_tolerated"] == failures).then_some(())
+    wait_until(&format!("the cluster survives {failures} more failures"), || {
+        status(cluster, i)["failures_tolerated"] == failures
     });
 }
 

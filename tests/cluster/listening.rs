@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, STARTUP_TIMEOUT, until, wait_until};
 
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster, wait_until_info};
 
 fn bulk(text: &str) -> Value {
     Value::Bulk(text.to_owned().into())
@@ -16,17 +16,10 @@ fn popped(key: &str, element: &str) -> Value {
     Value::Array(vec![bulk(key), bulk(element)])
 }
 
-fn wait_until_info(client: &mut Client, line: &str) {
-    until(line, STARTUP_TIMEOUT, || {
-        let info = client.text(&["INFO", "everything"]).expect("a text");
-        info.lines().any(|found| found == line).then_some(())
-    });
-}
-
 /// A client's cache never goes stale unnoticed: each change on any node causes one invalidation.
 #[test]
 fn a_tracking_client_gets_every_invalidation_while_the_leader_dies() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
     let (near, far) = ((leader + 1) % 3, (leader + 2) % 3);
     let (mut tracker, mut prefixes, mut writer) =
@@ -57,7 +50,7 @@ fn a_tracking_client_gets_every_invalidation_while_the_leader_dies() {
 /// A reader blocked on a follower receives every stream entry across a failover.
 #[test]
 fn a_reader_that_waits_on_a_follower_misses_no_entry_while_the_leader_dies() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
     let (near, far) = ((leader + 1) % 3, (leader + 2) % 3);
     let (mut reader, mut writer) = (cluster.client(near), cluster.client(far));
@@ -80,7 +73,7 @@ fn a_reader_that_waits_on_a_follower_misses_no_entry_while_the_leader_dies() {
 /// `CLIENT PAUSE` holds one node's requests. Already blocked clients are served, and held ones are served afterwards.
 #[test]
 fn client_pause_loses_no_blocked_client() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let (mut early, mut late, mut pauser) = (cluster.client(0), cluster.client(0), cluster.client(0));
     early.send(&[&["BLPOP", "queue", "0"]]).expect("an open connection");
     let mut other = cluster.client(1);
@@ -98,7 +91,7 @@ fn client_pause_loses_no_blocked_client() {
 #[test]
 fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away() {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
-    let cluster = Cluster::start(QUORATE, 3, &calm(&small));
+    let cluster = start_cluster(3, &small);
     let (leader, late) = (cluster.leader(), cluster.follower());
     let third = (0..3).find(|node| *node != leader && *node != late).expect("three nodes");
     let (mut waiting, mut listening) = (cluster.client(third), cluster.client(third));
@@ -126,9 +119,7 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
     cluster.wait_ready();
 
     let mut producer = cluster.client(late);
-    until("the late node has caught up", STARTUP_TIMEOUT, || {
-        (producer.text(&["GET", "last"]).as_deref() == Some("1")).then_some(())
-    });
+    wait_until("the late node has caught up", || producer.text(&["GET", "last"]).as_deref() == Some("1"));
     assert!(deaf.receive().is_err(), "a subscriber of the late node has missed messages, and learns of it");
     assert_eq!(producer.integer(&["RPUSH", "queue", "a", "b"]), 2);
     assert_eq!(waiting.receive().expect("an element"), popped("queue", "a"));
@@ -154,18 +145,18 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
 /// `CLIENT LIST` on any node shows the clients of all nodes.
 #[test]
 fn clients_of_all_nodes_are_seen_from_each() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut clients: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
     for (node, client) in clients.iter_mut().enumerate() {
         client.call(&["CLIENT", "SETNAME", &format!("worker{node}")]).expect("a reply");
     }
     for client in &mut clients {
         let id = |line: &str| line.strip_prefix("id=")?.split(' ').next().map(str::to_owned);
-        until("all are seen", STARTUP_TIMEOUT, || {
+        wait_until("all are seen", || {
             let list = client.text(&["CLIENT", "LIST", "TYPE", "normal"]).expect("a list");
             let ids: BTreeSet<_> = list.lines().filter_map(id).collect();
             let is_there = |node: usize| list.contains(&format!(" name=worker{node} "));
-            (ids.len() == list.lines().count() && (0..3).all(is_there)).then_some(())
+            ids.len() == list.lines().count() && (0..3).all(is_there)
         });
         // And each by its id.
         let list = client.text(&["CLIENT", "LIST"]).expect("a list");
@@ -179,12 +170,12 @@ fn clients_of_all_nodes_are_seen_from_each() {
 
 #[test]
 fn client_kill_maxage_closes_the_old_connections_of_all_nodes() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut old: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
-    until("all three connections are a second old", STARTUP_TIMEOUT, || {
+    wait_until("all three connections are a second old", || {
         let is_old =
             |client: &mut Client| !client.text(&["CLIENT", "INFO"]).expect("a line").contains(" age=0 ");
-        old.iter_mut().all(is_old).then_some(())
+        old.iter_mut().all(is_old)
     });
     let mut admin = cluster.client(0);
     assert_eq!(admin.integer(&["CLIENT", "KILL", "MAXAGE", "3600"]), 0);

@@ -4,14 +4,13 @@ use std::fs::File;
 use std::io::pipe;
 use std::os::fd::OwnedFd;
 
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
 
-use crate::{QUORATE, calm};
+use crate::{call_ok, prepare_cluster};
 
 /// Starts a cluster with this log output and kills the leader, which makes the others log. They must still serve.
 fn check(log: impl Fn() -> OwnedFd) -> Cluster {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     for node in 0..3 {
         cluster.spawn_logging_to(node, log());
     }
@@ -19,7 +18,7 @@ fn check(log: impl Fn() -> OwnedFd) -> Cluster {
     let leader = cluster.leader();
     cluster.kill(leader);
     for other in (0..3).filter(|i| *i != leader) {
-        assert_eq!(cluster.client(other).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+        call_ok(&mut cluster.client(other), &["SET", "key", "value"]);
     }
     cluster
 }

@@ -1,16 +1,15 @@
 //! Membership changes under load.
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 use serde_json::{Value as Json, json};
 
 use crate::load::{Load, check_counter, increments};
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster};
 
 #[test]
 fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let steps = count(100, 5_000);
 
     let load = Load::start(increments(&cluster, &[0, 1, 2], "counter"));
@@ -66,7 +65,7 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
 
 #[test]
 fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
     let (away, demoted) = ((leader + 1) % 3, (leader + 2) % 3);
     let is_joint = |cluster: &Cluster| cluster.nodes[demoted].get("/v1/cluster").ok()?["joint"].as_bool();
@@ -83,7 +82,7 @@ fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
     cluster.spawn(away);
     until("the change is finished", STARTUP_TIMEOUT, || (!is_joint(&cluster)?).then_some(()));
     retry_request(&cluster, away, "POST", &format!("/v1/nodes/{id}/promote"), None);
-    until("all vote again", STARTUP_TIMEOUT, || (voters(&cluster, demoted).len() == 3).then_some(()));
+    wait_until("all vote again", || voters(&cluster, demoted).len() == 3);
 }
 
 /// Checks that a removed node is alive but not ready, rejects clients with the reason, and has no peer connections.
@@ -104,9 +103,9 @@ fn check_removed(cluster: &Cluster, gone: usize) {
     assert!(text.contains("CLUSTERDOWN This node has been removed"), "{text}");
     let pid = node.get("/v1/node").expect("a report")["pid"].as_u64().expect("a process id");
     let peers: Vec<_> = cluster.nodes.iter().map(|node| node.peer.port()).collect();
-    until("a removed node keeps no connection to another", STARTUP_TIMEOUT, || {
+    wait_until("a removed node keeps no connection to another", || {
         let held = connections(pid);
-        held.iter().all(|port| !peers.contains(port)).then_some(())
+        held.iter().all(|port| !peers.contains(port))
     });
 }
 
@@ -129,26 +128,9 @@ fn connections(pid: u64) -> Vec<u16> {
 
 /// Repeats an admin request until it succeeds, since a node may be busy or still catching up.
 fn retry_request(cluster: &Cluster, node: usize, method: &str, path: &str, body: Option<Json>) -> Json {
-    let mut last = String::new();
-    let done = until_or(STARTUP_TIMEOUT, || match cluster.nodes[node].request(method, path, body.clone()) {
-        Ok(done) => Some(done),
-        Err(refusal) => {
-            last = refusal;
-            None
-        }
-    });
-    done.unwrap_or_else(|| panic!("{method} {path}: {last}"))
-}
-
-fn until_or<T>(within: std::time::Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
-    let started = std::time::Instant::now();
-    while started.elapsed() < within {
-        if let Some(found) = condition() {
-            return Some(found);
-        }
-        std::thread::park_timeout(std::time::Duration::from_millis(50));
-    }
-    None
+    let request = || cluster.nodes[node].request(method, path, body.clone());
+    let attempt = || request().inspect_err(|error| println!("{method} {path}: {error}")).ok();
+    until(&format!("{method} {path} succeeds"), STARTUP_TIMEOUT, attempt)
 }
 
 /// Returns the voters' ids, as node `i` reports them.

@@ -1,13 +1,13 @@
 //! Nodes that approach their memory limit all reject more data, before the kernel would kill them.
 
 use quorate_resp::Value;
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{STARTUP_TIMEOUT, until, wait_until};
 
-use crate::{QUORATE, calm};
+use crate::start_cluster;
 
 #[test]
 fn nodes_that_run_out_of_memory_refuse_more_data_and_live() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&["--process-memory-max", "200mb"]));
+    let cluster = start_cluster(3, &["--process-memory-max", "200mb"]);
     let mut client = cluster.client(0);
     let value = "x".repeat(1 << 20);
     let mut number = 0;
@@ -25,9 +25,7 @@ fn nodes_that_run_out_of_memory_refuse_more_data_and_live() {
         assert_eq!(client.integer(&["EXISTS", "1"]), 1);
     }
     client.call(&["FLUSHALL"]).expect("what makes room is let in");
-    until("room for data", STARTUP_TIMEOUT, || {
-        error_text(client.call(&["SET", "a", "b"])).is_none().then_some(())
-    });
+    wait_until("room for data", || error_text(client.call(&["SET", "a", "b"])).is_none());
 }
 
 /// Returns the text of an error reply.

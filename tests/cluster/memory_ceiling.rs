@@ -2,32 +2,22 @@
 
 mod extremes;
 
-use std::fs;
-
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, wait_until};
 
-use crate::{QUORATE, calm};
+use crate::{call_line, prepare_cluster, start_cluster};
 
 const MIB: u64 = 1 << 20;
 /// The memory of a capped node. Its ceiling is 168 MiB, and 152 MiB for large allocations.
 const CAP: (&str, u64) = ("256mb", 256 * MIB);
 
 fn capped(nodes: u32) -> Cluster {
-    Cluster::start(QUORATE, nodes, &calm(&["--process-memory-max", CAP.0]))
-}
-
-/// Returns the peak resident memory of a node's process.
-fn peak_bytes(cluster: &Cluster, node: usize) -> u64 {
-    let report = cluster.nodes[node].get("/v1/node").expect("the node is alive");
-    let status = fs::read_to_string(format!("/proc/{}/status", report["pid"])).expect("its process exists");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux reports the peak");
-    line.trim().trim_end_matches("kB").trim().parse::<u64>().expect("a number") << 10
+    start_cluster(nodes, &["--process-memory-max", CAP.0])
 }
 
 fn assert_within_cap(cluster: &Cluster, after: &str) {
     for node in 0..cluster.nodes.len() {
-        let peak = peak_bytes(cluster, node);
+        let peak = cluster.peak_memory_bytes(node);
         assert!(peak <= CAP.1, "node {node} had {} MiB resident after {after}", peak / MIB);
     }
 }
@@ -37,28 +27,23 @@ fn term(cluster: &Cluster) -> u64 {
     terms.max().flatten().expect("a term")
 }
 
-/// Sends a command whose arguments are separated by spaces.
-fn call(client: &mut Client, line: &str) -> Value {
-    client.call(&line.split(' ').collect::<Vec<_>>()).expect("the node replies")
-}
-
 fn is_oom(reply: &Value) -> bool {
     reply.as_error().is_some_and(|text| text.starts_with(b"OOM "))
 }
 
 /// Returns whether a node accepts a string of this size, which is deleted again.
 fn takes_string(client: &mut Client, mebibytes: u64) -> bool {
-    let reply = call(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1));
+    let reply = call_line(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1));
     assert!(is_oom(&reply) || reply.as_integer().is_some(), "{reply:?}");
     client.integer(&["DEL", "probe"]) == 1
 }
 
 /// Stores 90 MiB that are resident, of which 70 MiB are the string `large`.
 fn fill(client: &mut Client) {
-    call(client, &format!("SETRANGE zeros {} x", 70 * MIB - 1));
+    call_line(client, &format!("SETRANGE zeros {} x", 70 * MIB - 1));
     assert_eq!(client.integer(&["BITOP", "NOT", "large", "zeros"]), 70 << 20);
-    call(client, "DEL zeros");
-    (0..20).for_each(|key| drop(call(client, &format!("SETRANGE filler{key} {} x", MIB - 1))));
+    call_line(client, "DEL zeros");
+    (0..20).for_each(|key| drop(call_line(client, &format!("SETRANGE filler{key} {} x", MIB - 1))));
 }
 
 /// A payload for `RESTORE` of a few megabytes that unpacks to a string of 264 MB.
@@ -78,16 +63,16 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
     // The log's cache is full, as it is in any node that has served for a while.
     let value = "x".repeat(MIB as usize);
     (0..70).for_each(|_| drop(client.call(&["SET", "medium", &value]).expect("a reply")));
-    let info = call(&mut client, "INFO quorate");
+    let info = call_line(&mut client, "INFO quorate");
     assert!(
         info.as_str().is_some_and(|text| text.contains(&format!("quorate_memory_ceiling:{}", 168 * MIB)))
     );
-    call(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
-    call(&mut client, "SETRANGE short 9999 x");
+    call_line(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
+    call_line(&mut client, "SETRANGE short 9999 x");
     for (key, before) in [("SADD set", ""), ("HSET hash", "f "), ("ZADD zset", "1 ")] {
-        call(&mut client, &format!("{key} {before}{}", "m".repeat(MIB as usize)));
+        call_line(&mut client, &format!("{key} {before}{}", "m".repeat(MIB as usize)));
     }
-    call(&mut client, &format!("RPUSH names{}", " medium".repeat(400)));
+    call_line(&mut client, &format!("RPUSH names{}", " medium".repeat(400)));
     let keys = client.integer(&["DBSIZE"]);
     for line in [
         "SETBIT new 4000000000 1",
@@ -108,7 +93,7 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
         "ZRANDMEMBER zset -400",
         &format!("MGET{}", " medium".repeat(400)),
     ] {
-        let reply = call(&mut client, line);
+        let reply = call_line(&mut client, line);
         assert!(is_oom(&reply), "{line:.60}");
         assert_within_cap(&cluster, line);
     }
@@ -129,7 +114,7 @@ fn script_memory_counts_towards_the_ceiling() {
     let mut client = cluster.client(0);
     fill(&mut client);
     let keys = client.integer(&["DBSIZE"]);
-    call(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
+    call_line(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
     let many = "local s, t = string.rep('x', 2^20), {} for i = 1, 300 do t[i] = s end";
     for script in [
         "local t = {} for i = 1, 240 do t[i] = string.rep('x', 2^20) .. i end",
@@ -163,9 +148,9 @@ fn commands_add_up_in_a_transaction_and_memory_can_be_freed_at_the_ceiling() {
     let cluster = capped(3);
     let mut client = cluster.client(0);
     let mut transaction = |lines: &[String]| {
-        call(&mut client, "MULTI");
-        lines.iter().for_each(|line| drop(call(&mut client, line)));
-        let Value::Array(replies) = call(&mut client, "EXEC") else { panic!("the transaction runs") };
+        call_line(&mut client, "MULTI");
+        lines.iter().for_each(|line| drop(call_line(&mut client, line)));
+        let Value::Array(replies) = call_line(&mut client, "EXEC") else { panic!("the transaction runs") };
         replies.iter().filter(|reply| is_oom(reply)).count()
     };
     let replace = ["BITOP NOT large zeros", "DEL large"].repeat(4).into_iter().map(str::to_owned);
@@ -178,29 +163,26 @@ fn commands_add_up_in_a_transaction_and_memory_can_be_freed_at_the_ceiling() {
     assert!(transaction(&vec!["GET k0".to_owned(); 300]) > 280);
     assert_within_cap(&cluster, "the transactions");
 
-    assert!(is_oom(&call(&mut client, "SET small value")));
-    assert_eq!(call(&mut client, "GETDEL k0").as_bytes().map(<[u8]>::len), Some(MIB as usize));
+    assert!(is_oom(&call_line(&mut client, "SET small value")));
+    assert_eq!(call_line(&mut client, "GETDEL k0").as_bytes().map(<[u8]>::len), Some(MIB as usize));
     assert_eq!(client.integer(&["EXPIRE", "k1", "100"]), 1);
     let script = "for i = 2, 99 do redis.call('DEL', 'k' .. i) end return 1";
     assert_eq!(client.integer(&["EVAL", script, "0"]), 1);
-    until("room for data", STARTUP_TIMEOUT, || {
-        (!is_oom(&call(&mut client, "SET small value"))).then_some(())
-    });
+    wait_until("room for data", || !is_oom(&call_line(&mut client, "SET small value")));
 }
 
 #[test]
 fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     cluster.add_args(2, &["--process-memory-max", "128mb"]);
-    (0..3).for_each(|node| cluster.spawn(node));
-    cluster.wait_ready();
+    cluster.start_all();
     assert!(takes_string(&mut cluster.client(0), 24) && !takes_string(&mut cluster.client(0), 80));
 
     // The limit of a voter that is down still counts, also for nodes that start from a snapshot.
     cluster.kill(2);
     for node in 0..2 {
         let mut client = cluster.client(node);
-        until("a snapshot", STARTUP_TIMEOUT, || call(&mut client, "SAVE").as_error().is_none().then_some(()));
+        wait_until("a snapshot", || call_line(&mut client, "SAVE").as_error().is_none());
     }
     let file = cluster.dir().join("backup");
     let mut backup = cluster.binary_command();
@@ -209,35 +191,30 @@ fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     cluster.kill_all();
     (0..2).for_each(|node| cluster.spawn(node));
-    until("two ready nodes", STARTUP_TIMEOUT, || {
-        cluster.nodes[..2]
-            .iter()
-            .all(|node| node.get("/v1/node").is_ok_and(|report| report["ready"] == true))
-            .then_some(())
+    wait_until("two ready nodes", || {
+        cluster.nodes[..2].iter().all(|node| node.get("/v1/node").is_ok_and(|report| report["ready"] == true))
     });
     assert!(!takes_string(&mut cluster.client(0), 80));
 
     cluster.add_args(2, &["--process-memory-max", CAP.0]);
-    cluster.spawn(2);
-    cluster.wait_ready();
+    cluster.start_node(2);
     assert!(takes_string(&mut cluster.client(2), 80) && !takes_string(&mut cluster.client(2), 200));
 
     // The limits in the backup are those of other hosts.
-    let mut restored = Cluster::prepare(QUORATE, 1, &calm(&["--process-memory-max", CAP.0]));
+    let mut restored = prepare_cluster(1, &["--process-memory-max", CAP.0]);
     let mut restore = restored.binary_command();
     let output = restore.arg("restore").arg(&file).args(restored.flags(0)).output().expect("the binary runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    restored.spawn(0);
-    restored.wait_ready();
+    restored.start_node(0);
     assert!(takes_string(&mut restored.client(0), 80) && !takes_string(&mut restored.client(0), 200));
 }
 
 #[test]
 fn bits_at_high_offsets_cost_no_election() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut client = cluster.client(cluster.leader());
     let before = term(&cluster);
-    call(&mut client, "MULTI");
+    call_line(&mut client, "MULTI");
     for line in [
         "SETBIT bits 4000000000 1",
         "BITFIELD fields SET u8 4000000000 1",
@@ -247,9 +224,9 @@ fn bits_at_high_offsets_cost_no_election() {
         "COPY bits copy",
         "SETBIT copy 0 1",
     ] {
-        call(&mut client, line);
+        call_line(&mut client, line);
     }
-    let replies = call(&mut client, "EXEC");
+    let replies = call_line(&mut client, "EXEC");
     assert!(
         replies.as_array().is_some_and(|all| all.iter().all(|one| one.as_error().is_none())),
         "{replies:?}"

@@ -4,9 +4,9 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, until};
 
-use crate::{QUORATE, calm, count};
+use crate::{call_ok, count, start_cluster};
 
 /// Returns the strings of an array or a push message.
 fn texts(value: Value) -> Vec<String> {
@@ -39,7 +39,7 @@ fn next(client: &mut Client) -> Vec<String> {
 
 #[test]
 fn a_message_reaches_the_subscribers_of_all_nodes_and_counts_them() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let mut listeners: Vec<Client> = (0..3).map(|node| cluster.client(node)).collect();
     for listener in &mut listeners {
         subscribe(listener, &["SUBSCRIBE", "news"]);
@@ -60,15 +60,14 @@ fn a_message_reaches_the_subscribers_of_all_nodes_and_counts_them() {
     until_reached(&mut publisher, "news", "y", 3);
     cluster.kill(2);
     until_reached(&mut publisher, "news", "y", 2);
-    cluster.spawn(2);
-    cluster.wait_ready();
+    cluster.start_node(2);
     subscribe(&mut cluster.client(2), &["SUBSCRIBE", "other"]);
     assert_eq!(publisher.integer(&["PUBLISH", "news", "y"]), 2);
 }
 
 #[test]
 fn messages_are_ordered_with_writes() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut listener = cluster.client(0);
     subscribe(&mut listener, &["SUBSCRIBE", "steps"]);
     let mut reader = cluster.client(0);
@@ -86,7 +85,7 @@ fn messages_are_ordered_with_writes() {
 
 #[test]
 fn subscribers_of_surviving_nodes_miss_nothing_while_the_leader_dies() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
     let (near, far) = ((leader + 1) % 3, (leader + 2) % 3);
     let mut listeners = [cluster.client(near), cluster.client(far)];
@@ -114,14 +113,14 @@ fn subscribers_of_surviving_nodes_miss_nothing_while_the_leader_dies() {
 
 #[test]
 fn keyspace_events_are_delivered_on_every_node() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut writer = cluster.client(0);
-    assert_eq!(writer.text(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]).as_deref(), Some("OK"));
+    call_ok(&mut writer, &["CONFIG", "SET", "notify-keyspace-events", "KEA"]);
     let mut listeners: Vec<Client> = (0..3).map(|node| cluster.client(node)).collect();
     for listener in &mut listeners {
         subscribe(listener, &["PSUBSCRIBE", "__keyevent@0__:*"]);
     }
-    assert_eq!(writer.text(&["SET", "k", "v", "PX", "50"]).as_deref(), Some("OK"));
+    call_ok(&mut writer, &["SET", "k", "v", "PX", "50"]);
     for listener in &mut listeners {
         for event in ["set", "expire", "expired"] {
             let channel = format!("__keyevent@0__:{event}");
@@ -132,10 +131,10 @@ fn keyspace_events_are_delivered_on_every_node() {
 
 #[test]
 fn a_slow_subscriber_is_disconnected_and_no_longer_counted() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut publisher = cluster.client(1);
     let limit = &["CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0"];
-    assert_eq!(publisher.text(limit).as_deref(), Some("OK"));
+    call_ok(&mut publisher, limit);
     let mut slow = cluster.client(0);
     subscribe(&mut slow, &["SUBSCRIBE", "flood"]);
     let text = "x".repeat(100_000);

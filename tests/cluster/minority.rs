@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::QUORATE;
 

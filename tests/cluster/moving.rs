@@ -4,7 +4,7 @@ use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 
 use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
-use crate::{QUORATE, calm};
+use crate::{call_ok, prepare_cluster, start_cluster};
 
 /// Waits until every node reports the current peer address of all nodes.
 fn wait_until_known(cluster: &Cluster) {
@@ -25,18 +25,15 @@ fn wait_until_known(cluster: &Cluster) {
 /// As after a move to another subnet, or a restore of virtual machines: no node has the address in the log.
 #[test]
 fn all_hosts_may_move_at_once() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let joined = cluster.join();
     cluster.wait_ready();
-    assert_eq!(cluster.client(joined).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    call_ok(&mut cluster.client(joined), &["SET", "key", "value"]);
     for i in 0..4 {
         cluster.stop(i);
     }
     cluster.move_peers(&[0, 1, 2, 3]);
-    for i in 0..4 {
-        cluster.spawn(i);
-    }
-    cluster.wait_ready();
+    cluster.start_all();
     for i in 0..4 {
         assert_eq!(cluster.client(i).text(&["GET", "key"]).as_deref(), Some("value"));
     }
@@ -49,20 +46,16 @@ fn all_hosts_may_move_at_once() {
 /// The other nodes' settings keep the old address, also at their next start.
 #[test]
 fn a_host_that_has_moved_tells_the_others_where_it_is() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     for moved in [cluster.follower(), cluster.leader()] {
         cluster.stop(moved);
         cluster.move_peers(&[moved]);
-        cluster.spawn(moved);
-        cluster.wait_ready();
+        cluster.start_node(moved);
         assert!(cluster.client(moved).integer(&["INCR", "n"]) > 0);
         wait_until_known(&cluster);
     }
     cluster.kill_all();
-    for i in 0..3 {
-        cluster.spawn(i);
-    }
-    cluster.wait_ready();
+    cluster.start_all();
     assert_eq!(cluster.client(0).integer(&["INCR", "n"]), 3);
     wait_until_known(&cluster);
 }
@@ -70,7 +63,7 @@ fn a_host_that_has_moved_tells_the_others_where_it_is() {
 /// As with Redis' `bind`: all addresses of a list are served, and one with a leading dash is optional.
 #[test]
 fn a_port_may_have_several_addresses() {
-    let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
+    let mut cluster = prepare_cluster(1, &[]);
     let node = &cluster.nodes[0];
     let (resp, admin, peer) = (node.resp, node.admin, node.peer);
     let second = |at: SocketAddr| SocketAddr::from(([127, 0, 0, 2], at.port()));
@@ -83,8 +76,7 @@ fn a_port_may_have_several_addresses() {
     for (flag, list) in &lists {
         cluster.add_args(0, &[flag, list]);
     }
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     let localhost = |at: SocketAddr| SocketAddr::from((Ipv6Addr::LOCALHOST, at.port()));
     let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     for at in [Some(resp), Some(second(resp)), has_ipv6.then(|| localhost(resp))].into_iter().flatten() {

@@ -1,17 +1,16 @@
 //! While a peer is down, a node logs only that it is unreachable, and that it is reachable again.
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, wait_until};
 
-use crate::{QUORATE, calm};
+use crate::start_cluster;
 
 /// How long the leader runs without the node.
 const SECONDS: u64 = 16;
 
 #[test]
 fn a_node_that_is_away_costs_its_peers_two_lines() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let number = cluster.nodes[leader].number;
     let count_lines = |cluster: &Cluster, what: &str| {
@@ -21,9 +20,7 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     let about = format!("node={}", follower + 1);
 
     cluster.kill(follower);
-    until("the leader misses the node", STARTUP_TIMEOUT, || {
-        (count_lines(&cluster, "peer unreachable") > 0).then_some(())
-    });
+    wait_until("the leader misses the node", || count_lines(&cluster, "peer unreachable") > 0);
     let mut client = cluster.client(leader);
     for _ in 0..SECONDS {
         // Each call adds a log entry at its start and at its end.
@@ -33,8 +30,6 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     assert_eq!(count_lines(&cluster, &about), 1, "{}", cluster.log_tail(number));
 
     cluster.spawn(follower);
-    until("the leader hears of it", STARTUP_TIMEOUT, || {
-        (count_lines(&cluster, "peer reachable again") > 0).then_some(())
-    });
+    wait_until("the leader hears of it", || count_lines(&cluster, "peer reachable again") > 0);
     assert_eq!(count_lines(&cluster, &about), 2, "{}", cluster.log_tail(number));
 }

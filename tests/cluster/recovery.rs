@@ -7,17 +7,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 use serde_json::{Value as Json, json};
 
-use crate::{QUORATE, calm};
+use crate::{call_ok, prepare_cluster, start_cluster};
 
 const WAITS_FOR_ENTRY: &str = "will not vote for a node that lacks it";
 const GOES_ON_WITHOUT: &str = "no voter has an intact copy";
 
 fn set(cluster: &Cluster, node: usize, key: &str, value: &str) {
-    assert_eq!(cluster.client(node).text(&["SET", key, value]).as_deref(), Some("OK"));
+    call_ok(&mut cluster.client(node), &["SET", key, value]);
 }
 
 fn get(cluster: &Cluster, node: usize, key: &str) -> Option<String> {
@@ -46,7 +45,7 @@ fn flip_bit(cluster: &Cluster, node: usize, value: &str) {
 /// Returns three stopped nodes: the leader and a follower, whose logs end with the write of `value`, and one without
 /// it.
 fn written_to_two(value: &str) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
     let (follower, behind) = ((leader + 1) % 3, (leader + 2) % 3);
     set(&cluster, behind, "before", "v");
@@ -68,11 +67,8 @@ fn a_corrupt_last_record_does_not_lose_a_write_that_another_disk_holds() {
     cluster.spawn(follower);
     // Both stand for election meanwhile.
     let since = reported_uptime(&cluster, follower);
-    until("two election timeouts pass", STARTUP_TIMEOUT, || {
-        (reported_uptime(&cluster, follower) > since + 3).then_some(())
-    });
-    cluster.spawn(leader);
-    cluster.wait_ready();
+    wait_until("two election timeouts pass", || reported_uptime(&cluster, follower) > since + 3);
+    cluster.start_node(leader);
     assert_eq!(get(&cluster, behind, "last").as_deref(), Some("acknowledged"));
     cluster.wait_logged(follower, "the log has advanced past the corrupt record");
 }
@@ -88,8 +84,7 @@ fn a_node_with_a_corrupt_last_record_votes_for_a_node_that_has_it() {
     let (mut cluster, [leader, follower, _]) = written_to_two("acknowledged");
     flip_bit(&cluster, leader, "acknowledged");
     cluster.spawn(leader);
-    cluster.spawn(follower);
-    cluster.wait_ready();
+    cluster.start_node(follower);
     assert_eq!(get(&cluster, leader, "last").as_deref(), Some("acknowledged"));
 }
 
@@ -98,8 +93,7 @@ fn a_record_that_is_corrupt_on_every_disk_is_given_up() {
     let (mut cluster, [leader, follower, behind]) = written_to_two("acknowledged");
     flip_bit(&cluster, leader, "acknowledged");
     flip_bit(&cluster, follower, "acknowledged");
-    (0..3).for_each(|node| cluster.spawn(node));
-    cluster.wait_ready();
+    cluster.start_all();
     assert_eq!(
         (get(&cluster, behind, "before").as_deref(), get(&cluster, behind, "last")),
         (Some("v"), None)
@@ -109,13 +103,12 @@ fn a_record_that_is_corrupt_on_every_disk_is_given_up() {
 
 #[test]
 fn a_single_node_starts_with_a_corrupt_last_record() {
-    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let mut cluster = start_cluster(1, &[]);
     set(&cluster, 0, "before", "v");
     set(&cluster, 0, "last", "acknowledged");
     cluster.kill(0);
     flip_bit(&cluster, 0, "acknowledged");
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     cluster.wait_logged(0, "the last commit group of the log is corrupt");
     assert_eq!(get(&cluster, 0, "before").as_deref(), Some("v"));
 }
@@ -130,8 +123,7 @@ fn a_torn_write_does_not_make_a_majority_wait() {
     // It never saw this write complete.
     fs::remove_dir_all(cluster.nodes[follower].data.join("ledger")).expect("a ledger");
     cluster.spawn(follower);
-    cluster.spawn(behind);
-    cluster.wait_ready();
+    cluster.start_node(behind);
     assert_eq!(get(&cluster, follower, "before").as_deref(), Some("v"));
     assert!(!cluster.has_logged(follower, "corrupt"));
 }
@@ -148,7 +140,7 @@ fn printed(output: &Output) -> Json {
 
 /// A new cluster of one node, restored from `file`.
 fn restored(file: &Path) -> Cluster {
-    let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
+    let mut cluster = prepare_cluster(1, &[]);
     printed(
         &cluster
             .binary_command()
@@ -159,8 +151,7 @@ fn restored(file: &Path) -> Cluster {
             .output()
             .expect("it runs"),
     );
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     cluster
 }
 
@@ -179,7 +170,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[test]
 fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
     for engine in ["wal", "sled"] {
-        let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--log-engine", engine]));
+        let mut cluster = start_cluster(3, &["--log-engine", engine]);
         let (survivor, file) = (cluster.follower(), cluster.dir().join("backup"));
         set(&cluster, survivor, "in the snapshot", "1");
         cluster.nodes[survivor].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
@@ -205,7 +196,7 @@ fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
 
 #[test]
 fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
-    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let mut cluster = start_cluster(1, &[]);
     for key in ["first", "second", "third", "fourth"] {
         set(&cluster, 0, key, "v");
     }
@@ -222,7 +213,7 @@ fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
 
 #[test]
 fn a_write_that_the_memory_ceiling_rejected_is_not_recovered() {
-    let mut cluster = Cluster::start(QUORATE, 1, &calm(&["--process-memory-max", "400mb"]));
+    let mut cluster = start_cluster(1, &["--process-memory-max", "400mb"]);
     set(&cluster, 0, "before", "v");
     cluster.nodes[0].request("POST", "/v1/snapshots", Some(json!({}))).expect("a snapshot");
     let reply = cluster.client(0).call(&["SETBIT", "rejected", "4000000000", "1"]).expect("a reply");
@@ -267,7 +258,7 @@ impl Drop for Limited {
 
 #[test]
 fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
-    let cluster = Cluster::prepare(QUORATE, 1, &calm(&["--threads", "1", "--process-memory-max", "8gb"]));
+    let cluster = prepare_cluster(1, &["--threads", "1", "--process-memory-max", "8gb"]);
     let log = cluster.dir().join("limited.log");
     let node = Limited::start(&cluster, &log);
     until("it serves", STARTUP_TIMEOUT, || cluster.nodes[0].get("/readyz").ok());
@@ -290,7 +281,7 @@ fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
 
 #[test]
 fn sigterm_ends_a_node_that_replays_its_log() {
-    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let mut cluster = start_cluster(1, &[]);
     let mut client = cluster.client(0);
     for _ in 0..4 {
         client
@@ -303,25 +294,16 @@ fn sigterm_ends_a_node_that_replays_its_log() {
         cluster.spawn_logging_to(0, File::create(&log).expect("a log"));
         let has_begun =
             || fs::read_to_string(&log).is_ok_and(|text| !text.is_empty() && text.contains(phase));
-        until("the start has begun", STARTUP_TIMEOUT, || has_begun().then_some(()));
+        wait_until("the start has begun", has_begun);
         cluster.stop(0);
     }
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     assert_eq!(cluster.client(0).integer(&["DBSIZE"]), 5000);
-}
-
-fn peak_mib(cluster: &Cluster, node: usize) -> u64 {
-    let status =
-        fs::read_to_string(format!("/proc/{}/status", reported(cluster, node, "pid"))).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
-    line.trim_end_matches("kB").trim().parse::<u64>().expect("kilobytes") >> 10
 }
 
 fn restart(cluster: &mut Cluster, node: usize) {
     cluster.stop(node);
-    cluster.spawn(node);
-    cluster.wait_ready();
+    cluster.start_node(node);
 }
 
 fn set_mib(client: &mut Client, key: &str) {
@@ -330,19 +312,19 @@ fn set_mib(client: &mut Client, key: &str) {
 
 #[test]
 fn a_restart_holds_neither_a_segment_nor_many_entries_in_memory() {
-    let mut cluster = Cluster::start(QUORATE, 1, &calm(&["--segment-bytes", "64mb"]));
-    let first = peak_mib(&cluster, 0);
+    let mut cluster = start_cluster(1, &["--segment-bytes", "64mb"]);
+    let first = cluster.peak_memory_bytes(0) >> 20;
     let mut client = cluster.client(0);
     (0..60).for_each(|_| set_mib(&mut client, "key"));
     restart(&mut cluster, 0);
-    let second = peak_mib(&cluster, 0);
+    let second = cluster.peak_memory_bytes(0) >> 20;
     assert!(second < first + 40, "{first} MiB for the first start, {second} MiB for a restart");
 }
 
 #[test]
 fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
     const DATA_MIB: u64 = 64;
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--log-kept-bytes-max", "64kb"]));
+    let mut cluster = start_cluster(3, &["--log-kept-bytes-max", "64kb"]);
     let (leader, node) = (cluster.leader(), cluster.follower());
     let mut client = cluster.client(leader);
     // Create the data with short requests, so that it is not in the log as well.
@@ -352,16 +334,14 @@ fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
     set(&cluster, node, "applied", "v");
     cluster.nodes[node].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
     restart(&mut cluster, node);
-    let (usual, last) = (peak_mib(&cluster, node), reported(&cluster, node, "last_log"));
+    let (usual, last) = (cluster.peak_memory_bytes(node) >> 20, reported(&cluster, node, "last_log"));
     cluster.stop(node);
     (0..4).for_each(|_| set_mib(&mut client, "page"));
     cluster.nodes[leader].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
-    until("the log is purged", STARTUP_TIMEOUT, || {
-        (reported(&cluster, leader, "first_log") > last + 2).then_some(())
-    });
+    wait_until("the log is purged", || reported(&cluster, leader, "first_log") > last + 2);
     restart(&mut cluster, node);
     cluster.wait_logged(node, "receiving a snapshot");
-    let peak = peak_mib(&cluster, node);
+    let peak = cluster.peak_memory_bytes(node) >> 20;
     assert!(peak < usual + DATA_MIB / 2, "{usual} MiB for a start, {peak} MiB to catch up");
     assert_eq!(cluster.client(node).integer(&["DBSIZE"]), DATA_MIB as i64 + 2);
 }

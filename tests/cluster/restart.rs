@@ -4,17 +4,16 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
 use serde_json::Value as Json;
 
 use crate::load::{Load, Written, check_counter, check_written, increments, recorded_writes};
-use crate::{QUORATE, calm, count};
+use crate::{call_ok, count, start_cluster};
 
 /// No operator is needed.
 #[test]
 fn nodes_stopped_or_killed_start_again_in_any_order() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let written = Written::default();
     let rounds = count(2, 6);
     for (round, order) in (0..rounds).zip([[1, 0, 2], [2, 1, 0], [0, 2, 1]].into_iter().cycle()) {
@@ -33,8 +32,7 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
         }
         cluster.wait_ready();
         check_written(&cluster, order[2], &written);
-        cluster.spawn(order[0]);
-        cluster.wait_ready();
+        cluster.start_node(order[0]);
         check_written(&cluster, order[0], &written);
     }
 }
@@ -42,40 +40,37 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
 /// A node without one of its tasks would look alive and do nothing. It must exit, so that its supervisor restarts it.
 #[test]
 fn a_node_that_loses_a_critical_task_exits_and_the_cluster_continues() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--enable-debug-command", "yes"]));
+    let mut cluster = start_cluster(3, &["--enable-debug-command", "yes"]);
     for task in ["leader", "client port", "openraft::core::raft_core::RaftCore"] {
         let leader = cluster.leader();
-        assert_eq!(cluster.client(leader).text(&["DEBUG", "PANIC", task]).as_deref(), Some("OK"));
+        call_ok(&mut cluster.client(leader), &["DEBUG", "PANIC", task]);
         let status = until("it ends", STARTUP_TIMEOUT, || cluster.exit_status(leader));
         assert_eq!(status.code(), Some(1), "{task}: {}", cluster.log_tail(leader as u32 + 1));
         cluster.wait_logged(leader, &format!("the task {task:?} was cancelled"));
         cluster.kill(leader);
         for other in (0..3).filter(|i| *i != leader) {
-            assert_eq!(cluster.client(other).text(&["SET", "task", task]).as_deref(), Some("OK"));
+            call_ok(&mut cluster.client(other), &["SET", "task", task]);
         }
-        cluster.spawn(leader);
-        cluster.wait_ready();
+        cluster.start_node(leader);
     }
 }
 
 /// The image was taken while the node was stopped. The node has written, voted and acknowledged entries since.
 #[test]
 fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let node = cluster.follower();
     let image = cluster.dir().join("image");
     cluster.stop(node);
     copy(&cluster.nodes[node].data, &image);
-    cluster.spawn(node);
-    cluster.wait_ready();
+    cluster.start_node(node);
     for n in 1..=30 {
         assert_eq!(cluster.client(node).integer(&["INCR", "n"]), n);
     }
     cluster.kill(node);
     cluster.lose_disk(node);
     copy(&image, &cluster.nodes[node].data);
-    cluster.spawn(node);
-    cluster.wait_ready();
+    cluster.start_node(node);
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 31);
     cluster.wait_logged(node, "the data directory is an older copy");
 }
@@ -83,13 +78,12 @@ fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
 /// The disk dropped writes that it had acknowledged, and the ledger that would reveal this is gone.
 #[test]
 fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let (node, leader) = (cluster.follower(), cluster.leader());
     let (data, image) = (cluster.nodes[node].data.clone(), cluster.dir().join("image"));
     cluster.kill(node);
     copy(&data.join("log"), &image);
-    cluster.spawn(node);
-    cluster.wait_ready();
+    cluster.start_node(node);
     for n in 1..=30 {
         assert_eq!(cluster.client(leader).integer(&["INCR", "n"]), n);
     }
@@ -100,15 +94,14 @@ fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
         std::fs::remove_dir_all(data.join(lost)).expect("it is there");
     }
     copy(&image, &data.join("log"));
-    cluster.spawn(node);
-    cluster.wait_ready();
+    cluster.start_node(node);
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 32);
     cluster.wait_logged(node, "the end of the log is lost");
 }
 
 #[test]
 fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let node = cluster.follower();
     for n in 1..=100 {
         assert_eq!(cluster.client(node).integer(&["INCR", "n"]), n);
@@ -122,26 +115,24 @@ fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
     bytes[middle] ^= 1;
     std::fs::write(&segment, bytes).expect("it is written");
     cluster.spawn(node);
-    until("the node has ended", STARTUP_TIMEOUT, || cluster.has_exited(node).then_some(()));
+    wait_until("the node has ended", || cluster.has_exited(node));
     cluster.wait_logged(node, "is corrupt at byte");
     cluster.wait_logged(node, "restart the node with an empty directory");
     // Apply the remedy.
     cluster.kill(node);
     cluster.lose_disk(node);
-    cluster.spawn(node);
-    cluster.wait_ready();
+    cluster.start_node(node);
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 101);
 }
 
 /// A host is cloned with its data directory, while the original keeps running.
 #[test]
 fn a_copy_of_a_running_node_ends_and_says_why() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let copied = cluster.dir().join("copy");
     cluster.stop(0);
     copy(&cluster.nodes[0].data, &copied);
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     for _ in 0..2 {
         let mut clone = cluster.command(0);
         for port in ["--resp-bind", "--admin-bind", "--peer-bind"] {
@@ -167,18 +158,15 @@ fn copy(from: &Path, to: &Path) {
 /// take the others for empty while they still read their disks. Otherwise, it must not get its old id back.
 #[test]
 fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    assert_eq!(cluster.client(1).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    let mut cluster = start_cluster(3, &[]);
+    call_ok(&mut cluster.client(1), &["SET", "key", "value"]);
     let id = cluster.nodes[1].get("/v1/cluster").expect("a status")["cluster"].clone();
     let rounds = count(3, 12);
     for (_, lost) in (0..rounds).zip([0, 2, 1].into_iter().cycle()) {
         let before = id_of(&cluster, (lost + 1) % 3, lost);
         cluster.kill_all();
         cluster.lose_disk(lost);
-        for node in [0, 1, 2] {
-            cluster.spawn(node);
-        }
-        cluster.wait_ready();
+        cluster.start_all();
         assert_eq!(cluster.client(lost).text(&["GET", "key"]).as_deref(), Some("value"));
         assert_eq!(cluster.nodes[lost].get("/v1/cluster").expect("a status")["cluster"], id);
         // Wait until it has replaced its old membership, before another disk is lost.
@@ -195,7 +183,7 @@ fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote()
 /// A node that lost its disk never votes with a forgotten vote.
 #[test]
 fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let lost = cluster.follower();
     let others: Vec<_> = (0..3).filter(|i| *i != lost).collect();
     let old = id_of(&cluster, others[0], lost).expect("it is a member");
@@ -232,7 +220,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
 
 #[test]
 fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop_blocks_no_start() {
-    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let mut cluster = start_cluster(1, &[]);
     let mut second = cluster.command(0);
     // Use other ports, so that only the directory lock can stop it.
     second.args(["--resp-bind", "127.0.0.1:0", "--admin-bind", "127.0.0.1:0", "--peer-bind", "127.0.0.1:0"]);
@@ -244,8 +232,7 @@ fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop
 
     for expected in 2..=count(4, 20) {
         cluster.kill(0);
-        cluster.spawn(0);
-        cluster.wait_ready();
+        cluster.start_node(0);
         let mut client = cluster.client(0);
         assert_eq!(client.integer(&["INCR", "counter"]), i64::try_from(expected).expect("few"));
     }

@@ -1,13 +1,11 @@
 //! Rotation of the cluster secret while the nodes run.
 
-use quorate_testkit::Cluster;
-
-use crate::{QUORATE, calm};
+use crate::{call_ok, prepare_cluster};
 
 #[test]
 fn the_secret_is_rotated_without_a_restart() {
     let (old, new) = ("the-old-secret-of-all", "the-new-secret-of-all");
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     let files = [0, 1, 2].map(|i| cluster.dir().join(format!("secret-{i}")));
     let write = |i: usize, text: String| std::fs::write(&files[i], text).expect("it writes");
     for (i, file) in files.iter().enumerate() {
@@ -25,8 +23,7 @@ fn the_secret_is_rotated_without_a_restart() {
     // A node that has only the new secret is accepted by nodes that were never restarted.
     write(0, format!("{new}\n"));
     cluster.kill(0);
-    cluster.spawn(0);
-    cluster.wait_ready();
-    assert_eq!(cluster.client(0).text(&["SET", "a", "b"]).as_deref(), Some("OK"));
+    cluster.start_node(0);
+    call_ok(&mut cluster.client(0), &["SET", "a", "b"]);
     assert_eq!(cluster.client(1).text(&["GET", "a"]).as_deref(), Some("b"));
 }

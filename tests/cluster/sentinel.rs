@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 
-use crate::{QUORATE, calm};
+use crate::{call_ok, start_cluster};
 
 /// Returns the Sentinel addresses that the nodes advertise. The system chose their ports.
 fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
@@ -46,7 +46,7 @@ fn role(cluster: &Cluster, i: usize) -> String {
 
 #[test]
 fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_announced() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0"]));
+    let mut cluster = start_cluster(3, &["--sentinel-bind", "127.0.0.1:0"]);
     let sentinels = sentinels(&cluster);
     let leader = cluster.leader();
     let survivor = (leader + 1) % 3;
@@ -56,7 +56,7 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
     });
     assert_eq!((role(&cluster, leader), role(&cluster, survivor)), ("master".into(), "slave".into()));
     // It is a replica only by name, and accepts writes like every node.
-    assert_eq!(cluster.client(survivor).text(&["SET", "through", "a replica"]).as_deref(), Some("OK"));
+    call_ok(&mut cluster.client(survivor), &["SET", "through", "a replica"]);
     let mut subscriber = Client::connect(sentinels[survivor]).expect("a Sentinel port");
     subscriber.call(&["SUBSCRIBE", "+switch-master"]).expect("it subscribes");
 
@@ -80,8 +80,7 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
 
 #[test]
 fn every_node_is_the_master_of_its_own_clients_and_hands_them_on_when_it_is_stopped() {
-    let mut cluster =
-        Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0", "--roles", "any"]));
+    let mut cluster = start_cluster(3, &["--sentinel-bind", "127.0.0.1:0", "--roles", "any"]);
     let sentinels = sentinels(&cluster);
     for (i, address) in sentinels.iter().enumerate() {
         let mut client = Client::connect(*address).expect("a Sentinel port");
@@ -104,8 +103,7 @@ fn every_node_is_the_master_of_its_own_clients_and_hands_them_on_when_it_is_stop
 
 #[test]
 fn redis_rs_finds_master_and_replicas_through_sentinels_and_the_master_after_that() {
-    let mut cluster =
-        Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0", "--roles", "leader"]));
+    let mut cluster = start_cluster(3, &["--sentinel-bind", "127.0.0.1:0", "--roles", "leader"]);
     let through: Vec<String> = sentinels(&cluster).iter().map(|at| format!("redis://{at}")).collect();
     let client = |kind| SentinelClient::build(through.clone(), "myprimary".to_owned(), None, kind);
     let mut masters = client(SentinelServerType::Master).expect("addresses of Sentinels");
@@ -134,18 +132,16 @@ fn redis_rs_finds_master_and_replicas_through_sentinels_and_the_master_after_tha
 
 #[test]
 fn clients_are_sent_to_the_port_that_a_node_has_since_its_last_start() {
-    let mut cluster =
-        Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0", "--roles", "leader"]));
+    let mut cluster = start_cluster(3, &["--sentinel-bind", "127.0.0.1:0", "--roles", "leader"]);
     let moved = cluster.follower();
     let mut sentinel = Client::connect(sentinels(&cluster)[(moved + 1) % 3]).expect("a Sentinel port");
     cluster.stop(moved);
     cluster.move_clients(moved);
-    cluster.spawn(moved);
-    cluster.wait_ready();
+    cluster.start_node(moved);
     let address = cluster.nodes[moved].resp.to_string();
-    until("the node is found at its new port", STARTUP_TIMEOUT, || {
+    wait_until("the node is found at its new port", || {
         let replicas = sentinel.call(&["SENTINEL", "REPLICAS", "mymaster"]).expect("a list");
-        format!("{replicas:?}").contains(&address).then_some(())
+        format!("{replicas:?}").contains(&address)
     });
 }
 
@@ -168,7 +164,7 @@ fn flags(sentinel: &mut Client, address: &str) -> Option<String> {
 
 #[test]
 fn a_draining_node_is_reported_as_a_down_replica() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0"]));
+    let cluster = start_cluster(3, &["--sentinel-bind", "127.0.0.1:0"]);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let address = cluster.nodes[follower].resp.to_string();
     let mut sentinel = Client::connect(sentinels(&cluster)[leader]).expect("a Sentinel port");

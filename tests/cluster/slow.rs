@@ -5,8 +5,7 @@ mod relay;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, wait_until};
 
 use self::relay::Network;
 use crate::{QUORATE, calm};
@@ -14,8 +13,7 @@ use crate::{QUORATE, calm};
 fn start(flags: &[&str]) -> (Cluster, Network) {
     let mut cluster = Cluster::prepare(QUORATE, 3, flags);
     let network = Network::between(&mut cluster);
-    (0..3).for_each(|i| cluster.spawn(i));
-    cluster.wait_ready();
+    cluster.start_all();
     (cluster, network)
 }
 
@@ -36,8 +34,8 @@ fn writes_and_failover_work_with_round_trips_of_200_ms_and_longer_ones_are_logge
     assert_eq!(client.text(&["GET", "n"]).as_deref(), Some("3"));
 
     network.set_round_trip(Duration::from_millis(260));
-    until("a warning about the round trip", STARTUP_TIMEOUT, || {
-        (0..3).any(|i| cluster.has_logged(i, "the round trip to a peer is too long")).then_some(())
+    wait_until("a warning about the round trip", || {
+        (0..3).any(|i| cluster.has_logged(i, "the round trip to a peer is too long"))
     });
 }
 

@@ -3,8 +3,7 @@
 //! Only root can mount small volumes; `crates/raft/tests/cluster/space.rs` has the same scenarios on simulated disks.
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
 
 use crate::disk::SmallDisks;
 use crate::load::{Load, Reconnecting, Worker, ok};
@@ -39,8 +38,8 @@ fn overwrite(cluster: &Cluster, nodes: &[usize], times: u64) {
 }
 
 fn wait_writable(cluster: &Cluster, node: usize) {
-    until(&format!("node {node} accepts writes"), STARTUP_TIMEOUT, || {
-        cluster.client(node).call(&["SET", "writable", "1"]).is_ok_and(|reply| reply == ok()).then_some(())
+    wait_until(&format!("node {node} accepts writes"), || {
+        cluster.client(node).call(&["SET", "writable", "1"]).is_ok_and(|reply| reply == ok())
     });
 }
 
@@ -52,8 +51,7 @@ fn writes_of_many_times_the_volume_succeed_with_all_nodes_and_with_a_follower_do
     cluster.kill(down);
     let others: Vec<_> = (0..3).filter(|node| *node != down).collect();
     overwrite(&cluster, &others, count(3, 20));
-    cluster.spawn(down);
-    cluster.wait_ready();
+    cluster.start_node(down);
     wait_writable(&cluster, down);
 }
 
@@ -70,8 +68,7 @@ fn the_sled_log_stays_within_its_volume_and_recovers_from_a_full_one() {
     (0..3).for_each(|node| disks.free_space(node));
     (0..3).for_each(|node| wait_writable(&cluster, node));
     cluster.kill_all();
-    (0..3).for_each(|node| cluster.spawn(node));
-    cluster.wait_ready();
+    cluster.start_all();
     assert!(cluster.client(0).integer(&["LLEN", "list"]) >= acknowledged);
     assert_eq!(cluster.client(0).integer(&["STRLEN", "page:0"]), PAGE_BYTES as i64);
 }
@@ -97,9 +94,9 @@ fn volumes_that_others_have_filled_reject_writes_and_still_elect_a_leader_that_s
     cluster.kill(leader);
     let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
     for node in &others {
-        until(&format!("node {node} serves reads"), STARTUP_TIMEOUT, || {
+        wait_until(&format!("node {node} serves reads"), || {
             let reply = cluster.client(*node).call(&["GET", "kept"]);
-            reply.is_ok_and(|reply| reply == Value::Bulk("1".into())).then_some(())
+            reply.is_ok_and(|reply| reply == Value::Bulk("1".into()))
         });
     }
     (0..3).for_each(|node| disks.free_space(node));

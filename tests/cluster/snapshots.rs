@@ -1,16 +1,15 @@
 //! A follower that is behind the purged log catches up by a snapshot.
 
 use quorate_resp::Value;
-use quorate_testkit::process::STARTUP_TIMEOUT;
-use quorate_testkit::{Cluster, until};
+use quorate_testkit::{STARTUP_TIMEOUT, until};
 
 use crate::load::{Load, Worker, check_counter, increments, ok};
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster};
 
 #[test]
 fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_serves() {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&small));
+    let mut cluster = start_cluster(3, &small);
     let late = cluster.follower();
     let others: Vec<_> = (0..3).filter(|i| *i != late).collect();
     cluster.client(late).text(&["SET", "before", "1"]);
@@ -30,8 +29,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
         let begins = |i: &usize| cluster.nodes[*i].get("/v1/node").ok()?["first_log"].as_u64();
         others.iter().all(|i| begins(i).is_some_and(|first| first > missed_from + 1)).then_some(())
     });
-    cluster.spawn(late);
-    cluster.wait_ready();
+    cluster.start_node(late);
     let mut client = cluster.client(late);
     // Its first read is already linearizable.
     let known = counter.acknowledged();

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use quorate_testkit::Cluster;
 use redis::{Commands, Connection, ErrorKind, ServerErrorKind};
 
-use crate::{QUORATE, calm};
+use crate::start_cluster;
 
 #[test]
 fn redis_rs_takes_every_node_for_one_redis() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     for (protocol, db) in [("resp2", 0), ("resp3", 0), ("resp3", 3)] {
         for node in 0..3 {
             let mut here = connect(&cluster, node, db, protocol);

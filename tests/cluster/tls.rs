@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until};
+use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until, wait_until};
 use quorate_tls::{BlockingStream, ClientOptions};
 
-use crate::{QUORATE, calm};
+use crate::prepare_cluster;
 
 /// Returns the paths of a node's certificate and key.
 fn files(dir: &Path, i: usize) -> [String; 2] {
@@ -19,7 +19,7 @@ fn files(dir: &Path, i: usize) -> [String; 2] {
 
 /// Prepares three nodes, each with a certificate from `ca`.
 pub(crate) fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(more));
+    let mut cluster = prepare_cluster(3, more);
     let dir = cluster.dir().to_owned();
     let trusted = ca.write(&dir, "ca").display().to_string();
     for i in 0..3 {
@@ -29,13 +29,6 @@ pub(crate) fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
         cluster.add_args(i, &given);
     }
     cluster
-}
-
-pub(crate) fn start(cluster: &mut Cluster) {
-    for i in 0..3 {
-        cluster.spawn(i);
-    }
-    cluster.wait_ready();
 }
 
 fn write(client: &mut Client, key: &str, value: &str) {
@@ -55,7 +48,7 @@ fn peer_error(cluster: &Cluster, reporter: usize, about: usize) -> Option<String
 fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     let (ours, foreign) = (Authority::new("ours"), Authority::new("foreign"));
     let mut cluster = prepare(&ours, &["--peer-tls", "yes"]);
-    start(&mut cluster);
+    cluster.start_all();
     let bad = cluster.follower();
     let good: Vec<_> = (0..3).filter(|i| *i != bad).collect();
     let mut client = cluster.client(good[0]);
@@ -92,8 +85,8 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
         cluster.reload(bad);
         cluster.wait_ready();
         assert_eq!(cluster.client(bad).text(&["GET", "round"]), Some(round.to_string()));
-        until("nobody has trouble with it", STARTUP_TIMEOUT, || {
-            good.iter().all(|i| peer_error(&cluster, *i, bad).is_none()).then_some(())
+        wait_until("nobody has trouble with it", || {
+            good.iter().all(|i| peer_error(&cluster, *i, bad).is_none())
         });
     }
 }
@@ -108,7 +101,7 @@ fn a_running_cluster_migrates_to_tls() {
     for i in 0..3 {
         cluster.add_args(i, &["--secret-file", &secret.display().to_string()]);
     }
-    start(&mut cluster);
+    cluster.start_all();
     let mut round = 0;
     for mode in ["both", "yes"] {
         for i in 0..3 {
@@ -116,8 +109,7 @@ fn a_running_cluster_migrates_to_tls() {
             cluster.stop(i);
             cluster.add_args(i, &["--peer-tls", mode]);
             write(&mut client, "moved", "away");
-            cluster.spawn(i);
-            cluster.wait_ready();
+            cluster.start_node(i);
             round += 1;
             write(&mut client, "moved", &round.to_string());
             assert_eq!(cluster.client(i).text(&["GET", "moved"]), Some(round.to_string()), "{mode} {i}");
@@ -127,11 +119,10 @@ fn a_running_cluster_migrates_to_tls() {
     cluster.stop(2);
     cluster.add_args(2, &["--peer-tls", "no"]);
     cluster.spawn(2);
-    until("node 3 is refused", STARTUP_TIMEOUT, || {
+    wait_until("node 3 is refused", || {
         let says = |i: usize, text: &str| cluster.has_logged(i, text);
-        (says(0, "the peer connected in plaintext, but this node requires TLS")
-            && says(0, "the peer closed the connection during the handshake"))
-        .then_some(())
+        says(0, "the peer connected in plaintext, but this node requires TLS")
+            && says(0, "the peer closed the connection during the handshake")
     });
     write(&mut cluster.client(0), "moved", "on");
 }
@@ -171,7 +162,7 @@ fn certificate_expiry_and_failed_handshakes_are_reported() {
     let ca = Authority::new("ours");
     let more = ["--tls-port", "127.0.0.1:0", "--tls-auth-clients", "no", "--peer-tls", "yes"];
     let mut cluster = prepare(&ca, &more);
-    start(&mut cluster);
+    cluster.start_all();
     let left = |of: &str, whose: &str| {
         let name =
             format!("quorate_tls_certificate_expires_in_seconds{{of=\"{of}\",certificate=\"{whose}\"}}");
@@ -189,14 +180,12 @@ fn certificate_expiry_and_failed_handshakes_are_reported() {
 
     assert_eq!((refused("clients"), refused("peers")), (Some(0), Some(0)));
     assert!(tls_client(&cluster, 0, "elsewhere.example").is_err(), "the client refuses the certificate");
-    until("the refused client is counted", STARTUP_TIMEOUT, || (refused("clients") == Some(1)).then_some(()));
+    wait_until("the refused client is counted", || refused("clients") == Some(1));
     cluster.wait_logged(0, "TLS: client handshake failed");
 
     ca.issue(cluster.dir(), "node0", &["127.0.0.1"], Valid::Past);
     cluster.reload(0);
-    until("the log warns of the end", STARTUP_TIMEOUT, || {
-        cluster.has_logged(0, "TLS: the node's certificate expired").then_some(())
-    });
+    wait_until("the log warns of the end", || cluster.has_logged(0, "TLS: the node's certificate expired"));
     assert!(left("clients", "own").is_some_and(|left| left < 0));
 }
 
@@ -205,7 +194,7 @@ fn certificate_expiry_and_failed_handshakes_are_reported() {
 fn certificates_of_clients_ports_are_renewed_without_a_restart() {
     let ca = Authority::new("ours");
     let mut cluster = prepare(&ca, &["--tls-port", "127.0.0.1:0", "--tls-auth-clients", "no"]);
-    start(&mut cluster);
+    cluster.start_all();
     let dir = cluster.dir().to_owned();
     let mut old = tls_client(&cluster, 0, "127.0.0.1").expect("a handshake");
     ping(&mut old);
@@ -220,7 +209,7 @@ fn certificates_of_clients_ports_are_renewed_without_a_restart() {
     std::fs::write(dir.join("node0.key"), "no key").expect("it writes");
     cluster.reload(0);
     let message = "cannot reload the certificate files; keeping the previous ones";
-    until("the log tells of the bad file", STARTUP_TIMEOUT, || cluster.has_logged(0, message).then_some(()));
+    wait_until("the log tells of the bad file", || cluster.has_logged(0, message));
     ping(&mut tls_client(&cluster, 0, "renewed.example").expect("the old one is still used"));
     ping(&mut old);
 }

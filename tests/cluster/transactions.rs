@@ -6,11 +6,11 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster};
 
 use crate::load::{Load, Reconnecting, Step, Worker};
-use crate::{QUORATE, calm, count};
+use crate::{count, start_cluster};
 
 #[test]
 fn a_watch_on_one_node_sees_a_change_on_another() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let mut clients: Vec<Client> = (0..3).map(|node| cluster.client(node)).collect();
     for watcher in 0..3 {
         for writer in 0..3 {
@@ -45,7 +45,7 @@ fn a_watch_on_one_node_sees_a_change_on_another() {
 /// Optimistic locking loses no update: a counter without INCR, and accounts whose sum never changes.
 #[test]
 fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let (steps, kills) = (count(600, 20_000), count(2, 10));
     let share = steps / kills;
     let mut counted = 0;
@@ -59,8 +59,7 @@ fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
         accounts.wait(10);
         cluster.kill(leader);
         counters.wait(2 * share / 3);
-        cluster.spawn(leader);
-        cluster.wait_ready();
+        cluster.start_node(leader);
         counters.wait(share);
         audits.wait_more(10);
         let (counters, accounts, audits) = (counters.stop(), accounts.stop(), audits.stop());
@@ -80,7 +79,7 @@ fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
 #[test]
 fn a_transaction_of_many_megabytes_is_taken_from_any_node_and_lasts() {
     const PAGES: usize = 50;
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let page = "x".repeat(1_000_000);
     for node in 0..3 {
         let mut client = cluster.client(node);
@@ -94,8 +93,7 @@ fn a_transaction_of_many_megabytes_is_taken_from_any_node_and_lasts() {
     }
     let follower = (cluster.leader() + 1) % 3;
     cluster.kill(follower);
-    cluster.spawn(follower);
-    cluster.wait_ready();
+    cluster.start_node(follower);
     let mut client = cluster.client(follower);
     assert_eq!(call(&mut client, &["DBSIZE"]), Value::Integer(3 * PAGES as i64));
     assert_eq!(call(&mut client, &["STRLEN", "2:49"]), Value::Integer(page.len() as i64));

@@ -5,9 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use quorate_testkit::Cluster;
-
-use crate::{QUORATE, calm};
+use crate::prepare_cluster;
 
 fn ask(path: &Path, requests: &str) -> String {
     let mut stream = UnixStream::connect(path).expect("the node listens");
@@ -19,12 +17,11 @@ fn ask(path: &Path, requests: &str) -> String {
 
 #[test]
 fn a_node_serves_its_socket_replaces_it_after_a_crash_and_removes_it_at_shutdown() {
-    let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&["--unixsocketperm", "770"]));
+    let mut cluster = prepare_cluster(1, &["--unixsocketperm", "770"]);
     let path = cluster.dir().join("redis.sock");
     let name = path.display().to_string();
     cluster.add_args(0, &["--unixsocket", &name]);
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     assert_eq!(path.metadata().expect("the socket file").permissions().mode() & 0o777, 0o770);
     // Protected mode is on, and there is no password.
     let replies = ask(&path, "SET k v\r\nCLIENT INFO\r\nCONFIG GET unixsocket*");
@@ -35,8 +32,7 @@ fn a_node_serves_its_socket_replaces_it_after_a_crash_and_removes_it_at_shutdown
     cluster.kill(0);
     assert!(path.exists());
     cluster.add_args(0, &["--resp-bind", ""]);
-    cluster.spawn(0);
-    cluster.wait_ready();
+    cluster.start_node(0);
     assert_eq!(ask(&path, "GET k"), "$1|v|+OK|");
     cluster.stop(0);
     assert!(!path.exists());

@@ -1,9 +1,9 @@
 //! Users and passwords are replicated to all nodes, and survive restarts.
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
-use crate::{QUORATE, calm};
+use crate::{QUORATE, call_ok, calm, start_cluster};
 
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 
@@ -14,72 +14,64 @@ fn error(client: &mut Client, args: &[&str]) -> String {
     }
 }
 
-fn ok(client: &mut Client, args: &[&str]) {
-    assert_eq!(client.text(args).as_deref(), Some("OK"), "{args:?}");
-}
-
 /// No node ever serves data without the password.
 #[test]
 fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let secret = "a-secret-of-nobody";
     let mut early = cluster.client(1);
-    ok(&mut early, &["SET", "key", "value"]);
+    call_ok(&mut early, &["SET", "key", "value"]);
     let mut admin = cluster.client(0);
-    ok(&mut admin, &["CONFIG", "SET", "requirepass", secret]);
-    ok(&mut admin, &["CONFIG", "REWRITE"]);
+    call_ok(&mut admin, &["CONFIG", "SET", "requirepass", secret]);
+    call_ok(&mut admin, &["CONFIG", "REWRITE"]);
     assert_eq!(early.text(&["GET", "key"]).as_deref(), Some("value"), "who was connected stays so");
 
     for round in 0..2 {
         for node in 0..3 {
             // A node may lag the one that received the change.
-            let mut client =
-                until("the node asks for the password", quorate_testkit::process::STARTUP_TIMEOUT, || {
-                    let mut client = cluster.client(node);
-                    matches!(client.call(&["PING"]), Ok(Value::Error(_))).then_some(client)
-                });
+            let mut client = until("the node asks for the password", STARTUP_TIMEOUT, || {
+                let mut client = cluster.client(node);
+                matches!(client.call(&["PING"]), Ok(Value::Error(_))).then_some(client)
+            });
             for request in [&["INFO"][..], &["GET", "key"], &["CONFIG", "GET", "requirepass"], &["NOTHING"]] {
                 let text = error(&mut client, request);
                 assert!(text == NO_AUTH || request == ["NOTHING"], "{request:?}: {text}");
             }
             assert!(error(&mut client, &["AUTH", "wrong"]).starts_with("WRONGPASS "));
-            ok(&mut client, &["AUTH", secret]);
+            call_ok(&mut client, &["AUTH", secret]);
             assert_eq!(client.text(&["GET", "key"]).as_deref(), Some("value"));
             let info = client.text(&["INFO", "everything"]).expect("figures");
             assert!(!info.contains(secret));
         }
         if round == 0 {
             (0..3).for_each(|node| cluster.kill(node));
-            (0..3).for_each(|node| cluster.spawn(node));
-            cluster.wait_ready();
+            cluster.start_all();
         }
     }
 
     let mut client = cluster.client(2);
-    ok(&mut client, &["AUTH", "default", secret]);
-    ok(&mut client, &["CONFIG", "SET", "requirepass", ""]);
-    until("no password is asked for", quorate_testkit::process::STARTUP_TIMEOUT, || {
-        matches!(cluster.client(0).call(&["GET", "key"]), Ok(Value::Bulk(_))).then_some(())
+    call_ok(&mut client, &["AUTH", "default", secret]);
+    call_ok(&mut client, &["CONFIG", "SET", "requirepass", ""]);
+    wait_until("no password is asked for", || {
+        matches!(cluster.client(0).call(&["GET", "key"]), Ok(Value::Bulk(_)))
     });
 }
 
 /// A user created or deleted on one node is created or deleted on all.
 #[test]
 fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let mut admin = cluster.client(0);
     let rules = "on >a-password ~ann:* +@all -acl -flushall";
     let set: Vec<&str> = ["ACL", "SETUSER", "ann"].into_iter().chain(rules.split(' ')).collect();
-    ok(&mut admin, &set);
-    ok(&mut admin, &["ACL", "SAVE"]);
+    call_ok(&mut admin, &set);
+    call_ok(&mut admin, &["ACL", "SAVE"]);
 
     for round in 0..2 {
         for node in 0..3 {
             let mut client = cluster.client(node);
-            until("the node knows the user", quorate_testkit::process::STARTUP_TIMEOUT, || {
-                client.text(&["AUTH", "ann", "a-password"])
-            });
-            ok(&mut client, &["SET", "ann:1", "x"]);
+            until("the node knows the user", STARTUP_TIMEOUT, || client.text(&["AUTH", "ann", "a-password"]));
+            call_ok(&mut client, &["SET", "ann:1", "x"]);
             assert!(error(&mut client, &["SET", "bob:1", "x"]).starts_with("NOPERM "));
             assert!(error(&mut client, &["FLUSHALL"]).starts_with("NOPERM "));
             // A script's calls are checked at apply, identically on every node. Otherwise the states would diverge.
@@ -96,40 +88,37 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
         }
         if round == 0 {
             (0..3).for_each(|node| cluster.kill(node));
-            (0..3).for_each(|node| cluster.spawn(node));
-            cluster.wait_ready();
+            cluster.start_all();
         }
     }
 
     let mut elsewhere = cluster.client(1);
-    ok(&mut elsewhere, &["AUTH", "ann", "a-password"]);
+    call_ok(&mut elsewhere, &["AUTH", "ann", "a-password"]);
     let mut admin = cluster.client(0);
     assert_eq!(admin.integer(&["ACL", "DELUSER", "ann"]), 1);
-    until(
-        "the deleted user's connection to another node ends",
-        quorate_testkit::process::STARTUP_TIMEOUT,
-        || elsewhere.call(&["GET", "ann:1"]).is_err().then_some(()),
-    );
-    until("the user is gone on every node", quorate_testkit::process::STARTUP_TIMEOUT, || {
+    wait_until("the deleted user's connection to another node ends", || {
+        elsewhere.call(&["GET", "ann:1"]).is_err()
+    });
+    wait_until("the user is gone on every node", || {
         let reply = cluster.client(2).call(&["AUTH", "ann", "a-password"]);
-        matches!(reply, Ok(Value::Error(text)) if text.starts_with(b"WRONGPASS ")).then_some(())
+        matches!(reply, Ok(Value::Error(text)) if text.starts_with(b"WRONGPASS "))
     });
 }
 
 /// A node that was down when a user was deleted has stale ACLs until it hears from a leader. They must admit no client.
 #[test]
 fn a_restarted_node_accepts_no_stale_credentials() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--hold-max", "2s"]));
+    let mut cluster = start_cluster(3, &["--hold-max", "2s"]);
     let late = cluster.follower();
     let others: Vec<_> = (0..3).filter(|node| *node != late).collect();
     let mut admin = cluster.client(others[0]);
-    ok(&mut admin, &["ACL", "SETUSER", "ann", "on", ">a-password", "~*", "+@all"]);
-    until("the node knows the user", quorate_testkit::process::STARTUP_TIMEOUT, || {
+    call_ok(&mut admin, &["ACL", "SETUSER", "ann", "on", ">a-password", "~*", "+@all"]);
+    until("the node knows the user", STARTUP_TIMEOUT, || {
         cluster.client(late).text(&["AUTH", "ann", "a-password"])
     });
     cluster.kill(late);
     assert_eq!(admin.integer(&["ACL", "DELUSER", "ann"]), 1);
-    ok(&mut admin, &["CONFIG", "SET", "requirepass", "a-secret"]);
+    call_ok(&mut admin, &["CONFIG", "SET", "requirepass", "a-secret"]);
 
     // Alone, the node cannot reach a leader. It replies `LOADING` first and `CLUSTERDOWN` later, with either in
     // between.
@@ -141,7 +130,7 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         assert!(text.starts_with("LOADING ") || text.starts_with("CLUSTERDOWN "), "{args:?}: {text}");
         text
     };
-    until("the node has waited for a leader long enough", quorate_testkit::process::STARTUP_TIMEOUT, || {
+    wait_until("the node has waited for a leader long enough", || {
         for args in [&["AUTH", "ann", "a-password"][..], &["HELLO", "3", "AUTH", "ann", "a-password"]] {
             refused(&mut early, args);
         }
@@ -150,20 +139,20 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         let info = client.text(&["INFO"]).expect("what clients wait by");
         assert!(info.contains("loading:1") && !info.contains("keys="), "{info}");
         refused(&mut client, &["MONITOR"]);
-        refused(&mut client, &["GET", "key"]).starts_with("CLUSTERDOWN ").then_some(())
+        refused(&mut client, &["GET", "key"]).starts_with("CLUSTERDOWN ")
     });
     assert!(cluster.nodes[late].get("/readyz").is_err(), "it is not ready");
 
     others.iter().for_each(|node| cluster.pause(*node, false));
-    until("the node has heard from a leader", quorate_testkit::process::STARTUP_TIMEOUT, || {
+    wait_until("the node has heard from a leader", || {
         let text = error(&mut cluster.client(late), &["AUTH", "ann", "a-password"]);
-        text.starts_with("WRONGPASS ").then_some(())
+        text.starts_with("WRONGPASS ")
     });
     cluster.wait_ready();
     // A client that connected early must authenticate like any other.
     assert_eq!(error(&mut early, &["GET", "key"]), NO_AUTH);
-    ok(&mut early, &["AUTH", "a-secret"]);
-    ok(&mut early, &["SET", "key", "value"]);
+    call_ok(&mut early, &["AUTH", "a-secret"]);
+    call_ok(&mut early, &["SET", "key", "value"]);
 }
 
 /// A cluster that starts with a password file is never open, and a later `CONFIG SET` overrides the file.
@@ -178,23 +167,22 @@ fn a_password_file_sets_only_the_initial_password() {
     for node in 0..3 {
         let mut client = cluster.client(node);
         assert_eq!(error(&mut client, &["GET", "key"]), NO_AUTH);
-        ok(&mut client, &["AUTH", "the first one"]);
-        ok(&mut client, &["SET", "key", "value"]);
+        call_ok(&mut client, &["AUTH", "the first one"]);
+        call_ok(&mut client, &["SET", "key", "value"]);
     }
     let mut admin = cluster.client(0);
-    ok(&mut admin, &["AUTH", "the first one"]);
-    ok(&mut admin, &["CONFIG", "SET", "requirepass", "the second one"]);
+    call_ok(&mut admin, &["AUTH", "the first one"]);
+    call_ok(&mut admin, &["CONFIG", "SET", "requirepass", "the second one"]);
     for (password, change) in [("the second one", ""), ("", "")] {
         (0..3).for_each(|node| cluster.kill(node));
-        (0..3).for_each(|node| cluster.spawn(node));
-        cluster.wait_ready();
+        cluster.start_all();
         for node in 0..3 {
             // A restarted node may lag the others.
-            until("the node knows the last word", quorate_testkit::process::STARTUP_TIMEOUT, || {
+            wait_until("the node knows the last word", || {
                 let mut client = cluster.client(node);
                 let request: &[&str] =
                     if password.is_empty() { &["GET", "key"] } else { &["AUTH", password] };
-                matches!(client.call(request), Ok(Value::Bulk(_) | Value::Simple(_))).then_some(())
+                matches!(client.call(request), Ok(Value::Bulk(_) | Value::Simple(_)))
             });
             let mut client = cluster.client(node);
             if password.is_empty() {
@@ -206,8 +194,8 @@ fn a_password_file_sets_only_the_initial_password() {
         }
         if !password.is_empty() {
             let mut admin = cluster.client(1);
-            ok(&mut admin, &["AUTH", password]);
-            ok(&mut admin, &["CONFIG", "SET", "requirepass", change]);
+            call_ok(&mut admin, &["AUTH", password]);
+            call_ok(&mut admin, &["CONFIG", "SET", "requirepass", change]);
         }
     }
 }

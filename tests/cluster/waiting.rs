@@ -3,18 +3,17 @@
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster};
+use quorate_testkit::Client;
 
-use crate::blocking::wait_until_blocked;
-use crate::{QUORATE, calm, count};
+use crate::{call_ok, count, start_cluster, wait_until_blocked};
 
 /// A write's reply implies a majority. `WAIT` for more returns only when that many nodes have the write.
 #[test]
 fn a_wait_for_all_nodes_ends_when_all_have_it() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     for node in 0..3 {
         let mut client = cluster.client(node);
-        assert_eq!(client.text(&["SET", "k", "v"]), Some("OK".into()));
+        call_ok(&mut client, &["SET", "k", "v"]);
         assert_eq!(client.integer(&["WAIT", "2", "0"]), 2, "node {node}");
         assert!(client.integer(&["WAIT", "0", "0"]) >= 1, "a majority has it");
     }
@@ -23,7 +22,7 @@ fn a_wait_for_all_nodes_ends_when_all_have_it() {
     let mut waiting: Vec<Client> = Vec::new();
     for node in (0..3).filter(|node| *node != absent) {
         let mut client = cluster.client(node);
-        assert_eq!(client.text(&["SET", "k", "w"]), Some("OK".into()));
+        call_ok(&mut client, &["SET", "k", "w"]);
         assert_eq!(client.integer(&["WAIT", "1", "0"]), 1, "node {node}");
         let started = Instant::now();
         assert_eq!(client.integer(&["WAIT", "2", "200"]), 1, "node {node}");
@@ -47,7 +46,7 @@ fn a_wait_for_all_nodes_ends_when_all_have_it() {
 /// A blocked client receives its messages at once, in log order with its reply.
 #[test]
 fn a_blocked_clients_messages_and_reply_keep_log_order() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     for node in 0..3 {
         let mut waiting = cluster.client(node);
         let mut producer = cluster.client((node + 1) % 3);

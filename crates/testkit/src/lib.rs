@@ -13,4 +13,4 @@ pub mod wait;
 pub use certificates::{Authority, Valid};
 pub use client::Client;
 pub use process::{Cluster, Node, STARTUP_TIMEOUT};
-pub use wait::until;
+pub use wait::{until, wait_until};

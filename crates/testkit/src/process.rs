@@ -52,10 +52,7 @@ impl Cluster {
     /// arguments.
     pub fn start(binary: impl AsRef<Path>, count: u32, extra: &[&str]) -> Cluster {
         let mut cluster = Cluster::prepare(binary, count, extra);
-        for i in 0..cluster.nodes.len() {
-            cluster.spawn(i);
-        }
-        cluster.wait_ready();
+        cluster.start_all();
         cluster
     }
 
@@ -107,6 +104,18 @@ impl Cluster {
         ];
         let arguments = arguments.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect();
         Node { number, resp: ports[0], admin: ports[1], peer: ports[2], data, arguments, child: None }
+    }
+
+    /// Starts all nodes, and waits until they are ready.
+    pub fn start_all(&mut self) {
+        (0..self.nodes.len()).for_each(|i| self.spawn(i));
+        self.wait_ready();
+    }
+
+    /// Starts a node, and waits until every running node is ready.
+    pub fn start_node(&mut self, i: usize) {
+        self.spawn(i);
+        self.wait_ready();
     }
 
     /// Starts a node's process.
@@ -279,6 +288,14 @@ impl Cluster {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         let lines: Vec<_> = text.lines().rev().take(15).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
+    }
+
+    /// Returns the peak resident memory of a running node.
+    pub fn peak_memory_bytes(&self, i: usize) -> u64 {
+        let pid = self.nodes[i].child.as_ref().expect("it runs").id();
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("its process exists");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the node is alive");
+        line.trim_end_matches("kB").trim().parse::<u64>().expect("kilobytes") << 10
     }
 
     /// Connects to a node, retrying until it accepts.

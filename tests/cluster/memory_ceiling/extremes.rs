@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use quorate_commands::{Argument, ArgumentKind, Command, Group, Route, commands};
 use quorate_conformance::random::{Draw, Rng, seeded};
-use quorate_testkit::{Client, Cluster};
+use quorate_testkit::{Client, Cluster, wait_until};
 
-use super::{assert_within_cap, call, capped, term};
-use crate::count;
+use super::{assert_within_cap, capped, term};
+use crate::{call_line, count};
 
 /// Commands whose purpose is what the test forbids, or that contact other servers.
 const EXCLUDED: &[&str] =
@@ -93,9 +93,9 @@ fn no_command_kills_a_node_or_starts_an_election() {
 
 fn refill(cluster: &Cluster) {
     let mut client = cluster.client(0);
-    call(&mut client, "FLUSHALL");
-    quorate_testkit::until("room for the data", quorate_testkit::STARTUP_TIMEOUT, || {
-        client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none().then_some(())
+    call_line(&mut client, "FLUSHALL");
+    wait_until("room for the data", || {
+        client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none()
     });
 }
 

@@ -6,17 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
-use crate::{QUORATE, calm};
-
-fn call(client: &mut Client, line: &str) -> Value {
-    client.call(&line.split(' ').collect::<Vec<_>>()).expect("a reply")
-}
+use crate::{QUORATE, call_line, start_cluster};
 
 fn set_budget(client: &mut Client, steps: u64) {
-    until("the feature level of the setting", STARTUP_TIMEOUT, || {
-        call(client, &format!("CONFIG SET script-max-steps {steps}")).as_error().is_none().then_some(())
+    wait_until("the feature level of the setting", || {
+        call_line(client, &format!("CONFIG SET script-max-steps {steps}")).as_error().is_none()
     });
 }
 
@@ -28,17 +24,17 @@ fn is_abort(reply: &Value) -> bool {
 fn no_client_of_any_node_notices_an_aborted_script() {
     const SCRIPT: &str = "redis.call('SET', 'watched', 'new') redis.call('DEL', 'tracked') redis.call('INCR', 'n')
         redis.call('RPUSH', 'queue', 'rolled back') redis.call('PUBLISH', 'news', 'rolled back') while true do end";
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let [mut writer, mut watcher, mut tracker, mut listener, mut blocked] =
         [0, 1, 1, 2, 2].map(|i| cluster.client(i));
     set_budget(&mut writer, 100_000);
-    call(&mut writer, "MSET watched old tracked old");
-    call(&mut writer, "CONFIG SET notify-keyspace-events KA");
-    call(&mut watcher, "WATCH watched queue");
+    call_line(&mut writer, "MSET watched old tracked old");
+    call_line(&mut writer, "CONFIG SET notify-keyspace-events KA");
+    call_line(&mut watcher, "WATCH watched queue");
     for line in ["HELLO 3", "CLIENT TRACKING ON", "GET tracked"] {
-        call(&mut tracker, line);
+        call_line(&mut tracker, line);
     }
-    call(&mut listener, "PSUBSCRIBE *");
+    call_line(&mut listener, "PSUBSCRIBE *");
     blocked.send(&[&["BLPOP", "queue", "0"]]).expect("the request is sent");
     until("a blocked client", STARTUP_TIMEOUT, || {
         cluster.client(2).text(&["INFO", "clients"]).filter(|info| info.contains("blocked_clients:1"))
@@ -48,25 +44,25 @@ fn no_client_of_any_node_notices_an_aborted_script() {
     for request in [&["MULTI"][..], &["INCR", "n"], &["EVAL", SCRIPT, "0"], &["INCR", "n"]] {
         writer.call(request).expect("a reply");
     }
-    let Value::Array(replies) = call(&mut writer, "EXEC") else { panic!("the transaction runs") };
+    let Value::Array(replies) = call_line(&mut writer, "EXEC") else { panic!("the transaction runs") };
     assert!(is_abort(&replies[1]), "{replies:?}");
     assert_eq!((replies[0].as_integer(), replies[2].as_integer()), (Some(1), Some(2)));
 
     for node in 0..3 {
-        let values = call(&mut cluster.client(node), "MGET watched tracked n");
+        let values = call_line(&mut cluster.client(node), "MGET watched tracked n");
         let values: Vec<_> = values.as_array().expect("an array").iter().map(Value::as_str).collect();
         assert_eq!(values, [Some("old"), Some("old"), Some("2")], "node {node}");
     }
     // An invalidation would come before this reply.
-    assert_eq!(call(&mut tracker, "GET tracked").as_str(), Some("old"));
-    call(&mut watcher, "MULTI");
-    call(&mut watcher, "PUBLISH news last");
-    assert!(call(&mut watcher, "EXEC").as_array().is_some(), "the watched keys are unchanged");
+    assert_eq!(call_line(&mut tracker, "GET tracked").as_str(), Some("old"));
+    call_line(&mut watcher, "MULTI");
+    call_line(&mut watcher, "PUBLISH news last");
+    assert!(call_line(&mut watcher, "EXEC").as_array().is_some(), "the watched keys are unchanged");
     for expected in ["incrby", "incrby", "last"] {
         let message = listener.receive().expect("a message");
         assert_eq!(message.as_array().and_then(|parts| parts[3].as_str()), Some(expected));
     }
-    call(&mut writer, "RPUSH queue job");
+    call_line(&mut writer, "RPUSH queue job");
     let popped = blocked.receive().expect("a reply");
     assert_eq!(popped.as_array().and_then(|parts| parts[1].as_str()), Some("job"));
 }

@@ -5,16 +5,15 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
-use crate::blocking::{wait_until_blocked, wait_until_info};
 use crate::health::proxy::{Fault, Proxy};
-use crate::{QUORATE, calm, count};
+use crate::{call_ok, count, prepare_cluster, start_cluster, wait_until_blocked, wait_until_info};
 
 /// The jobs are pushed after the node has died, while its clients are still in the wait queues.
 #[test]
 fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let jobs = 20;
     for round in 0..count(2, 20) {
         // Leaders and followers die in turn.
@@ -43,27 +42,26 @@ fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
             producer.text(&["XADD", "stream", &format!("{}-1", job + 1), "job", &job.to_string()]);
         }
         let all: Vec<String> = (0..jobs).map(|job| job.to_string()).collect();
-        until("all jobs are back", STARTUP_TIMEOUT, || {
+        wait_until("all jobs are back", || {
             let list = strings(producer.call(&["LRANGE", "jobs", "0", "-1"]));
             let set = strings(producer.call(&["ZRANGE", "set", "0", "-1"]));
             let pending = producer.call(&["XPENDING", "stream", "g"]).expect("a reply");
             let is_read = matches!(&pending, Value::Array(parts) if parts[0] == Value::Integer(0));
-            (list == all && set == all && is_read).then_some(())
+            list == all && set == all && is_read
         });
         assert_eq!(producer.integer(&["EXISTS", "taken"]), 0, "what was moved is back as well");
         let mut heir = cluster.client(living[1]);
         let read = heir.call(takes[4]).expect("a reply");
         assert!(format!("{read:?}").contains("1-1"), "the group gives them out again: {read:?}");
         producer.call(&["FLUSHALL"]).expect("a reply");
-        cluster.spawn(victim);
-        cluster.wait_ready();
+        cluster.start_node(victim);
     }
 }
 
 /// Workers on another node get the jobs as soon as the dead node's clients are removed.
 #[test]
 fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
-    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut cluster = start_cluster(3, &[]);
     let victim = cluster.follower();
     let living: Vec<usize> = (0..3).filter(|node| *node != victim).collect();
     let workers = |node: usize, cluster: &Cluster| -> Vec<Client> {
@@ -95,7 +93,7 @@ fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
 /// A client that closes its connection while jobs are pushed takes none with it.
 #[test]
 fn workers_that_close_while_they_wait_take_nothing_with_them() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let rounds = count(6, 50);
     let per_round = 20;
     let mut producer = cluster.client(0);
@@ -110,10 +108,10 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
             producer.integer(&["RPUSH", "jobs", &job.to_string()]);
         }
         let all: BTreeSet<String> = (0..per_round).map(|job| job.to_string()).collect();
-        until("all jobs are there", STARTUP_TIMEOUT, || {
+        wait_until("all jobs are there", || {
             let left = strings(producer.call(&["LRANGE", "jobs", "0", "-1"]));
             assert!(left.len() <= per_round, "none is there twice: {left:?}");
-            (left.into_iter().collect::<BTreeSet<_>>() == all).then_some(())
+            left.into_iter().collect::<BTreeSet<_>>() == all
         });
         producer.integer(&["DEL", "jobs"]);
     }
@@ -123,7 +121,7 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
 /// A node that timed out never delivers an element that another client may have received since.
 #[test]
 fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let (slow, leader) = (cluster.follower(), cluster.leader());
     let mut waiting = cluster.client(slow);
     waiting.send(&[&["BLPOP", "jobs", "0"]]).expect("an open connection");
@@ -145,12 +143,12 @@ fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
 /// A node delivers an element, and is partitioned before the leader gets its confirmation. Returns the list's length
 /// once the cluster has given up on that node.
 fn copies_left_after_a_partition(mode: &str) -> i64 {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let mut cluster = prepare_cluster(3, &[]);
     let proxies = Proxy::start_all(&mut cluster);
     let set_fault = |fault| proxies.iter().for_each(|proxy| proxy.set(fault));
     let (node, leader) = (cluster.follower(), cluster.leader());
     let (mut worker, mut producer) = (cluster.client(node), cluster.client(leader));
-    assert_eq!(producer.text(&["CONFIG", "SET", "blocking-pop-delivery", mode]).as_deref(), Some("OK"));
+    call_ok(&mut producer, &["CONFIG", "SET", "blocking-pop-delivery", mode]);
     let reply = until("an element is delivered while no confirmation can leave", STARTUP_TIMEOUT, || {
         worker.send(&[&["BLPOP", "semaphore", "0"]]).expect("an open connection");
         wait_until_info(&mut producer, "quorate_waiters:1");
@@ -191,7 +189,7 @@ fn at_most_once_never_requeues_a_delivered_element_after_a_partition() {
 /// Delivery acks clear pending deliveries soon, and need no log entry of their own in a busy cluster.
 #[test]
 fn delivery_acks_piggyback_on_other_entries() {
-    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let cluster = start_cluster(3, &[]);
     let (mut producer, jobs) = (cluster.client(0), 500);
     let applied = |client: &mut Client| -> i64 {
         let info = client.text(&["INFO", "quorate"]).expect("a text");
