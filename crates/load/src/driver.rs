@@ -10,10 +10,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand_xoshiro::SplitMix64;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::connection::{Attempts, Connection, Target};
-use crate::keys::Chance;
+use crate::keys::seeded;
 use crate::mix::{Dataset, Mix};
 use crate::pace::{Budget, Run, Schedule};
 use crate::tally::{Tally, micros};
@@ -47,7 +48,7 @@ struct InFlight {
 /// The workload of one connection, across reconnects.
 pub(crate) struct Driver {
     shared: Rc<Shared>,
-    chance: Chance,
+    rng: SplitMix64,
     schedule: Schedule,
     in_flight: VecDeque<InFlight>,
     turn: u64,
@@ -60,7 +61,7 @@ impl Driver {
         let start = shared.run.started;
         let turn = shared.material.keys.count / total as u64 * number as u64;
         Self {
-            chance: Chance::new(seed, number as u64 + 1),
+            rng: seeded(seed, number as u64 + 1),
             schedule: Schedule::new(rate, number, total, start),
             in_flight: VecDeque::with_capacity(shared.pipeline),
             turn,
@@ -136,10 +137,10 @@ impl Driver {
             if let Some(late) = due.late {
                 shared.tally.borrow_mut().late(late);
             }
-            let kind = shared.mix.pick(&mut self.chance);
-            let key = shared.material.keys.pick(&mut self.chance, self.turn);
+            let kind = shared.mix.pick(&mut self.rng);
+            let key = shared.material.keys.pick(&mut self.rng, self.turn);
             self.turn += 1;
-            shared.mix.write(kind, connection.codec().output(), key, &shared.material, &mut self.chance);
+            shared.mix.write(kind, connection.codec().output(), key, &shared.material, &mut self.rng);
             let missing = shared.mix.replies();
             self.in_flight.push_back(InFlight { kind, missing, failed: false, from: due.from, sent_at: now });
         }

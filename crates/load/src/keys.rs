@@ -2,36 +2,13 @@
 
 use std::str::FromStr;
 
-/// A small generator of chance: xorshift64*, good enough to spread load.
-#[derive(Debug, Clone)]
-pub(crate) struct Chance(u64);
+use rand::distr::Alphanumeric;
+use rand::{RngExt, SeedableRng};
+use rand_xoshiro::SplitMix64;
 
-impl Chance {
-    /// Of a seed and a number that tells one user of it from the others.
-    pub(crate) fn new(seed: u64, number: u64) -> Self {
-        // One step of splitmix64, so that neighbouring numbers have nothing in common.
-        let mut state = seed ^ (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        state = (state ^ (state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        state = (state ^ (state >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        Self((state ^ (state >> 31)) | 1)
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        self.0.wrapping_mul(0x2545_F491_4F6C_DD1D)
-    }
-
-    /// From 0 to below `bound`, which is not 0.
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
-    }
-
-    /// From 0 to below 1.
-    pub(crate) fn part(&mut self) -> f64 {
-        (self.next() >> 11) as f64 / (1_u64 << 53) as f64
-    }
+/// Returns random stream `number` of the run with `seed`.
+pub(crate) fn seeded(seed: u64, number: u64) -> SplitMix64 {
+    SplitMix64::seed_from_u64(seed ^ number << 32)
 }
 
 /// The distribution of keys.
@@ -76,11 +53,11 @@ impl Keys {
     }
 
     /// Returns the number of the next key. `turn` is the connection's position in the sequential pattern.
-    pub(crate) fn pick(&self, chance: &mut Chance, turn: u64) -> u64 {
+    pub(crate) fn pick(&self, rng: &mut SplitMix64, turn: u64) -> u64 {
         match self.pattern {
-            Pattern::Random => chance.below(self.count),
+            Pattern::Random => rng.random_range(0..self.count),
             Pattern::Sequential => turn % self.count,
-            Pattern::Zipf => self.zipf(chance.part()),
+            Pattern::Zipf => self.zipf(rng.random()),
         }
     }
 
@@ -150,30 +127,20 @@ impl Sizes {
         self.0.iter().map(|(_, _, to)| *to).max().unwrap_or(0)
     }
 
-    pub(crate) fn pick(&self, chance: &mut Chance) -> usize {
+    pub(crate) fn pick(&self, rng: &mut SplitMix64) -> usize {
         let [(_, from, to)] = self.0[..] else {
             let sum = self.0.last().map_or(1, |(sum, _, _)| *sum);
-            let at = chance.below(sum);
+            let at = rng.random_range(0..sum);
             let (_, from, to) = self.0[self.0.partition_point(|(sum, _, _)| *sum <= at)];
-            return between(chance, from, to);
+            return rng.random_range(from..=to);
         };
-        between(chance, from, to)
+        if from == to { from } else { rng.random_range(from..=to) }
     }
-}
-
-fn between(chance: &mut Chance, from: usize, to: usize) -> usize {
-    if from == to { from } else { from + chance.below((to - from + 1) as u64) as usize }
 }
 
 /// Returns random printable bytes that values are sliced from.
 pub(crate) fn filler(bytes: usize, seed: u64) -> Vec<u8> {
-    let mut chance = Chance::new(seed, 0);
-    (0..bytes)
-        .map(|_| {
-            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
-                [(chance.next() >> 58) as usize]
-        })
-        .collect()
+    seeded(seed, 0).sample_iter(Alphanumeric).take(bytes).collect()
 }
 
 #[cfg(test)]
@@ -182,11 +149,11 @@ mod tests {
 
     #[test]
     fn sizes_are_parsed_and_picked() {
-        let mut chance = Chance::new(1, 1);
+        let mut rng = seeded(1, 1);
         let fixed: Sizes = "128".parse().expect("a size");
-        assert_eq!((fixed.pick(&mut chance), fixed.max()), (128, 128));
+        assert_eq!((fixed.pick(&mut rng), fixed.max()), (128, 128));
         let mixed: Sizes = "10-20:3,5000:1".parse().expect("sizes");
-        let picked: Vec<_> = (0..4000).map(|_| mixed.pick(&mut chance)).collect();
+        let picked: Vec<_> = (0..4000).map(|_| mixed.pick(&mut rng)).collect();
         assert!(picked.iter().all(|size| (10..=20).contains(size) || *size == 5000));
         let large = picked.iter().filter(|size| **size == 5000).count();
         assert!((800..1200).contains(&large), "{large}");
@@ -197,15 +164,15 @@ mod tests {
 
     #[test]
     fn keys_stay_in_their_space_and_follow_their_pattern() {
-        let mut chance = Chance::new(7, 0);
+        let mut rng = seeded(7, 0);
         for (pattern, count) in [(Pattern::Random, 10), (Pattern::Zipf, 1), (Pattern::Zipf, 1000)] {
             let keys = Keys::new("k".into(), count, pattern);
-            assert!((0..2000).all(|turn| keys.pick(&mut chance, turn) < count));
+            assert!((0..2000).all(|turn| keys.pick(&mut rng, turn) < count));
         }
         let zipf = Keys::new("k".into(), 1000, Pattern::Zipf);
-        let first = (0..10_000).filter(|turn| zipf.pick(&mut chance, *turn) < 10).count();
+        let first = (0..10_000).filter(|turn| zipf.pick(&mut rng, *turn) < 10).count();
         assert!((3000..5000).contains(&first), "ten of a thousand keys take {first} of 10,000 picks");
         let all = Keys::new("k".into(), 3, Pattern::Sequential);
-        assert_eq!((5..9).map(|turn| all.pick(&mut chance, turn)).collect::<Vec<_>>(), [2, 0, 1, 2]);
+        assert_eq!((5..9).map(|turn| all.pick(&mut rng, turn)).collect::<Vec<_>>(), [2, 0, 1, 2]);
     }
 }

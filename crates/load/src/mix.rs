@@ -3,9 +3,11 @@
 //! A template is encoded once. Each request fills in only the key number and the value.
 
 use bytes::BytesMut;
+use rand::RngExt;
+use rand_xoshiro::SplitMix64;
 
 use crate::encode::{bulk, decimal, header};
-use crate::keys::{Chance, KEY_DIGITS, Keys, Sizes};
+use crate::keys::{KEY_DIGITS, Keys, Sizes};
 
 /// Placeholders for the key and the value in a template.
 const KEY: &str = "__key__";
@@ -140,7 +142,7 @@ impl Template {
     }
 
     /// Appends the command for key number `key`.
-    pub(crate) fn write(&self, out: &mut BytesMut, key: u64, dataset: &Dataset, chance: &mut Chance) {
+    pub(crate) fn write(&self, out: &mut BytesMut, key: u64, dataset: &Dataset, rng: &mut SplitMix64) {
         for part in &self.parts {
             match part {
                 Part::Text(text) => out.extend_from_slice(text),
@@ -153,8 +155,8 @@ impl Template {
                     out.extend_from_slice(b"\r\n");
                 }
                 Part::Data => {
-                    let size = dataset.sizes.pick(chance);
-                    let from = chance.below((dataset.filler.len() - size) as u64 + 1) as usize;
+                    let size = dataset.sizes.pick(rng);
+                    let from = rng.random_range(0..=dataset.filler.len() - size);
                     bulk(out, &dataset.filler[from..from + size]);
                 }
             }
@@ -215,19 +217,19 @@ impl Mix {
         out: &mut BytesMut,
         key: u64,
         dataset: &Dataset,
-        chance: &mut Chance,
+        rng: &mut SplitMix64,
     ) {
         for template in [&self.templates[kind]].into_iter().chain(&self.then) {
-            template.write(out, key, dataset, chance);
+            template.write(out, key, dataset, rng);
         }
     }
 
     /// Picks the index of a template, by weight.
-    pub(crate) fn pick(&self, chance: &mut Chance) -> usize {
+    pub(crate) fn pick(&self, rng: &mut SplitMix64) -> usize {
         if self.templates.len() == 1 {
             return 0;
         }
-        let mut at = chance.below(self.weights);
+        let mut at = rng.random_range(0..self.weights);
         for (number, template) in self.templates.iter().enumerate() {
             if at < template.weight {
                 return number;
@@ -251,7 +253,7 @@ impl Mix {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::{Pattern, filler};
+    use crate::keys::{Pattern, filler, seeded};
 
     fn dataset() -> Dataset {
         let sizes: Sizes = "3".parse().expect("a size");
@@ -261,12 +263,12 @@ mod tests {
     #[test]
     fn templates_are_filled_in() {
         let mix = Mix::parse(Some("set"), &["2=HSET __key__ f=1 __data__".into()], false).expect("a mix");
-        let (mut out, mut chance) = (BytesMut::new(), Chance::new(1, 1));
-        mix.templates[0].write(&mut out, 7, &dataset(), &mut chance);
+        let (mut out, mut rng) = (BytesMut::new(), seeded(1, 1));
+        mix.templates[0].write(&mut out, 7, &dataset(), &mut rng);
         let text = String::from_utf8(out.into()).expect("text");
         assert!(text.starts_with("*3\r\n$3\r\nSET\r\n$14\r\nk:000000000007\r\n$3\r\n"), "{text}");
         assert_eq!(text.len(), "*3\r\n$3\r\nSET\r\n$14\r\nk:000000000007\r\n$3\r\nabc\r\n".len());
-        let picked = (0..3000).filter(|_| mix.pick(&mut chance) == 1).count();
+        let picked = (0..3000).filter(|_| mix.pick(&mut rng) == 1).count();
         assert!((1800..2200).contains(&picked), "two of three are HSET: {picked}");
     }
 
@@ -276,8 +278,8 @@ mod tests {
         assert_eq!(mix.replies(), 1);
         mix.follow_with("WAIT 1 0").expect("a command");
         assert_eq!(mix.replies(), 2);
-        let (mut out, mut chance) = (BytesMut::new(), Chance::new(1, 1));
-        mix.write(1, &mut out, 7, &dataset(), &mut chance);
+        let (mut out, mut rng) = (BytesMut::new(), seeded(1, 1));
+        mix.write(1, &mut out, 7, &dataset(), &mut rng);
         let text = String::from_utf8(out.into()).expect("text");
         assert_eq!(
             text,
@@ -305,10 +307,10 @@ mod tests {
         let names = |lines: &[&str], typed_names: bool| {
             let lines: Vec<_> = lines.iter().map(|line| (*line).to_owned()).collect();
             let mix = Mix::parse(None, &lines, typed_names).expect("a mix");
-            let mut chance = Chance::new(1, 1);
+            let mut rng = seeded(1, 1);
             let name = |template: &Template| {
                 let mut out = BytesMut::new();
-                template.write(&mut out, 7, &dataset(), &mut chance);
+                template.write(&mut out, 7, &dataset(), &mut rng);
                 let text = String::from_utf8(out.into()).expect("text");
                 text.split("\r\n").find(|part| part.starts_with("k:")).unwrap_or_default().to_owned()
             };

@@ -12,7 +12,7 @@ use tokio::task::LocalSet;
 
 use crate::connection::Connection;
 use crate::driver::{Driver, Shared};
-use crate::keys::Chance;
+use crate::keys::seeded;
 use crate::mix::Mix;
 use crate::nodeapi::{self, Ledger, Site, State};
 use crate::pace::{Budget, Run};
@@ -123,13 +123,13 @@ async fn join(tasks: Vec<tokio::task::JoinHandle<()>>) {
 /// Writes every key once.
 pub(crate) async fn prefill(plan: &Plan, mix: &Mix, connection: &mut Connection) -> io::Result<()> {
     let templates = mix.prefill_templates().map_err(io::Error::other)?;
-    let mut chance = Chance::new(plan.seed, 0);
+    let mut rng = seeded(plan.seed, 0);
     let mut key = 0;
     while key < plan.dataset.keys.count {
         let end = (key + PREFILL_BATCH).min(plan.dataset.keys.count);
         for key in key..end {
             for template in &templates {
-                template.write(connection.codec().output(), key, &plan.dataset, &mut chance);
+                template.write(connection.codec().output(), key, &plan.dataset, &mut rng);
             }
         }
         let count = (end - key) as usize * templates.len();

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_resp::encode_request;
+use rand_xoshiro::SplitMix64;
 use tokio::time::Instant;
 
 use super::ledger::Ledger;
 use super::profile::Profile;
 use crate::connection::{Connection, Replies, Target};
-use crate::keys::Chance;
 use crate::pace::Run;
 use crate::tally::{Tally, micros};
 
@@ -106,7 +106,7 @@ impl Batch {
 pub(super) struct Client {
     pub(super) site: Rc<Site>,
     pub(super) connection: Connection,
-    pub(super) chance: Chance,
+    pub(super) rng: SplitMix64,
     /// The index of the address that it is connected to.
     pub(super) address: usize,
     /// The number of error replies so far, which shows whether an operation got one.

@@ -5,6 +5,8 @@
 
 use std::io;
 
+use rand::RngExt;
+
 use super::client::{Batch, Client};
 
 /// Transfers that one cleanup creates and deletes.
@@ -36,7 +38,7 @@ impl Client {
 
     /// P: deletes old transfers, with their related keys, and old events.
     pub(super) async fn clean(&mut self) -> io::Result<()> {
-        let made = self.chance.next();
+        let made = self.rng.random::<u64>();
         let index = format!("{}old:{made}:bymod:zset", self.site.prefix);
         let mut batch = Batch::writes();
         for number in 0..OLD_TRANSFERS {
@@ -65,7 +67,7 @@ impl Client {
 
     /// Q: deletes all keys of one tenant, found with `SCAN`.
     pub(super) async fn delete_tenant(&mut self) -> io::Result<()> {
-        let tenant = format!("{}gone:{}:", self.site.prefix, self.chance.next());
+        let tenant = format!("{}gone:{}:", self.site.prefix, self.rng.random::<u64>());
         let mut batch = Batch::writes();
         for number in 0..TENANT_KEYS {
             batch.add(&["HSET", &format!("{tenant}{number}:hash"), "field", "value"]);

@@ -20,10 +20,11 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rand::RngExt;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connection::{Attempts, Connection, Target};
-use crate::keys::{Chance, filler};
+use crate::keys::{filler, seeded};
 use crate::pace::{Budget, Schedule};
 use crate::tally::{Names, micros};
 
@@ -85,7 +86,7 @@ pub(crate) async fn run(
 ) {
     let run = Arc::clone(&site.run);
     let mut schedule = Schedule::new(rate, number, total, run.started);
-    let mut chance = Chance::new(seed, number as u64 + 1);
+    let mut rng = seeded(seed, number as u64 + 1);
     let mut from = address;
     let mut first = true;
     while Instant::now() < run.end() && !budget.is_empty() {
@@ -95,10 +96,9 @@ pub(crate) async fn run(
         let Some((connection, address)) = opened else { return };
         schedule.freed(if first { run.started } else { Instant::now() });
         first = false;
-        let mut client =
-            Client { site: Rc::clone(&site), connection, chance: chance.clone(), address, errors: 0 };
+        let mut client = Client { site: Rc::clone(&site), connection, rng: rng.clone(), address, errors: 0 };
         let lost = client.work(&mut schedule, &budget).await.is_err();
-        chance = client.chance;
+        rng = client.rng;
         let mut tally = site.tally.borrow_mut();
         tally.bytes_sent += client.connection.bytes_sent();
         tally.bytes_received += client.connection.bytes_received();
@@ -127,7 +127,7 @@ impl Client {
             if !budget.take() {
                 return Ok(());
             }
-            let kind = self.site.profile.pick(self.chance.part());
+            let kind = self.site.profile.pick(self.rng.random());
             let errors = self.errors;
             let result = self.perform(OPERATIONS[kind].0).await;
             let now = Instant::now();

@@ -8,6 +8,8 @@
 use std::io;
 use std::rc::Rc;
 
+use rand::RngExt;
+
 use super::client::{Batch, Client};
 use super::profile::Operation;
 use crate::connection::Connection;
@@ -105,22 +107,22 @@ impl Client {
 
     /// Returns `bytes` of filler.
     pub(super) fn text(&mut self, bytes: usize) -> Vec<u8> {
-        let from = self.chance.below((self.site.filler.len() - bytes) as u64) as usize;
+        let from = self.rng.random_range(0..self.site.filler.len() - bytes);
         self.site.filler[from..from + bytes].to_vec()
     }
 
     /// Picks the ledger index of a transfer that was acknowledged and has not ended.
     pub(super) fn any_active(&mut self) -> Option<usize> {
-        let active = self.site.state.borrow().active.len() as u64;
+        let active = self.site.state.borrow().active.len();
         (active > 0).then(|| {
-            let at = self.chance.below(active) as usize;
+            let at = self.rng.random_range(0..active);
             self.site.state.borrow().active[at]
         })
     }
 
     /// A: authenticates a request, and returns its tenant.
     pub(super) async fn authenticate(&mut self) -> io::Result<u64> {
-        let tenant = self.chance.below(TENANTS);
+        let tenant = self.rng.random_range(0..TENANTS);
         let mut batch = Batch::reads();
         batch.add(&["HGETALL", &self.keys().tenant(tenant)]);
         self.call(batch).await?;
@@ -137,7 +139,7 @@ impl Client {
             (transfer.id, transfer.files.acknowledged)
         };
         let id = self.id(number);
-        let with_files = self.chance.below(4) == 0;
+        let with_files = self.rng.random_ratio(1, 4);
         let mut batch = Batch::reads();
         batch.add(&["HGETALL", &self.keys().transfer(&id)]);
         batch.add(&["HGETALL", &self.keys().sessions(&id)]);
@@ -212,15 +214,15 @@ impl Client {
     /// K: reads a folder and its ancestors' permissions. Four times in five, the listing is cached.
     async fn browse(&mut self) -> io::Result<()> {
         self.authenticate().await?;
-        let folder = self.chance.below(FOLDERS);
+        let folder = self.rng.random_range(0..FOLDERS);
         let page = format!("{}dir:{folder}:0:str", self.site.prefix);
         let mut batch = Batch::reads();
-        for above in 0..3 + self.chance.below(6) {
+        for above in 0..self.rng.random_range(3..9) {
             batch.add(&["HGETALL", &self.keys().permissions(folder / (above + 1))]);
         }
         batch.add(&["GET", &page]);
         self.call(batch).await?;
-        if self.chance.below(5) > 0 {
+        if self.rng.random_range(0..5) > 0 {
             return Ok(());
         }
         let mut batch = Batch::writes();
@@ -228,7 +230,7 @@ impl Client {
             let fid = format!("{}fid:{folder}-{file}:hash", self.site.prefix);
             batch.add(&["HMSET", &fid, "path", "/some/folder/and/a/file", "parent", &folder.to_string()]);
         }
-        let list = 20_000 << self.chance.below(5);
+        let list = 20_000 << self.rng.random_range(0..5_u32);
         let list = self.text(list);
         batch.add_bytes(&[b"SETEX", page.as_bytes(), b"300", &list]);
         self.call(batch).await?;
@@ -248,17 +250,17 @@ impl Client {
     async fn permit(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let permissions = self.keys().permissions(FOLDERS);
-        let user = format!("user{}", self.chance.below(50));
+        let user = format!("user{}", self.rng.random_range(0..50));
         let mut batch = Batch::writes();
         batch.add(&["HSET", &permissions, &user, "edit"]);
-        batch.add(&["HDEL", &permissions, &format!("user{}", self.chance.below(50))]);
+        batch.add(&["HDEL", &permissions, &format!("user{}", self.rng.random_range(0..50))]);
         self.call(batch).await?;
         self.event().await
     }
 
     /// N: a host writes its heartbeat and reads the cluster's master.
     async fn heartbeat(&mut self) -> io::Result<()> {
-        let host = self.chance.below(3);
+        let host = self.rng.random_range(0..3);
         let mut batch = Batch::writes();
         batch.add(&["SET", &format!("{}node:{host}:hb", self.site.prefix), "1", "EX", "15"]);
         batch.add(&["GET", CLUSTER_MASTER]);
@@ -268,19 +270,19 @@ impl Client {
 
     /// S: records a watched folder's changes, and keeps its latest snapshots.
     async fn watch(&mut self) -> io::Result<()> {
-        let watch = self.chance.below(10);
+        let watch = self.rng.random_range(0..10);
         let hash = format!("{}watch:{watch}:hash", self.site.prefix);
         let snapshots = format!("{}watch:{watch}:snap:zset", self.site.prefix);
         let mut batch = Batch::writes();
         for _ in 0..WATCH_CHANGES {
-            let path = format!("/watched/{}", self.chance.below(20_000));
-            if self.chance.below(10) == 0 {
+            let path = format!("/watched/{}", self.rng.random_range(0..20_000));
+            if self.rng.random_ratio(1, 10) {
                 batch.add(&["HDEL", &hash, &path]);
             } else {
                 batch.add(&["HMSET", &hash, &path, "12345 1700000000 0644"]);
             }
         }
-        let snapshot = self.chance.next().to_string();
+        let snapshot = self.rng.random::<u64>().to_string();
         let time = self.site.run.started.elapsed().as_millis().to_string();
         batch.add(&["ZADD", &snapshots, &time, &snapshot]);
         batch.add(&["ZREMRANGEBYRANK", &snapshots, "0", "-101"]);

@@ -5,6 +5,8 @@
 use std::io;
 use std::rc::Rc;
 
+use rand::RngExt;
+
 use super::client::{Batch, Client};
 use super::ledger::{Event, Outcome, Sum, Transfer};
 use crate::connection::Replies;
@@ -118,7 +120,7 @@ impl Client {
         };
         let (id, change) = (self.id(number), change.to_string());
         let spec = self.text(SPEC_BYTES);
-        let in_transaction = self.chance.below(4) == 0;
+        let in_transaction = self.rng.random_ratio(1, 4);
         let mut batch = Batch::writes();
         if in_transaction {
             batch.add(&["MULTI"]);

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use quorate::clock::WallClock;
 use quorate::{Components, Membership, NodeOptions};
 use quorate_keyspace::Millis;
@@ -16,6 +17,8 @@ use quorate_raft::Net;
 use quorate_raft::transport::{Connection, Listener};
 use quorate_storage::Executor;
 use quorate_storage::disk::sim::SimDisk;
+use rand::{Rng, SeedableRng};
+use rand_xoshiro::SplitMix64;
 
 use crate::disk_latency::DiskLatency;
 use crate::resolver::Resolver;
@@ -76,21 +79,17 @@ pub(crate) fn components(
     }
 }
 
-/// An endless row of numbers that follows from one (SplitMix64).
+/// A seeded random generator that the tasks of a run share.
 #[derive(Debug)]
-pub(crate) struct Seeds(AtomicU64);
+pub(crate) struct Seeds(Mutex<SplitMix64>);
 
 impl Seeds {
     pub(crate) fn new(seed: u64) -> Arc<Seeds> {
-        Arc::new(Seeds(AtomicU64::new(seed)))
+        Arc::new(Seeds(Mutex::new(SplitMix64::seed_from_u64(seed))))
     }
 
     pub(crate) fn draw(&self) -> u64 {
-        let step = 0x9e37_79b9_7f4a_7c15_u64;
-        let mut z = self.0.fetch_add(step, Ordering::Relaxed).wrapping_add(step);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.lock().next_u64()
     }
 
     /// Returns a number below `bound`, or 0 if `bound` is 0.
