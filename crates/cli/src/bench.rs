@@ -156,7 +156,7 @@ impl BenchArgs {
             verifies: self.verify,
             seed: self.seed,
         };
-        Plan::new(options).map_err(crate::usage)
+        Plan::new(options).map_err(|error| crate::usage(error.to_string()))
     }
 }
 

@@ -28,6 +28,7 @@ mod worker;
 
 pub use self::connection::Target;
 pub use self::keys::{Pattern, Sizes};
-pub use self::plan::{Options, Plan};
+pub use self::mix::MixError;
+pub use self::plan::{Options, OptionsError, Plan};
 pub use self::report::Report;
 pub use self::run::{Error, run};

@@ -31,6 +31,29 @@ const KNOWN: &[(&str, &str)] = &[
     ("ping", "PING"),
 ];
 
+/// Why the commands of a workload are invalid.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+#[non_exhaustive]
+pub enum MixError {
+    #[error("empty command: expected a command such as \"GET __key__\"")]
+    EmptyCommand,
+    #[error("too many arguments in a command: the limit is {ARGS_MAX}")]
+    TooManyArguments,
+    #[error("{KEY} and {DATA} must be whole arguments; use --key-prefix to prefix keys")]
+    PartialPlaceholder,
+    #[error("invalid weight '{0}': expected a positive integer")]
+    Weight(String),
+    #[error("unknown command '{0}': expected one of {names}; use --command for other commands", names = known_names())]
+    UnknownCommand(String),
+    #[error("no command to send: use --profile, --mix or --command")]
+    NoCommand,
+}
+
+fn known_names() -> String {
+    KNOWN.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
+}
+
 /// The data type that a command operates on.
 #[derive(Debug, PartialEq, Eq)]
 struct KeyType {
@@ -103,12 +126,11 @@ pub(crate) struct Dataset {
 }
 
 impl Template {
-    fn parse(line: &str, weight: u64, typed_names: bool) -> Result<Self, String> {
+    fn parse(line: &str, weight: u64, typed_names: bool) -> Result<Self, MixError> {
         let args: Vec<&str> = line.split_whitespace().collect();
-        let name =
-            args.first().ok_or("empty command: expected a command such as \"GET __key__\"")?.to_lowercase();
+        let name = args.first().ok_or(MixError::EmptyCommand)?.to_lowercase();
         if args.len() > ARGS_MAX {
-            return Err(format!("too many arguments in a command: the limit is {ARGS_MAX}"));
+            return Err(MixError::TooManyArguments);
         }
         let mut parts = Vec::new();
         let mut text = BytesMut::new();
@@ -117,11 +139,7 @@ impl Template {
             let part = match arg {
                 KEY => Part::Key,
                 DATA => Part::Data,
-                _ if arg.contains(KEY) || arg.contains(DATA) => {
-                    return Err(format!(
-                        "{KEY} and {DATA} must be whole arguments; use --key-prefix to prefix keys"
-                    ));
-                }
+                _ if arg.contains(KEY) || arg.contains(DATA) => return Err(MixError::PartialPlaceholder),
                 _ => {
                     bulk(&mut text, arg.as_bytes());
                     continue;
@@ -167,22 +185,16 @@ impl Template {
 impl Mix {
     /// Parses a list such as `set=1,get=10`, and lines such as `SET __key__ __data__` or `3=INCR __key__`. With
     /// `typed_names`, keys of different types have different names.
-    pub(crate) fn parse(names: Option<&str>, lines: &[String], typed_names: bool) -> Result<Self, String> {
+    pub(crate) fn parse(names: Option<&str>, lines: &[String], typed_names: bool) -> Result<Self, MixError> {
         let mut templates = Vec::new();
         let weight = |text: &str| match text.parse::<u32>() {
             Ok(weight) if weight > 0 => Ok(u64::from(weight)),
-            _ => Err(format!("invalid weight '{text}': expected a positive integer")),
+            _ => Err(MixError::Weight(text.to_owned())),
         };
         for part in names.into_iter().flat_map(|names| names.split(',')).map(str::trim) {
             let (name, share) = part.split_once('=').unwrap_or((part, "1"));
             let known = KNOWN.iter().find(|(known, _)| *known == name);
-            let Some((_, line)) = known else {
-                let known: Vec<_> = KNOWN.iter().map(|(name, _)| *name).collect();
-                return Err(format!(
-                    "unknown command '{name}': expected one of {}; use --command for other commands",
-                    known.join(", ")
-                ));
-            };
+            let (_, line) = known.ok_or_else(|| MixError::UnknownCommand(name.to_owned()))?;
             templates.push(Template::parse(line, weight(share)?, typed_names)?);
         }
         for line in lines {
@@ -194,13 +206,13 @@ impl Mix {
         }
         let weights = templates.iter().map(|template| template.weight).sum();
         if weights == 0 {
-            return Err("no command to send: use --profile, --mix or --command".into());
+            return Err(MixError::NoCommand);
         }
         Ok(Self { templates, weights, then: None, typed_names })
     }
 
     /// Appends one more command, for the same key, to each request.
-    pub(crate) fn follow_with(&mut self, line: &str) -> Result<(), String> {
+    pub(crate) fn follow_with(&mut self, line: &str) -> Result<(), MixError> {
         self.then = Some(Template::parse(line, 1, self.typed_names)?);
         Ok(())
     }
@@ -240,7 +252,7 @@ impl Mix {
     }
 
     /// Returns the templates that create the data that this mix reads, for one key number.
-    pub(crate) fn prefill_templates(&self) -> Result<Vec<Template>, String> {
+    pub(crate) fn prefill_templates(&self) -> Result<Vec<Template>, MixError> {
         let mut kinds: Vec<_> = self.templates.iter().map(|template| template.key_type).collect();
         kinds.sort_unstable();
         kinds.dedup();

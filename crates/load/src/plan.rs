@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::connection::Target;
 use crate::keys::{Keys, Pattern, Sizes, filler};
-use crate::mix::{Dataset, Mix};
+use crate::mix::{Dataset, Mix, MixError};
 use crate::nodeapi::{self, PROFILES, Profile};
 use crate::tally::Names;
 
@@ -61,6 +61,29 @@ pub struct Options {
     pub seed: u64,
 }
 
+/// Why [`Options`] are invalid.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+#[non_exhaustive]
+pub enum OptionsError {
+    #[error("no server address given")]
+    NoAddress,
+    #[error("--verify requires --profile P1, P2 or P3")]
+    VerifyWithoutSite,
+    #[error("--then cannot be used with the profiles P1, P2 and P3")]
+    ThenWithSite,
+    #[error("--prefill cannot be used with the profiles P1, P2 and P3, which create their own data")]
+    PrefillWithSite,
+    #[error(
+        "invalid --connections {connections}: expected from {threads} (one per thread) to {CONNECTIONS_MAX}"
+    )]
+    Connections { connections: usize, threads: usize },
+    #[error("--requests must be at least --threads")]
+    TooFewRequests,
+    #[error(transparent)]
+    Mix(#[from] MixError),
+}
+
 /// The kind of workload.
 #[derive(Debug)]
 pub(crate) enum Workload {
@@ -99,9 +122,9 @@ impl Plan {
     ///
     /// # Errors
     /// An option is invalid, or contradicts another.
-    pub fn new(options: Options) -> Result<Self, String> {
+    pub fn new(options: Options) -> Result<Self, OptionsError> {
         if options.target.addresses.is_empty() {
-            return Err("no server address given".into());
+            return Err(OptionsError::NoAddress);
         }
         let profile = options.profile.as_deref();
         let site = profile.and_then(|name| PROFILES.iter().find(|site| site.name.eq_ignore_ascii_case(name)));
@@ -121,26 +144,21 @@ impl Plan {
             }
         };
         if options.verifies && site.is_none() {
-            return Err("--verify requires --profile P1, P2 or P3".into());
+            return Err(OptionsError::VerifyWithoutSite);
         }
         if options.then.is_some() && site.is_some() {
-            return Err("--then cannot be used with the profiles P1, P2 and P3".into());
+            return Err(OptionsError::ThenWithSite);
         }
         if options.prefills && site.is_some() {
-            return Err(
-                "--prefill cannot be used with the profiles P1, P2 and P3, which create their own data"
-                    .into(),
-            );
+            return Err(OptionsError::PrefillWithSite);
         }
         let connections = options.connections.unwrap_or(site.map_or(50, |site| site.connections));
         let threads = usize::from(options.threads);
         if connections < threads || connections > CONNECTIONS_MAX {
-            return Err(format!(
-                "invalid --connections {connections}: expected from {threads} (one per thread) to {CONNECTIONS_MAX}"
-            ));
+            return Err(OptionsError::Connections { connections, threads });
         }
         if options.requests.is_some_and(|requests| requests < threads as u64) {
-            return Err("--requests must be at least --threads".into());
+            return Err(OptionsError::TooFewRequests);
         }
         let own = site.filter(|_| options.scale > 0.0).map(|site| site.operations_rate() * options.scale);
         let prefix = options.key_prefix.as_deref().unwrap_or(if site.is_some() { "m:" } else { "key:" });

@@ -47,6 +47,13 @@ pub(super) struct Counter {
     pub(super) highest: u64,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("a counter returned {value} after it had returned {floor}")]
+pub(super) struct CounterWentBack {
+    value: u64,
+    floor: u64,
+}
+
 /// A transfer.
 #[derive(Debug, Clone)]
 pub(super) struct Transfer {
@@ -124,12 +131,12 @@ impl Ledger {
 impl Counter {
     /// Records an increment that returned `value`. `floor` is the highest value seen before it was sent, so a value
     /// below `floor + amount` means that the counter repeated a value or went back.
-    pub(super) fn step(&mut self, value: u64, amount: u64, floor: u64) -> Result<(), String> {
+    pub(super) fn step(&mut self, value: u64, amount: u64, floor: u64) -> Result<(), CounterWentBack> {
         self.sum.record(Outcome::Acknowledged, amount);
         self.steps.push((value, amount));
         self.highest = self.highest.max(value);
         if value < floor + amount {
-            return Err(format!("a counter returned {value} after it had returned {floor}"));
+            return Err(CounterWentBack { value, floor });
         }
         Ok(())
     }
