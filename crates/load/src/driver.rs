@@ -27,7 +27,7 @@ pub(crate) struct Shared {
     pub(crate) target: Rc<Target>,
     pub(crate) run: Arc<Run>,
     pub(crate) mix: Arc<Mix>,
-    pub(crate) material: Arc<Dataset>,
+    pub(crate) dataset: Arc<Dataset>,
     pub(crate) pipeline: usize,
     pub(crate) budget: Budget,
     pub(crate) tally: Rc<RefCell<Tally>>,
@@ -59,7 +59,7 @@ impl Driver {
     /// Creates the driver of connection `number`, out of `total` on all threads.
     pub(crate) fn new(shared: Rc<Shared>, number: usize, total: usize, rate: Option<f64>, seed: u64) -> Self {
         let start = shared.run.started;
-        let turn = shared.material.keys.count / total as u64 * number as u64;
+        let turn = shared.dataset.keys.count / total as u64 * number as u64;
         Self {
             rng: seeded(seed, number as u64 + 1),
             schedule: Schedule::new(rate, number, total, start),
@@ -138,9 +138,9 @@ impl Driver {
                 shared.tally.borrow_mut().late(late);
             }
             let kind = shared.mix.pick(&mut self.rng);
-            let key = shared.material.keys.pick(&mut self.rng, self.turn);
+            let key = shared.dataset.keys.pick(&mut self.rng, self.turn);
             self.turn += 1;
-            shared.mix.write(kind, connection.codec().output(), key, &shared.material, &mut self.rng);
+            shared.mix.write(kind, connection.codec().output(), key, &shared.dataset, &mut self.rng);
             let missing = shared.mix.replies();
             self.in_flight.push_back(InFlight { kind, missing, failed: false, from: due.from, sent_at: now });
         }

@@ -69,7 +69,7 @@ async fn work(plan: Arc<Plan>, run: Arc<Run>, thread: usize, sender: UnboundedSe
                 target,
                 run,
                 mix: Arc::clone(mix),
-                material: Arc::clone(&plan.dataset),
+                dataset: Arc::clone(&plan.dataset),
                 pipeline: plan.pipeline,
                 budget,
                 tally: Rc::clone(&tally),
