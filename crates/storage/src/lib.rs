@@ -17,10 +17,12 @@ mod corrupt_tail;
 mod crc;
 mod data_dir;
 pub mod disk;
+mod disk_probe;
 mod durable_sled;
 mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod histogram;
 mod id;
 mod identity;
 mod ledger;
@@ -38,14 +40,16 @@ pub use corrupt_tail::CorruptTail;
 pub use crc::{Crc, crc32c};
 pub use data_dir::{DataDir, DataDirOptions};
 pub use disk::{Disk, File, RealDisk};
+pub use disk_probe::DiskProbe;
 pub use error::{Error, ErrorKind};
+pub use histogram::LatencyHistogram;
 pub use id::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 pub use identity::Identity;
 pub use ledger::{Ledger, LedgerCheck};
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;
 pub use log::{
     Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogSpace, LogState, Recovered,
-    SyncHistogram, WhenFull,
+    WhenFull,
 };
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{

@@ -42,7 +42,7 @@ mod view;
 mod writer;
 
 pub(crate) use self::engine::{LogEngine, LogReader, Record};
-pub use self::metrics::{LogMetrics, SyncHistogram};
+pub use self::metrics::LogMetrics;
 pub use self::segments::FORMAT_VERSION;
 pub(crate) use self::sled_engine::DIR as SLED_FOLDER;
 pub use self::space::LogSpace;
