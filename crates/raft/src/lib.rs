@@ -32,6 +32,7 @@ mod critical_tasks;
 mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod instruments;
 mod machine;
 mod members;
 mod metrics;
@@ -49,6 +50,7 @@ pub use self::{
     adapters::runtime::seed_simulation,
     critical_tasks::{CriticalTasks, Ended, ExitReason},
     error::{Error, ErrorKind, LeaderRejection},
+    instruments::{Campaign, EntryTimes, Instruments},
     machine::{Capture, Committed, Fault, Payload, StateMachine},
     members::{Members, NodeInfo},
     metrics::{Leadership, Metrics, Role, SnapshotStats},

@@ -28,8 +28,8 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    Error, Fault, LeaderRejection, Leadership, Members, Metrics, NodeInfo, RaftOptions, StateMachine,
-    Transport,
+    Error, Fault, Instruments, LeaderRejection, Leadership, Members, Metrics, NodeInfo, RaftOptions,
+    StateMachine, Transport,
     adapters::{
         Consensus, Elections, Replication, Storage,
         machine::{Machine, MachineStore},
@@ -253,6 +253,12 @@ impl Raft {
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.raft.current_metrics()
+    }
+
+    /// Returns the latency histograms and other measurements for monitoring.
+    #[must_use]
+    pub fn instruments(&self) -> &Arc<Instruments> {
+        &self.raft.storage.instruments
     }
 
     /// Subscribes to [`Self::metrics`], which it follows with a short delay.

@@ -32,7 +32,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{Elections, Replication, Storage};
+use super::{Elections, Replication, Storage, now};
 use crate::{
     Fault,
     types::{self, OEntry, OLogId, OVote, TypeConfig},
@@ -163,6 +163,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<OLogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
+            self.storage.instruments.committed.record(committed.index, now());
             self.storage.log.save_committed(types::log_id(&committed));
         }
         Ok(())
@@ -187,6 +188,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if let Some(last) = last {
             // Must precede the acknowledgement: a lease read on this node waits for every entry that it has received.
             self.replication.commit_notices.appended(last.index);
+            self.storage.instruments.appended.record(last.index, now());
         }
         let Self { storage, elections, replication } = self.clone();
         if Mutation::ConfirmedEarly.is_on() {
@@ -197,6 +199,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.storage.log.append(entries, move |result| {
             match (result, last) {
                 (Ok(()), Some(last)) => {
+                    storage.instruments.synced.record(last.index, now());
                     replication.completions.synced(last, elections.settled_vote(), callback)
                 }
                 (result, _) => callback.io_completed(result.map_err(|error| storage.fail(Fault::new(error)))),

@@ -159,7 +159,9 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             let started = Instant::now();
             let applied = self.machine.lock().apply(committed);
             applied.map_err(|fault| self.storage.fail(fault))?;
-            self.storage.replay.lock().applied(started.elapsed());
+            let took = started.elapsed();
+            self.storage.replay.lock().applied(took);
+            self.storage.instruments.apply.record(took);
             *self.storage.applied.lock() = last;
             for responder in responders {
                 responder.send(());
@@ -195,7 +197,9 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             adopt(&store, &reader).map_err(Fault::new)?;
             install(&machine, types::log_id(&last), &members, reader)
         };
+        let started = Instant::now();
         blocking(self.storage.executor, install).await.map_err(|fault| self.storage.fail(fault))?;
+        self.storage.instruments.snapshot_install.record(started.elapsed());
         self.applied = Some(last);
         self.membership = meta.last_membership.clone();
         let mut replay = self.storage.replay.lock();
@@ -326,7 +330,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         }
         match written {
             Ok(reader) => {
-                self.storage.replay.lock().covered(self.apply_time, started.elapsed());
+                let took = started.elapsed();
+                self.storage.replay.lock().covered(self.apply_time, took);
+                self.storage.instruments.snapshot_write.record(took);
                 open_snapshot(reader)
             }
             Err(error) if error.kind() == ErrorKind::DiskFull => {

@@ -27,6 +27,7 @@ use tokio::{
 
 use super::{Consensus, completions::Completions, log::may_acknowledge, now, snapshot_transfer};
 use crate::{
+    Campaign,
     transport::{AppendResponder, RaftService, RequestError, ServiceError},
     types::{self, TypeConfig},
     wire::message,
@@ -74,7 +75,12 @@ impl RaftService for Service {
                     message::encode_leader_down_response(is_down, storage.log.state().last)
                 }
                 message::TRANSFER => {
-                    byte(match self.raft.handle_transfer_leader(message::decode_transfer(body)?).await? {
+                    let request = message::decode_transfer(body)?;
+                    if *request.to_node_id() == self.raft.node.0 {
+                        let term = types::vote(request.from_leader()).leader.term;
+                        storage.instruments.campaigning(term, Campaign::Transfer);
+                    }
+                    byte(match self.raft.handle_transfer_leader(request).await? {
                         Ok(()) => 0,
                         Err(TransferLeaderError::VoteChanged { .. }) => 1,
                         Err(TransferLeaderError::LogNotFlushed { .. }) => 2,

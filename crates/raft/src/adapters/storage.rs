@@ -1,13 +1,13 @@
 //! The log and the snapshots of this node, with their free space, statistics and first fault.
 
-use std::{fmt::Display, io};
+use std::{fmt::Display, io, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_storage::{Executor, Log, LogId, SnapshotStore};
 use tokio::sync::{Notify, watch};
 
 use super::{replay::ReplayTime, space::Space};
-use crate::{Fault, RaftOptions, SnapshotStats};
+use crate::{Fault, Instruments, RaftOptions, SnapshotStats};
 
 pub(crate) struct Storage {
     pub(crate) options: RaftOptions,
@@ -15,6 +15,7 @@ pub(crate) struct Storage {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) executor: Executor,
     pub(crate) space: Space,
+    pub(crate) instruments: Arc<Instruments>,
     /// Notified when entries or a vote have become durable.
     pub(crate) written: Notify,
     /// The number of snapshots that found no disk space, and the last error.
@@ -36,6 +37,7 @@ impl Storage {
             snapshots,
             executor,
             space: Space::default(),
+            instruments: Arc::default(),
             written: Notify::new(),
             snapshot_failed: watch::Sender::default(),
             snapshot_stats: Mutex::default(),

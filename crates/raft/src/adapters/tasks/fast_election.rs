@@ -8,7 +8,7 @@ use quorate_storage::{NodeId, Vote};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::{
-    Channel, Members, Transport,
+    Campaign, Channel, Members, Transport,
     adapters::{Consensus, now},
     protocol::fast_election::{Candidate, Schedule, may_campaign},
     types,
@@ -35,6 +35,7 @@ pub(crate) async fn watch(raft: Arc<Consensus>, transport: Transport) {
                 let Some(leader) = followed(&raft) else { continue };
                 if is_port_closed(&transport, NodeId(leader.leader.node), options.heartbeat).await {
                     elections.down_leader.send_replace(Some(leader));
+                    raft.storage.instruments.campaigning(leader.leader.term, Campaign::LeaderExited);
                     campaign(&raft, &transport, leader).await;
                 }
             }

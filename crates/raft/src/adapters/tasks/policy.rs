@@ -244,6 +244,7 @@ fn measure(storage: &Storage, log: &LogState, applied: Option<u64>) -> Usage {
     usage.reserved_bytes = next_snapshot
         .saturating_sub(storage.snapshots.unfinished_bytes())
         .max(storage.space.inbound.missing_bytes(applied));
+    storage.instruments.reserved_bytes.store(usage.reserved_bytes, Relaxed);
     match storage.log.reserve(usage.reserved_bytes) {
         Ok(space) => {
             (usage.free_bytes, usage.writable_bytes) = (space.free_bytes, space.writable_bytes);
