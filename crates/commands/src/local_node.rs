@@ -47,6 +47,9 @@ pub trait LocalNode: fmt::Debug {
     /// Reports that the script returned such an error as its own reply, which must not be counted twice.
     fn error_propagated(&self);
 
+    /// Counts a script that was aborted at a limit.
+    fn script_aborted(&self) {}
+
     /// Records an ACL denial of a script's command.
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>);
 

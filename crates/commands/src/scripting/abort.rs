@@ -11,7 +11,7 @@ use quorate_keyspace::{CowTree, Rng};
 use quorate_script::{Abort, Limits};
 
 use crate::blocking::deliveries::DeliveryItem;
-use crate::{Error, Write};
+use crate::{Error, LocalNode, Write};
 
 /// The point before a script's first command.
 pub(super) struct Checkpoint {
@@ -48,10 +48,19 @@ pub(super) enum Effect {
     Committed,
 }
 
-/// The reply to an aborted script. `cause` is the error of the command that hit a limit, for [`Abort::Host`].
-pub(super) fn error(abort: Abort, cause: Option<&Error>, limits: Limits, effect: Effect) -> Error {
+/// Counts an aborted script on `node`, and returns its reply. `cause` is the error of the command that hit a limit, for [`Abort::Host`].
+pub(super) fn report(
+    node: Option<&dyn LocalNode>,
+    abort: Abort,
+    cause: Option<&Error>,
+    limits: Limits,
+    effect: Effect,
+) -> Error {
     const SPLIT: &str = "Split the work into several calls";
     const CEILING: &str = "Process less at a time, delete data, or give the voters more memory";
+    if let Some(node) = node {
+        node.script_aborted();
+    }
     let (code, reason, remedy): (_, String, String) = match (abort, cause) {
         (Abort::Steps, _) => (
             "ERR",

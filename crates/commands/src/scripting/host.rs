@@ -97,7 +97,7 @@ impl<'w, 'a> WriteHost<'w, 'a> {
         if let Some(checkpoint) = self.checkpoint.take() {
             checkpoint.roll_back(self.write);
         }
-        abort::error(abort, self.abort_cause.as_ref(), limits, effect)
+        abort::report(self.write.node, abort, self.abort_cause.as_ref(), limits, effect)
     }
 
     fn commit(&mut self) {

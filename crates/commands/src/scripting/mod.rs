@@ -95,7 +95,7 @@ fn run_reading(
         return Err(Error::text("ERR Can not execute a script with write flag using *_ro command."));
     }
     run(read.state.feature_level, call, function, &mut ReadHost::new(*read), reply)
-        .map_err(|abort| abort::error(abort, None, call.limits, Effect::None))
+        .map_err(|abort| abort::report(read.node, abort, None, call.limits, Effect::None))
 }
 
 /// `EVAL script numkeys [key …] [arg …]`
