@@ -64,6 +64,7 @@ const ALLOWED_PATHS: &[(&str, &str, &[&str])] = &[
 /// in `docs/architecture.md`.
 const LAYERS: &[&str] = &[
     "membership",
+    "metrics",
     "log",
     "state",
     "host",

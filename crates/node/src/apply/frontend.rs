@@ -9,7 +9,9 @@
 //! 3. The replies of request groups.
 //! 4. The wake-ups of blocked clients.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::{Command, LocalNode, PubsubEvent, State, Ticket};
@@ -24,9 +26,11 @@ use crate::clients::audit;
 use crate::clients::blocked::UnblockContext;
 use crate::clients::call_stats::CallContext;
 use crate::clients::notifications::Notification;
+use crate::clients::registry::ConnectedClient;
+use crate::clients::request_stats::{GroupSummary, WriteTimes};
 use crate::log::batch::DecodeError;
 use crate::requests::batcher::PendingGroup;
-use crate::requests::group::{BlockedClientHandle, Failure, Slot, Style};
+use crate::requests::group::{BlockedClientHandle, Failure, Slot, Style, summarize};
 use crate::state::cost::item_takes_long;
 use crate::state::effects::{Audience, Effect, Frontend};
 use crate::state::execution::{Batch, BatchId};
@@ -48,6 +52,15 @@ pub(super) struct ClientFrontend<'a> {
     notifications: Vec<Notification>,
     replies: Vec<(oneshot::Sender<Result<Bytes, Failure>>, Bytes)>,
     wakes: UnblockContext<'a>,
+    slowest: Option<SlowestGroup>,
+}
+
+/// The group that represents its batch among the slow requests: the one that queued and ran longest.
+struct SlowestGroup {
+    client: Arc<ConnectedClient>,
+    summary: GroupSummary,
+    queued: Instant,
+    own_time: Duration,
 }
 
 impl<'a> ClientFrontend<'a> {
@@ -71,6 +84,7 @@ impl<'a> ClientFrontend<'a> {
             notifications: Vec::new(),
             replies: Vec::new(),
             wakes: UnblockContext::new(&node.blocked, node.batcher.acks(), has_pushes),
+            slowest: None,
         }
     }
 
@@ -88,6 +102,7 @@ impl<'a> ClientFrontend<'a> {
     /// Runs a group: its writes from the batch, and the rest in their positions between them.
     fn run_group(&mut self, batch: &mut Batch<'_>, pending: PendingGroup) -> Result<(), DecodeError> {
         let memory = &self.node.context.memory;
+        let (summary, began) = (summarize(&pending.group.slots), self.calls.last_end());
         self.calls.client = pending.group.client;
         let (mut replies, mut discard) = (Reply::new(Protocol::Resp2), Reply::discarding());
         let mut is_whole = true;
@@ -111,7 +126,12 @@ impl<'a> ClientFrontend<'a> {
             batch.flush(self);
             self.notifications.push(Notification::Author(None));
         }
-        self.calls.client = None;
+        let own_time = (pending.sealed - pending.since) + (self.calls.last_end() - began);
+        if let (Some(client), Some(summary)) = (self.calls.client.take(), summary)
+            && self.slowest.as_ref().is_none_or(|slowest| slowest.own_time < own_time)
+        {
+            self.slowest = Some(SlowestGroup { client, summary, queued: pending.since.into_std(), own_time });
+        }
         if is_whole {
             self.replies.push((pending.reply, memory.count_replies(replies.take())));
         } else {
@@ -121,6 +141,18 @@ impl<'a> ClientFrontend<'a> {
             );
         }
         Ok(())
+    }
+
+    /// Records the latency of a batch of this node whose groups have run.
+    fn record_batch(&mut self, sealed: Instant, applying: Instant) {
+        let (context, applied) = (&self.node.context, self.calls.last_end());
+        context.requests.commit.record(applying - sealed);
+        if let Some(SlowestGroup { client, summary, queued, .. }) = self.slowest.take()
+            && context.is_slow_request(applied - queued)
+        {
+            let times = WriteTimes { queued, sealed, applying, applied };
+            context.requests.slow_write(&client, summary, self.index, times);
+        }
     }
 
     /// Runs the batch's next item, which was encoded from `slot`.
@@ -251,14 +283,19 @@ impl Frontend for ClientFrontend<'_> {
             observe(index, origin, sequence);
         }
         if origin == node.batcher.origin() {
-            let groups = node.batcher.applied(sequence).into_iter();
+            let groups = node.batcher.applied(sequence);
+            let sealed = groups.first().map(|group| group.sealed.into_std());
             // The first request's duration starts here.
             self.calls = CallContext::new(&node.context, None);
             (self.is_own, self.is_awaited, self.read_seed) = (true, true, seed ^ index);
+            let applying = self.calls.last_end();
             let takes_long =
                 |batch: &Batch<'_>, pending: &PendingGroup| group_takes_long(batch.state(), &pending.group);
-            run_each(batch, groups, takes_long, |batch, pending| self.run_group(batch, pending))?;
+            run_each(batch, groups.into_iter(), takes_long, |batch, pending| self.run_group(batch, pending))?;
             self.is_awaited = false;
+            if let Some(sealed) = sealed {
+                self.record_batch(sealed, applying);
+            }
         }
         // The requests of other nodes, and those whose clients have stopped waiting.
         let (items, discard) = (0..batch.remaining(), &mut Reply::discarding());

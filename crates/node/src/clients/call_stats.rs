@@ -102,6 +102,11 @@ impl ServerContext {
         result
     }
 
+    /// Returns whether a request with this latency belongs among the node's slow requests.
+    pub(crate) fn is_slow_request(&self, took: Duration) -> bool {
+        self.is_slow(took) && self.tunables().slow.is_some_and(|slow| took >= slow)
+    }
+
     /// Records a request in the latency monitor and the slow log, if it reaches their thresholds.
     pub(crate) fn record_if_slow(
         &self,
@@ -177,6 +182,10 @@ impl LocalNode for CallContext<'_> {
 
     fn error_propagated(&self) {
         self.is_error_counted.set(true);
+    }
+
+    fn script_aborted(&self) {
+        self.context.requests.script_aborts.fetch_add(1, Relaxed);
     }
 
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>) {

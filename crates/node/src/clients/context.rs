@@ -20,6 +20,7 @@ use super::pause::Pause;
 use super::permissions::Denials;
 use super::push_queue::OutputLimits;
 use super::registry::ClientRegistry;
+use super::request_stats::RequestStats;
 use super::saves::SaveStatus;
 use super::slowlog::Slowlog;
 use super::stats::Stats;
@@ -36,6 +37,7 @@ const LATENCY_MONITOR_THRESHOLD: SettingId = SettingId::of("latency-monitor-thre
 const LATENCY_TRACKING: SettingId = SettingId::of("latency-tracking");
 const LATENCY_TRACKING_INFO_PERCENTILES: SettingId = SettingId::of("latency-tracking-info-percentiles");
 const MAXCLIENTS: SettingId = SettingId::of("maxclients");
+const MAXMEMORY: SettingId = SettingId::of("maxmemory");
 const PROTECTED_MODE: SettingId = SettingId::of("protected-mode");
 const SLOWLOG_MAX_LEN: SettingId = SettingId::of("slowlog-max-len");
 const SLOWLOG_LOG_SLOWER_THAN: SettingId = SettingId::of("slowlog-log-slower-than");
@@ -70,6 +72,8 @@ pub struct ServerContext {
     pub(crate) replicas: Arc<RedisReplicas>,
     /// Memory that only this node holds.
     pub(crate) memory: NodeMemory,
+    /// The latency of requests, and the slowest ones.
+    pub(crate) requests: RequestStats,
     /// The state of `BGSAVE`.
     pub(crate) saves: SaveStatus,
     /// Key reads to report to the eviction policy.
@@ -150,6 +154,7 @@ impl ServerContext {
             started: Instant::now(),
             replicas: Arc::default(),
             memory: NodeMemory::default(),
+            requests: RequestStats::default(),
             saves: SaveStatus::default(),
             key_accesses: KeyAccesses::default(),
             denials: Denials::default(),
@@ -222,6 +227,12 @@ impl ServerContext {
     /// Returns whether a duration reaches the threshold of the slow log or the latency monitor.
     pub(super) fn is_slow(&self, took: Duration) -> bool {
         took.as_micros() >= u128::from(self.slow_threshold_micros.load(Ordering::Relaxed))
+    }
+
+    /// Returns the memory ceiling and `maxmemory`, in bytes; 0 for none.
+    pub(crate) fn data_limits(&self) -> (u64, u64) {
+        let maxmemory = self.tunables().settings.number(MAXMEMORY);
+        (self.memory.ceiling_bytes.load(Ordering::Relaxed) as u64, maxmemory.cast_unsigned())
     }
 
     /// Returns the current settings.

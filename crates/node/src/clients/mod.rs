@@ -20,6 +20,7 @@ pub(crate) mod permissions;
 pub(crate) mod push_queue;
 pub(crate) mod registry;
 pub(crate) mod replicas;
+pub(crate) mod request_stats;
 pub(crate) mod saves;
 pub(crate) mod slowlog;
 pub(crate) mod stats;

@@ -41,6 +41,8 @@ const FREE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub(crate) struct NodeMemory {
     /// [`State::free_bytes`] after the last entry.
     free_bytes: AtomicUsize,
+    /// The memory ceiling after the last entry; 0 if there is none.
+    pub(super) ceiling_bytes: AtomicUsize,
     /// Bytes of large replies that have not been written to their clients.
     replies: Counter,
     /// Sets of removed values that wait for the thread that frees them.
@@ -110,6 +112,7 @@ impl AsRef<[u8]> for Counted<Bytes> {
 impl Default for NodeMemory {
     fn default() -> NodeMemory {
         NodeMemory {
+            ceiling_bytes: AtomicUsize::new(0),
             free_bytes: AtomicUsize::new(usize::MAX),
             replies: Counter::default(),
             garbage: Counter::default(),
@@ -128,6 +131,7 @@ impl NodeMemory {
     /// Notes the free memory after an entry.
     pub(crate) fn publish(&self, state: &State) {
         self.free_bytes.store(state.free_bytes(), Relaxed);
+        self.ceiling_bytes.store(state.memory.ceiling().unwrap_or(0), Relaxed);
     }
 
     /// The largest request that a connection may receive. Its buffer is copied when it grows.

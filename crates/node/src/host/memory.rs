@@ -82,6 +82,8 @@ impl Usage {
 #[derive(Debug, Default)]
 pub(crate) struct ClusterMemory {
     own: AtomicU8,
+    /// The bytes in use and their limit, at the last measurement.
+    usage: Mutex<(u64, u64)>,
     others: Mutex<BTreeMap<NodeId, (MemoryPressure, Instant)>>,
     /// The pressure that decides on requests.
     effective: AtomicU8,
@@ -90,7 +92,11 @@ pub(crate) struct ClusterMemory {
 impl ClusterMemory {
     /// Measures this node's pressure. `max` is the setting, 0 for none.
     pub(crate) fn measure(&self, max: u64) {
-        let Some(tightest) = usages(max).into_iter().max_by_key(Usage::percent) else { return };
+        let Some(tightest) = usages(max).into_iter().max_by_key(Usage::percent) else {
+            *self.usage.lock() = (process::resident_bytes(), process::machine_bytes());
+            return;
+        };
+        *self.usage.lock() = (tightest.used, tightest.max);
         let pressure = tightest.pressure();
         let before = MemoryPressure::from_byte(self.own.swap(pressure as u8, Ordering::Relaxed));
         let (percent, max_bytes, limit) = (tightest.percent(), tightest.max, tightest.limit);
@@ -104,6 +110,11 @@ impl ClusterMemory {
         } else if pressure == MemoryPressure::Normal && before > pressure {
             tracing::info!(percent, max_bytes, "memory usage is back to normal");
         }
+    }
+
+    /// Returns the bytes in use and the tightest limit, at the last measurement.
+    pub(crate) fn usage(&self) -> (u64, u64) {
+        *self.usage.lock()
     }
 
     pub(crate) fn own(&self) -> MemoryPressure {

@@ -281,7 +281,7 @@ pub struct NodeStatus {
 }
 
 /// A node's report on itself.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The version of its binary.
     pub version: String,

@@ -39,6 +39,7 @@ use crate::node::options::{Components, NodeOptions};
 use crate::node::runtime::RaftRuntime;
 use crate::node::service::Service;
 use crate::node::start::Startup;
+use crate::node::telemetry::Telemetry;
 use crate::replication::leader::Leader;
 use crate::replication::leader_probe::LeaderProbe;
 use crate::replication::peers::Peers;
@@ -111,6 +112,7 @@ pub(crate) struct Inner {
     pub(crate) blocked_clients: Arc<BlockedClients>,
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) progress: Progress,
+    pub(crate) telemetry: Telemetry,
     /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
     pub(crate) run_id: String,
     pub(crate) running: OnceLock<Running>,
@@ -214,6 +216,7 @@ impl Node {
             blocked_clients: Arc::default(),
             divergence: Arc::default(),
             progress: Progress::default(),
+            telemetry: Telemetry::default(),
             run_id,
             running: OnceLock::new(),
             form,
@@ -350,11 +353,7 @@ impl Node {
     /// Returns statistics of the Raft log since the node started.
     #[doc(hidden)]
     pub fn log_stats(&self) -> LogStats {
-        let running = self.inner.running.get();
-        let directory = running.map(|running| running.directory.lock());
-        let metrics =
-            directory.as_ref().and_then(|directory| directory.as_ref()).map(|open| open.log.metrics());
-        metrics.map_or_else(LogStats::default, |metrics| LogStats {
+        self.inner.log_metrics().map_or_else(LogStats::default, |metrics| LogStats {
             syncs: metrics.syncs.load(Ordering::Relaxed),
             groups: metrics.groups.load(Ordering::Relaxed),
         })

@@ -21,6 +21,7 @@ mod runtime;
 pub(crate) mod service;
 mod start;
 mod supervision;
+mod telemetry;
 mod tls_ports;
 
 pub use self::error::Error;

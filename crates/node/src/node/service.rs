@@ -19,12 +19,12 @@ use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::rules;
-use crate::node::{Inner, Node};
+use crate::node::{Inner, Node, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
     BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY, INVITE,
-    JOIN, Join, Joined, LEASE, PING, PROGRESS, PROGRESS_TIMEOUT, Pong, READ_INDEX, REPORT, TIME, cluster_id,
-    decode_u64, encode_lease, json, parse,
+    JOIN, Join, Joined, LEASE, PING, PROGRESS, PROGRESS_TIMEOUT, Pong, READ_INDEX, REPORT, SECTION, TIME,
+    cluster_id, decode_u64, encode_lease, json, parse,
 };
 use crate::session::remote_clients;
 
@@ -101,6 +101,7 @@ impl PeerService for Service {
                     Ok(json(&done))
                 }
                 REPORT => Ok(json(&node.report())),
+                SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
                 HISTORY => {
                     let running = node.running.get().map(|running| (&running.raft, &*running.shared));
                     let start = read(&body)?;

@@ -34,7 +34,7 @@ use crate::node::options::NodeOptions;
 use crate::node::relay;
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
-use crate::node::{departures, health, readiness};
+use crate::node::{departures, health, readiness, telemetry};
 use crate::replication::cluster_clock::ClusterClock;
 use crate::replication::forwarding::Forwarder;
 use crate::replication::leader::Leader;
@@ -278,6 +278,8 @@ impl Startup {
         };
         // No `.await` until `running` is set: a stop would cancel this task, and nothing would shut Raft down.
         let raft = started.map_err(raft_error)?;
+        inner.context.requests.raft.get_or_init(|| raft.instruments().clone());
+        let probed_disk = self.disk.is_none().then(|| disk.clone());
         let time = ClusterClock::new(inner.clock.clone(), shared.clock());
         let (leader, proposals) = Leader::new(time, inner.peers.clone());
         let barriers = ReadIndexQueue::new(inner.options.limits.hold);
@@ -363,6 +365,7 @@ impl Startup {
             directory: Mutex::new(Some(directory)),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
+        inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
         // Address discovery is needed only until the node has caught up with a leader.
         let settling = inner.clone();
         let is_settled = move || settling.is_caught_up.load(Ordering::Acquire);

@@ -20,6 +20,7 @@ use crate::cluster::former_cluster;
 use crate::host::clock::APART_MAX;
 use crate::log::batch::{self, Origin};
 use crate::membership::rules;
+use crate::metrics::EventKind;
 use crate::node::{Error, Inner, Node, Phase, REMOVED};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
@@ -204,13 +205,19 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
         } else {
             INITIAL_PING_INTERVAL
         });
-        for node in members.nodes.into_keys().filter(|node| *node != me) {
+        let peers: Vec<NodeId> = members.nodes.into_keys().filter(|node| *node != me).collect();
+        inner.telemetry.peers.lock().start_round(&peers, inner.shared.applied(), Instant::now());
+        for node in peers {
             match reachability.update(node, inner.peers.is_alive(node), Instant::now()) {
                 Some(Change::Unreachable) => {
                     let error = results.errors.lock().remove(&node).unwrap_or_default();
                     tracing::warn!(%node, error, "peer unreachable for {} s", LIVENESS_TIMEOUT.as_secs());
+                    inner.record_event(EventKind::NodeUnreachable, node);
                 }
-                Some(Change::Reachable) => tracing::info!(%node, "peer reachable again"),
+                Some(Change::Reachable) => {
+                    tracing::info!(%node, "peer reachable again");
+                    inner.record_event(EventKind::NodeReachable, node);
+                }
                 None => {}
             }
             tokio::spawn(ping(inner.clone(), results.clone(), node, voters.contains(&node)));
@@ -258,6 +265,7 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
             return;
         }
     };
+    inner.telemetry.peers.lock().record_reply(node, pong.applied, sent, Instant::now());
     inner.divergence.record_peer(node, pong.checks);
     inner.peers.note_applied(node, pong.applied, inner.shared.applied());
     // If this process was paused meanwhile, the sample is old.

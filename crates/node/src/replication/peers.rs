@@ -21,6 +21,7 @@
 //! Admin    86 clients      type, or –                        lines of CLIENT LIST
 //! Admin    87 client ops   requests for remote clients       i64 each
 //! Admin    88 invite       JSON Invitation                   JSON null
+//! Admin    89 section      JSON: a report's name             JSON: that report (`node::telemetry`)
 //! ```
 //!
 //! Infrequent messages are JSON, so that nodes of neighbouring versions can form a cluster and be administered: unknown
@@ -59,6 +60,7 @@ pub(crate) const HISTORY: u8 = USER_KIND_MIN + 21;
 pub(crate) const CLIENTS: u8 = USER_KIND_MIN + 22;
 pub(crate) const CLIENT_OPS: u8 = USER_KIND_MIN + 23;
 pub(crate) const INVITE: u8 = USER_KIND_MIN + 24;
+pub(crate) const SECTION: u8 = USER_KIND_MIN + 25;
 /// The responses to a forwarded batch. Only version 0.1.0 confirms acceptance; with later versions the origin just sees
 /// the batch applied.
 pub(crate) const BATCH_ACCEPTED: &[u8] = &[0];

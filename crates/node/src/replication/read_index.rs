@@ -36,6 +36,7 @@ use parking_lot::Mutex;
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_raft::{LeaderRejection, LeadershipAck, Lease, LeaseRead, NodeId, Raft};
+use quorate_storage::LatencyHistogram;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -89,6 +90,8 @@ pub(crate) struct ReadIndexQueue {
     queue: Mutex<Queue>,
     wake: Notify,
     hold: Duration,
+    /// From each request for a read index until that index is applied.
+    pub(crate) latency: LatencyHistogram,
 }
 
 #[derive(Default)]
@@ -102,7 +105,12 @@ struct Queue {
 
 impl ReadIndexQueue {
     pub(crate) fn new(hold: Duration) -> Arc<ReadIndexQueue> {
-        Arc::new(ReadIndexQueue { queue: Mutex::default(), wake: Notify::new(), hold })
+        Arc::new(ReadIndexQueue {
+            queue: Mutex::default(),
+            wake: Notify::new(),
+            hold,
+            latency: LatencyHistogram::default(),
+        })
     }
 
     /// Waits until a read index requested after this call is applied. Returns the earliest time to read at.
@@ -167,6 +175,9 @@ impl ReadIndexQueue {
                     // A leader that lost power never responds, so retry on its successor at once.
                     Ok(()) = leadership.changed() => continue,
                 };
+                if confirmed.is_some() {
+                    self.latency.record(requested.elapsed());
+                }
                 if let Some(time) = reached {
                     if Mutation::JoinedBarrier.is_on() {
                         waiters.append(&mut self.take_waiting().0);

@@ -107,7 +107,10 @@ pub(crate) struct PendingGroup {
     pub(crate) group: RequestGroup,
     pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
     bytes: usize,
-    since: Instant,
+    /// When it was queued.
+    pub(crate) since: Instant,
+    /// When its batch was sealed; until then, `since`.
+    pub(crate) sealed: Instant,
 }
 
 impl PendingGroup {
@@ -116,7 +119,8 @@ impl PendingGroup {
         bytes: usize,
     ) -> (PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
         let (reply, replies) = oneshot::channel();
-        (PendingGroup { group, reply, bytes, since: Instant::now() }, replies)
+        let since = Instant::now();
+        (PendingGroup { group, reply, bytes, since, sealed: since }, replies)
     }
 }
 
@@ -332,7 +336,7 @@ impl Batcher {
         }) {
             bytes += next.bytes;
             requests += next.group.slots.len();
-            groups.push(next);
+            groups.push(PendingGroup { sealed: now, ..next });
         }
         assert!(!groups.is_empty(), "a batch is not empty");
         assert!(requests < REQUESTS_MAX, "the versions of a batch fit into its entry");

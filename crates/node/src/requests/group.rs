@@ -18,6 +18,7 @@ pub use self::{BlockedClientHandle as Seat, RequestGroup as Group};
 pub use crate::clients::blocked::{BlockedClientHandle, Wake};
 use crate::clients::notifications::Action;
 use crate::clients::registry::ConnectedClient;
+use crate::clients::request_stats::{Class, ClassCounts, GroupSummary};
 pub use crate::clients::style::Style;
 use crate::log::batch::{BatchBuilder, BatchItem};
 pub use crate::requests::transaction::{Queued, Transaction, Watched};
@@ -158,6 +159,21 @@ impl Slot {
         }
     }
 
+    /// Returns its class in the latency histograms, if it has one.
+    fn class(&self) -> Option<Class> {
+        match self {
+            Slot::Write { command, .. } | Slot::Read { command, .. } if command.runs_script => {
+                Some(Class::Script)
+            }
+            Slot::Write { .. } => Some(Class::Write),
+            Slot::Read { .. } => Some(Class::Read),
+            Slot::Transaction(_) => Some(Class::Transaction),
+            Slot::Wait { .. } | Slot::Unblock { .. } | Slot::Internal(_) | Slot::Act(_) | Slot::Ready(_) => {
+                None
+            }
+        }
+    }
+
     /// Returns its approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         match self {
@@ -171,6 +187,18 @@ impl Slot {
             Slot::Act(_) => 32,
         }
     }
+}
+
+/// Counts the commands of each class.
+pub(crate) fn count_classes(slots: &[Slot]) -> ClassCounts {
+    slots.iter().filter_map(Slot::class).collect()
+}
+
+/// Describes a group for the list of slow requests. `None` if it has no command of a client.
+pub(crate) fn summarize(slots: &[Slot]) -> Option<GroupSummary> {
+    let mut commands = slots.iter().filter_map(Slot::command);
+    let (command, _) = commands.next()?;
+    Some(GroupSummary { command, commands: 1 + commands.count() })
 }
 
 /// A callback at a position in the log. Only this crate can create one.

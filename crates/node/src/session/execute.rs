@@ -14,6 +14,7 @@
 //! Invariant: `pending` holds only reads and ready replies, or at least one write (`pending_writes`).
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,7 @@ use super::stats::StatsIndex;
 use super::subscribe::is_answered_by_push;
 use super::{Flow, ReplyMode, Session};
 use crate::apply::reading::ReadContext;
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::group::{Failure, RequestGroup, Slot, count_classes, summarize};
 
 /// The most requests in one group.
 pub const GROUP_REQUESTS_MAX: usize = 1024;
@@ -335,11 +336,16 @@ impl<B: Backend> Session<B> {
         }
         let start = self.reply.len();
         let started = Instant::now();
+        let mut waited = Duration::ZERO;
         let result = match kind {
             SessionCommand::Immediate(kind) => {
                 self.run_in_place(kind, Args::new(&args)).map(|()| Flow::Continue)
             }
-            kind => Box::pin(self.run_in_order(kind, Args::new(&args))).await,
+            // Redis executes nothing else during these, so their waits are part of their execution.
+            SessionCommand::Debug | SessionCommand::Migrate | SessionCommand::Save => {
+                Box::pin(self.run_in_order(kind, Args::new(&args))).await
+            }
+            kind => timing_waits(Box::pin(self.run_in_order(kind, Args::new(&args))), &mut waited).await,
         };
         let (flow, failed) = match result {
             Ok(flow) => (flow, false),
@@ -361,18 +367,19 @@ impl<B: Backend> Session<B> {
         self.queue_reply(start);
         if is_answered_by_push(kind) {
             // `CLIENT REPLY` suppresses replies, including errors, but not pushes.
-            if silent && Box::pin(self.log_subscriptions(true)).await == Flow::Close {
+            if silent
+                && timing_waits(Box::pin(self.log_subscriptions(true)), &mut waited).await == Flow::Close
+            {
                 return Flow::Close;
             }
             self.take_pushes();
         }
-        let took = started.elapsed();
+        // Statistics and the slow log show execution time, without waits for the cluster or for other clients.
+        let took = started.elapsed().saturating_sub(waited + std::mem::take(&mut self.lock_wait));
         self.backend.front().stats.called(stats, took, failed);
         let args: ArgList<'_> = request.args().collect();
         let command = self.backend.front().stats.command(stats);
-        // Time spent blocked does not count towards the slow log.
-        let ran = if may_block(command, request) { Duration::ZERO } else { took };
-        self.backend.front().record_if_slow(&self.client, command, ran, &args);
+        self.backend.front().record_if_slow(&self.client, command, took, &args);
         flow
     }
 
@@ -396,6 +403,7 @@ impl<B: Backend> Session<B> {
     }
 
     async fn flush_reads(&mut self) -> Flow {
+        let started = Instant::now();
         let barrier = match self.reading_at.take() {
             Some(now) => Ok(now),
             None if self.pending.iter().any(needs_read_index) => {
@@ -411,7 +419,7 @@ impl<B: Backend> Session<B> {
         };
         match barrier {
             Ok(now) => loop {
-                let done = self.read_slice(now);
+                let done = self.read_slice(now, started);
                 self.pending.drain(..done);
                 if self.pending.is_empty() {
                     return Flow::Continue;
@@ -432,12 +440,14 @@ impl<B: Backend> Session<B> {
     }
 
     /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
-    fn read_slice(&mut self, now: Millis) -> usize {
+    /// Their latency counts from `since`.
+    fn read_slice(&mut self, now: Millis, since: Instant) -> usize {
         let mut done = 0;
         let Session { backend, pending, reply, seed, client, .. } = self;
-        let call = CallContext::new(backend.front(), Some(client.handle()));
         let shown = backend.time();
-        backend.with_state(|state| {
+        let (started, ended) = backend.with_state(|state| {
+            // Created under the lock, so that the wait for it is not execution time.
+            let call = CallContext::new(backend.front(), Some(client.handle()));
             let started = call.last_end();
             let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
             while let Some(slot) = pending.get_mut(done) {
@@ -448,7 +458,15 @@ impl<B: Backend> Session<B> {
                 }
             }
             call.context.refresh(state);
+            (started, call.last_end())
         });
+        let (front, slots) = (backend.front(), &pending[..done]);
+        front.requests.record(&count_classes(slots), ended - since);
+        if front.is_slow_request(ended - since)
+            && let Some(summary) = summarize(slots)
+        {
+            front.requests.slow_read(client, summary, [since, started, ended]);
+        }
         done
     }
 
@@ -459,6 +477,7 @@ impl<B: Backend> Session<B> {
             self.reject_pending(fallbacks, &Error::MemoryCeiling.to_string());
             return Flow::Continue;
         }
+        let (classes, started) = (count_classes(&self.pending), Instant::now());
         let group = RequestGroup::of(self.client.handle(), std::mem::take(&mut self.pending));
         let settings = std::mem::take(&mut self.pending_settings);
         let flow = match self.backend.write(group).await {
@@ -477,6 +496,7 @@ impl<B: Backend> Session<B> {
             }
             Err(Failure::Unknown) => Flow::Close,
         };
+        self.backend.front().requests.record(&classes, started.elapsed());
         if settings {
             self.reload_settings(|_| ());
         }
@@ -531,6 +551,18 @@ impl<B: Backend> Session<B> {
             }
         }
     }
+}
+
+/// Runs a future, and adds the time for which it was suspended to `waited`.
+async fn timing_waits<F: Future + Unpin>(mut future: F, waited: &mut Duration) -> F::Output {
+    let mut suspended: Option<Instant> = None;
+    poll_fn(|context| {
+        *waited += suspended.map_or(Duration::ZERO, |since| since.elapsed());
+        let poll = std::pin::Pin::new(&mut future).poll(context);
+        suspended = poll.is_pending().then(Instant::now);
+        poll
+    })
+    .await
 }
 
 /// Returns whether a slot needs a read index. Stateless commands do not.

@@ -48,7 +48,7 @@ mod transaction;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::{Command, Error, User, Users};
@@ -150,6 +150,8 @@ pub struct Session<B: Backend> {
     seed: u64,
     last_command: Option<(&'static Command, StatsIndex)>,
     now: Instant,
+    /// How long the running session command has waited for the state lock.
+    lock_wait: Duration,
 }
 
 /// `CLIENT REPLY`.
@@ -204,6 +206,7 @@ impl<B: Backend> Session<B> {
             output: Vec::new(),
             seed,
             last_command: None,
+            lock_wait: Duration::ZERO,
             now: Instant::now(),
             backend,
         }

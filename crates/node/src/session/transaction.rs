@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::{Args, Command, Error, ImmediateCommand, Route, SessionCommand};
@@ -171,8 +171,10 @@ impl<B: Backend> Session<B> {
             self.backend.stamp().await;
         }
         let limit = self.tunables.request_bytes_max;
-        let Session { backend, multi, db, .. } = self;
+        let Session { backend, multi, db, lock_wait, .. } = self;
+        let locking = Instant::now();
         let result = backend.with_state(|state| {
+            *lock_wait = locking.elapsed();
             for key in args.from(1) {
                 let db_key = (*db, Bytes::copy_from_slice(key));
                 // A key that is watched already keeps its older version.
