@@ -74,8 +74,11 @@ fn what_a_running_node_shows_is_what_was_released() {
     let document = get(&cluster, 0, "/openapi.json").expect("the document");
     keep_all("http.txt", "a program", &http::facts(&serde_json::from_str(&document).expect("JSON")));
     let has_all_clocks = |text: &String| text.matches("quorate_clock_ahead_seconds{").count() == 3;
+    let has_limits = |text: &String| {
+        ["disk_free", "memory_ceiling"].iter().all(|name| text.contains(&format!("quorate_{name}_bytes ")))
+    };
     let shown = until("a node knows all clocks", STARTUP_TIMEOUT, || {
-        get(&cluster, 0, "/metrics").filter(has_all_clocks)
+        get(&cluster, 0, "/metrics").filter(has_all_clocks).filter(has_limits)
     });
     keep_all("metrics.txt", "a dashboard", &metrics(&shown));
     let fields: BTreeSet<_> = (0..3).flat_map(|i| info(&mut cluster.client(i))).collect();
@@ -93,9 +96,16 @@ fn metrics(text: &str) -> Vec<String> {
         }
         let Some((series, _)) = line.rsplit_once(' ').filter(|_| !line.starts_with('#')) else { continue };
         let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
-        let kind = types.get(name).or_else(|| types.get(name.strip_suffix("_total")?));
+        let family =
+            ["_total", "_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix));
+        let kind = types.get(name).or_else(|| types.get(family?));
         lines.insert(format!("{name}: {}", kind.unwrap_or_else(|| panic!("{name} has no type"))));
-        let labels = labels.trim_end_matches('}');
+        // The values of these labels are not part of the interface.
+        let unvalued = |label: &'_ str| match label.split_once('=') {
+            Some((name @ ("le" | "version" | "cluster_id"), _)) => name.to_owned(),
+            _ => label.to_owned(),
+        };
+        let labels = labels.trim_end_matches('}').split(',').map(unvalued).collect::<Vec<_>>().join(",");
         lines.insert(format!("{name}: series {{{labels}}}"));
     }
     lines.into_iter().collect()

@@ -26,6 +26,7 @@ mod membership;
 mod memory;
 mod memory_ceiling;
 mod messages;
+mod metrics;
 mod minority;
 mod moving;
 mod quiet;

@@ -8,6 +8,7 @@ use quorate_resp::Value;
 use quorate_testkit::{Cluster, wait_until};
 
 use self::relay::Network;
+use crate::metrics::sample;
 use crate::{QUORATE, calm};
 
 fn start(flags: &[&str]) -> (Cluster, Network) {
@@ -36,6 +37,36 @@ fn writes_and_failover_work_with_round_trips_of_200_ms_and_longer_ones_are_logge
     network.set_round_trip(Duration::from_millis(260));
     wait_until("a warning about the round trip", || {
         (0..3).any(|i| cluster.has_logged(i, "the round trip to a peer is too long"))
+    });
+}
+
+#[test]
+fn waiting_for_the_network_shows_in_the_stages_and_round_trips_but_not_in_the_slowlog() {
+    let (cluster, network) = start(&["--heartbeat", "200ms", "--election", "3s", "--hold-max", "25s"]);
+    let follower = cluster.follower();
+    let mut client = cluster.client(follower);
+    client.text(&["CONFIG", "SET", "slowlog-log-slower-than", "300000"]);
+    network.set_round_trip(Duration::from_millis(400));
+    client.text(&["WATCH", "k"]);
+    assert_eq!(client.integer(&["SLOWLOG", "LEN"]), 0, "WATCH only waited for its read index");
+
+    assert_eq!(client.integer(&["INCR", "n"]), 1);
+    assert_eq!(client.text(&["GET", "n"]).as_deref(), Some("1"));
+    let slow = cluster.nodes[follower].get("/v1/slow").expect("the slow requests");
+    let stage = |command: &str, stage: &str| {
+        let request = slow["requests"].as_array()?.iter().find(|request| request["command"] == command)?;
+        request["stages"][stage].as_u64()
+    };
+    assert!(stage("incr", "forward_us") >= Some(300_000), "{slow}");
+    assert!(stage("get", "read_index_us") >= Some(300_000), "{slow}");
+
+    let peer = cluster.nodes[cluster.leader()].number;
+    let pings =
+        |suffix: &str| sample(&cluster, follower, &format!("quorate_peer_round_trip_seconds_{suffix}"));
+    wait_until("a slow ping", || {
+        let all = pings(&format!("count{{peer=\"{peer}\"}}"));
+        pings(&format!("bucket{{peer=\"{peer}\",le=\"0.262144\"}}"))
+            .is_some_and(|fast| all > Some(fast + 1.0))
     });
 }
 

@@ -84,6 +84,9 @@ impl AdminBackend for Fake {
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         no_report().boxed()
     }
+    fn slow_requests(&self) -> BoxFuture<'_, quorate::metrics::SlowRequests> {
+        async { Default::default() }.boxed()
+    }
     fn metrics_text(&self) -> String {
         String::new()
     }

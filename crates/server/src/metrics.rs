@@ -1,7 +1,10 @@
 //! The `/metrics` endpoint, in the Prometheus (OpenMetrics) text format.
 //!
-//! Each scrape reads the node's existing counters, so metrics cost nothing between scrapes.
+//! Each scrape reads the node's existing counters and histograms. `admin::exposition` derives the classic format.
 
+mod health;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,7 +17,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use quorate::Node;
-use quorate::session::{Backend, MemberFacts};
+use quorate::session::Backend;
 use quorate_tls::Reload;
 
 use crate::Hooks;
@@ -69,7 +72,8 @@ impl Writer<'_> {
 impl Collector for Scrape {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut w = Writer(encoder);
-        let report = self.node.report();
+        let metrics = self.node.metrics();
+        let report = &metrics.report;
         let facts = self.node.facts();
         let pipeline = self.node.pipeline_gauges();
         let log = self.node.log_stats();
@@ -87,7 +91,7 @@ impl Collector for Scrape {
         w.gauge("leader", "1 if the node is the Raft leader, otherwise 0", None, leads.into())?;
         w.gauge("term", "Current Raft term", None, report.term)?;
         w.gauge("log_last_index", "Index of the last entry in the Raft log", None, report.last_log)?;
-        w.gauge("committed_index", "Highest commit index known to this node", None, facts.committed)?;
+        w.gauge("committed_index", "Highest commit index known to this node", None, metrics.committed)?;
         w.gauge("applied_index", "Index of the last applied entry", None, report.applied)?;
         w.gauge("snapshot_index", "Index of the last entry in the newest snapshot", None, report.snapshot)?;
         w.gauge("log", "Size of the Raft log on disk", Some(&Unit::Bytes), report.log_bytes)?;
@@ -99,19 +103,14 @@ impl Collector for Scrape {
             None,
             facts.members.len() as u64,
         )?;
-        let voters = || facts.members.iter().filter(|member| member.voter);
-        let is_healthy = |member: &&MemberFacts| {
-            if member.id == facts.node { report.ready } else { member.alive && !member.closed }
-        };
-        let tolerated = voters().filter(is_healthy).count().saturating_sub(voters().count() / 2 + 1);
         let help = "Voters that can still fail or stop before the cluster loses its quorum";
-        w.gauge("failures_tolerated", help, None, tolerated as u64)?;
+        w.gauge("failures_tolerated", help, None, metrics.failures_tolerated)?;
         w.counter(
             "log_lines_dropped",
             "Log lines dropped because standard error was blocked or closed",
             LOG_LINES_DROPPED.load(Relaxed),
         )?;
-        self.encode_clocks(&mut w)?;
+        encode_clocks(&metrics.clocks_ahead_ms, &mut w)?;
 
         w.gauge("keys", "Number of keys in all databases", None, report.keys)?;
         w.gauge("data", "Accounted size of the dataset", Some(&Unit::Bytes), report.memory_bytes)?;
@@ -139,8 +138,8 @@ impl Collector for Scrape {
             "Client connections rejected",
             stats.connections_rejected.load(Relaxed),
         )?;
-        w.counter("commands", "Commands executed for clients", stats.commands_processed.load(Relaxed))?;
-        w.counter("error_replies", "Error replies sent to clients", stats.error_replies())?;
+        w.counter("commands", "Commands executed for clients", metrics.commands)?;
+        w.counter("error_replies", "Error replies sent to clients", metrics.error_replies)?;
         w.counter("applied_writes", "Write commands applied from the log", self.node.applied_writes())?;
         w.gauge(
             "batches_in_flight",
@@ -155,36 +154,31 @@ impl Collector for Scrape {
             Some(&Unit::Bytes),
             pipeline.waiting_bytes as u64,
         )?;
-        let unsupported: u64 = stats
-            .used()
-            .filter(|stats| !stats.command.is_supported())
-            .map(|stats| stats.rejected.load(Relaxed))
-            .sum();
         w.counter(
             "unsupported_commands",
             "Calls of Redis commands that Quorate does not support",
-            unsupported,
+            metrics.unsupported_commands.values().sum(),
         )?;
+        w.health(&metrics, &facts.cluster)?;
         self.encode_tls(&mut w)
     }
 }
 
-impl Scrape {
-    fn encode_clocks(&self, w: &mut Writer<'_>) -> fmt::Result {
-        let clocks = self.node.clocks_ahead();
-        if clocks.is_empty() {
-            return Ok(());
-        }
-        let help = "Clock skew: how far a voter's wall clock is ahead of cluster time, as seen by this node";
-        let unit = Some(&Unit::Seconds);
-        let mut family = w.0.encode_descriptor("clock_ahead", help, unit, MetricType::Gauge)?;
-        for (node, ahead_ms) in clocks {
-            let ahead = ConstGauge::new(ahead_ms as f64 / 1000.0);
-            ahead.encode(family.encode_family(&[("node", node)])?)?;
-        }
-        Ok(())
+fn encode_clocks(clocks: &BTreeMap<u64, i64>, w: &mut Writer<'_>) -> fmt::Result {
+    if clocks.is_empty() {
+        return Ok(());
     }
+    let help = "Clock skew: how far a voter's wall clock is ahead of cluster time, as seen by this node";
+    let unit = Some(&Unit::Seconds);
+    let mut family = w.0.encode_descriptor("clock_ahead", help, unit, MetricType::Gauge)?;
+    for (&node, &ahead_ms) in clocks {
+        let ahead = ConstGauge::new(ahead_ms as f64 / 1000.0);
+        ahead.encode(family.encode_family(&[("node", node)])?)?;
+    }
+    Ok(())
+}
 
+impl Scrape {
     /// Encodes nothing if no port uses TLS.
     #[expect(
         clippy::disallowed_methods,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::metrics::SlowRequests;
 use quorate::session::{Backend as _, ReadMode};
 use quorate::{Client, ClientError, Node, NotReady, Phase};
 use quorate_commands::Users;
@@ -78,6 +79,10 @@ impl AdminBackend for NodeAdmin {
 
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         async { self.node.report() }.boxed()
+    }
+
+    fn slow_requests(&self) -> BoxFuture<'_, SlowRequests> {
+        self.node.slow_requests().boxed()
     }
 
     fn metrics_text(&self) -> String {

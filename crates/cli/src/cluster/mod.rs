@@ -2,15 +2,18 @@
 //!
 //! Each subcommand calls the API, and retries if asked to wait. The cluster enforces the safety rules.
 
+mod slow;
 mod table;
 mod watch;
 
 use std::io::IsTerminal;
+use std::num::NonZeroUsize;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use quorate::admin::{Addresses, Done};
+use quorate::metrics::SlowRequests;
 use quorate_server::admin::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 use serde::Serialize;
 use serde_json::json;
@@ -52,6 +55,13 @@ enum Action {
         /// Refresh the status at this interval (1s if no value is given).
         #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "1s", value_parser = duration)]
         watch: Option<Duration>,
+    },
+    /// Show the recent slow requests of all nodes, with the time in each stage. The threshold is the setting
+    /// slowlog-log-slower-than.
+    Slow {
+        /// Show at most this many requests.
+        #[arg(long, value_name = "N", default_value = "20")]
+        limit: NonZeroUsize,
     },
     /// Add a node as a learner.
     Add(AddArgs),
@@ -147,6 +157,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     let result = match &args.action {
         Action::Status { watch: None } => status(&client, args.json),
         Action::Status { watch: Some(pause) } => watch::run(&client, *pause, args.json),
+        Action::Slow { limit } => slow_requests(&client, *limit, args.json),
         action => change(&client, action, args.json),
     };
     result.map_err(|error| report_error(error, args.json))
@@ -201,10 +212,21 @@ fn status(client: &AdminClient, json: bool) -> Result<(), ClusterError> {
     if status.quorum && status.leader.is_some() { Ok(()) } else { Err(ClusterError::NoQuorum) }
 }
 
+fn slow_requests(client: &AdminClient, limit: NonZeroUsize, json: bool) -> Result<(), ClusterError> {
+    let mut slow: SlowRequests = client.send::<(), _>("GET", "/v1/slow", None)?;
+    slow.requests.truncate(limit.get());
+    if json {
+        print_json(&slow);
+    } else {
+        output::text(&slow::render(&slow));
+    }
+    Ok(())
+}
+
 fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), ClusterError> {
     let none = ChangeOptions::default();
     let done = match action {
-        Action::Status { .. } => unreachable!("`run` handles the status"),
+        Action::Status { .. } | Action::Slow { .. } => unreachable!("`run` handles the queries"),
         Action::Add(add) => return self::add(client, add, json),
         Action::Promote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/voters", nodes, how)?,
         Action::Demote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/learners", nodes, how)?,

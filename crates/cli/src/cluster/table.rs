@@ -8,17 +8,8 @@ const COLUMNS: [&str; 12] =
 
 /// Renders a headline and one row per node.
 pub(super) fn render(status: &ClusterStatus) -> String {
-    let mut rows = vec![COLUMNS.map(str::to_owned)];
-    rows.extend(status.nodes.values().map(|node| row(status, node)));
-    let widths: Vec<usize> = (0..COLUMNS.len())
-        .map(|i| rows.iter().map(|row| row[i].chars().count()).max().unwrap_or(0))
-        .collect();
     let mut text = headline(status);
-    for row in rows {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
-        text.push('\n');
-    }
+    text.push_str(&aligned(COLUMNS, status.nodes.values().map(|node| row(status, node))));
     text.push_str(&format!("failures tolerated: {}\n", status.failures_tolerated()));
     let learners: Vec<String> = status.unpromoted().iter().map(u64::to_string).collect();
     if !learners.is_empty() {
@@ -36,6 +27,20 @@ pub(super) fn render(status: &ClusterStatus) -> String {
     }
     for node in status.nodes.values() {
         text.extend(clock_skew_warning(node));
+    }
+    text
+}
+
+/// Renders a header and rows in left-aligned columns.
+pub(super) fn aligned<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows: Vec<_> = std::iter::once(header.map(str::to_owned)).chain(rows).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|i| rows.iter().map(|row| row[i].chars().count()).max().unwrap_or(0));
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
+        text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
+        text.push('\n');
     }
     text
 }

@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use quorate::NotReady;
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::metrics::SlowRequests;
 use quorate_commands::Users;
 
 /// The node operations that the admin API calls.
@@ -40,7 +41,10 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Returns this node's own status, without contacting peers.
     fn report(&self) -> BoxFuture<'_, NodeReport>;
 
-    /// The metrics of this node in the Prometheus text format.
+    /// Returns the recent slow requests of the nodes that respond in time.
+    fn slow_requests(&self) -> BoxFuture<'_, SlowRequests>;
+
+    /// The metrics of this node in the OpenMetrics text format.
     fn metrics_text(&self) -> String;
 
     /// Liveness: `false` asks the supervisor for a restart. Must not depend on other nodes, or a partition would

@@ -16,12 +16,14 @@ mod access;
 mod audit;
 mod backend;
 mod connections;
+mod exposition;
 mod input;
 mod openapi;
 mod owner;
 mod problem;
 mod routes;
 mod schema;
+mod slow;
 #[cfg(test)]
 mod tests;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
-use axum::http::header::{CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, VARY};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorate::admin::{Call, ClusterStatus, Done, NodeReport};
 use utoipa_axum::router::OpenApiRouter;
@@ -31,6 +31,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
     OpenApiRouter::new()
         .routes(routes!(cluster))
         .routes(routes!(node))
+        .routes(routes!(super::slow::slow_requests))
         .routes(routes!(add_node, remove_nodes))
         .routes(routes!(remove_node))
         .routes(routes!(promote))
@@ -290,13 +291,14 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
     backend.ready().map(|()| "ok\n").map_err(|why| Problem::new(ProblemKind::Unavailable, why.to_string()))
 }
 
-/// Get this node's metrics in the Prometheus text format.
+/// Get this node's metrics: in the OpenMetrics text format, or in Prometheus' classic text format if `Accept`
+/// prefers `text/plain`.
 #[utoipa::path(get, path = "/metrics", tag = "health",
     responses((status = 200, description = "The metrics.",
-        body = String, content_type = "application/openmetrics-text")))]
-async fn metrics(State(backend): State<SharedBackend>) -> impl IntoResponse {
-    // prometheus-client encodes OpenMetrics, which Prometheus detects by the content type.
-    ([(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], backend.metrics_text())
+        content((String = "application/openmetrics-text"), (String = "text/plain")))))]
+async fn metrics(State(backend): State<SharedBackend>, headers: HeaderMap) -> impl IntoResponse {
+    let (content_type, text) = super::exposition::negotiate(&headers, backend.metrics_text());
+    ([(CONTENT_TYPE, content_type), (VARY, "accept")], text)
 }
 
 /// Status page for browsers. It fetches `/v1/cluster`, and prompts for the token if one is required.

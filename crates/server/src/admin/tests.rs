@@ -81,6 +81,11 @@ impl AdminBackend for Fake {
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         async { report() }.boxed()
     }
+    fn slow_requests(&self) -> BoxFuture<'_, quorate::metrics::SlowRequests> {
+        let slow =
+            json!({"requests": [{}], "missing": {"3": {"reason": "unreachable", "detail": "refused"}}});
+        async { serde_json::from_value(slow).expect("slow requests") }.boxed()
+    }
     fn metrics_text(&self) -> String {
         "# EOF\n".into()
     }
@@ -268,6 +273,11 @@ async fn reads_return_the_backend_values() {
         assert_eq!(answer.header("cache-control"), "no-store");
     }
     assert_eq!(send(&api, "GET /metrics", &[], "").await.text, "# EOF\n");
+    let classic = send(&api, "GET /metrics", &["Accept: text/plain"], "").await;
+    assert_eq!(
+        (classic.header("content-type"), &*classic.text),
+        ("text/plain; version=0.0.4; charset=utf-8", "")
+    );
     let page = send(&api, "GET /", &[], "").await;
     assert!(page.text.starts_with("<!doctype html>") && page.header("content-type").starts_with("text/html"));
     assert!(!page.text.contains("//cdn") && !page.text.contains("https://"), "no outside assets");
@@ -425,6 +435,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "post /v1/nodes/{id}/replace",
         "get /v1/settings",
         "patch /v1/settings",
+        "get /v1/slow",
         "post /v1/snapshots",
         "post /v1/voters",
     ];

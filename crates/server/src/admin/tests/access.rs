@@ -30,6 +30,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /openapi.json", "", Kind::Status),
     ("GET /v1/cluster", "", Kind::Status),
     ("GET /v1/node", "", Kind::Status),
+    ("GET /v1/slow", "", Kind::Status),
     ("GET /v1/settings", "", Kind::Settings),
     ("PATCH /v1/settings", r#"{"timeout":1}"#, Kind::Admin),
     ("POST /v1/backups", "", Kind::Admin),

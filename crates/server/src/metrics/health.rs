@@ -1,0 +1,183 @@
+//! The series that explain latency and risk. All come from one [`NodeMetrics`].
+
+use std::fmt;
+
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Unit;
+use quorate::metrics::{ElectionCause, Histogram, Latencies, NodeMetrics, PeerMetrics};
+
+use super::Writer;
+
+const SECONDS: Option<&Unit> = Some(&Unit::Seconds);
+const BYTES: Option<&Unit> = Some(&Unit::Bytes);
+
+impl Writer<'_> {
+    /// `cluster` is the cluster's ID.
+    pub(super) fn health(&mut self, metrics: &NodeMetrics, cluster: &str) -> fmt::Result {
+        self.info("build_info", "The version of the binary", &[("version", &metrics.report.version)])?;
+        if metrics.node != 0 {
+            let labels = [("node_id", &*metrics.node.to_string()), ("cluster_id", cluster)];
+            self.info("node_info", "The IDs of this node and of its cluster", &labels)?;
+        }
+        self.latencies(&metrics.latency)?;
+        let help = "Time that the running fsync probe has taken so far; grows while the disk hangs";
+        self.seconds("fsync_pending", help, metrics.fsync_pending_ms)?;
+        self.consensus(metrics)?;
+        self.peers(metrics)?;
+        self.headroom(metrics)?;
+        self.gauge(
+            "blocked_clients",
+            "Clients that wait in a blocking command",
+            None,
+            metrics.blocked_clients,
+        )?;
+        self.gauge("subscribers", "Clients with a Pub/Sub subscription", None, metrics.subscribers)?;
+        self.counter("script_aborts", "Scripts aborted at a limit", metrics.script_aborts)
+    }
+
+    fn latencies(&mut self, latency: &Latencies) -> fmt::Result {
+        let help = "Latency of commands, including replication or the read index";
+        self.histograms("command_duration", help, "class", &latency.commands)?;
+        for (name, help, histogram) in [
+            (
+                "commit_duration",
+                "Time from sending a write batch until this node applies it",
+                &latency.commit,
+            ),
+            ("fsync_duration", "Latency of a write and fsync on the data volume", &latency.fsync),
+            ("apply_duration", "Time to apply the entries that were committed together", &latency.apply),
+            (
+                "read_index_duration",
+                "Time to obtain a read index and apply the log up to it",
+                &latency.read_index,
+            ),
+        ] {
+            encode(histogram, self.0.encode_descriptor(name, help, SECONDS, MetricType::Histogram)?)?;
+        }
+        let snapshots = [("write", &latency.snapshot_write), ("install", &latency.snapshot_install)];
+        self.histograms("snapshot_duration", "Time to write or install a snapshot", "operation", snapshots)?;
+        let help = "Round trip of a ping to a peer; involves no disk";
+        self.histograms("peer_round_trip", help, "peer", &latency.round_trip)
+    }
+
+    fn consensus(&mut self, metrics: &NodeMetrics) -> fmt::Result {
+        self.gauge("voter", "1 if the node is a voter, otherwise 0", None, metrics.voter.into())?;
+        self.gauge("voters", "Number of voters", None, metrics.voters)?;
+        self.gauge(
+            "voters_reachable",
+            "Voters that respond, including this node",
+            None,
+            metrics.voters_reachable,
+        )?;
+        self.seconds("election_timeout", "The setting election", metrics.election_ms)?;
+        self.counter("leader_changes", "New leaders that this node has seen", metrics.leader_changes)?;
+        let help = "Elections that this node has won, by their cause";
+        let mut family = self.0.encode_descriptor("elections_won", help, None, MetricType::Counter)?;
+        for cause in ElectionCause::ALL {
+            let won = ConstCounter::new(metrics.elections_won.get(cause).copied().unwrap_or(0));
+            won.encode(family.encode_family(&[("cause", cause.name())])?)?;
+        }
+        Ok(())
+    }
+
+    fn peers(&mut self, metrics: &NodeMetrics) -> fmt::Result {
+        if metrics.peers.is_empty() {
+            return Ok(());
+        }
+        let mut each = |name: &str, help: &str, unit: Option<&Unit>, value: fn(&PeerMetrics) -> f64| {
+            let mut family = self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
+            metrics.peers.iter().try_for_each(|(id, peer)| {
+                ConstGauge::new(value(peer)).encode(family.encode_family(&[("peer", *id)])?)
+            })
+        };
+        each("peer_up", "1 if the peer responds to pings, otherwise 0", None, |peer| peer.reachable.into())?;
+        each("peer_voter", "1 if the peer is a voter, otherwise 0", None, |peer| peer.voter.into())?;
+        each("peer_last_contact", "Time since the peer's last reply", SECONDS, |peer| {
+            seconds(peer.last_contact_ms)
+        })?;
+        let help = "Entries that this node had applied and the peer had not, at its last reply";
+        each("peer_lag_entries", help, None, |peer| peer.lag_entries as f64)?;
+        let help = "Age of the oldest entry that the peer had not applied, at its last reply";
+        each("peer_lag", help, SECONDS, |peer| seconds(peer.lag_ms))
+    }
+
+    fn headroom(&mut self, NodeMetrics { disk, memory, .. }: &NodeMetrics) -> fmt::Result {
+        if let Some(disk) = disk {
+            self.gauge("disk_size", "Size of the data volume", BYTES, disk.size_bytes)?;
+            self.gauge("disk_free", "Free space of the data volume", BYTES, disk.free_bytes)?;
+            self.gauge(
+                "disk_reserved",
+                "Free space that is reserved for the next snapshot",
+                BYTES,
+                disk.reserved_bytes,
+            )?;
+            self.gauge(
+                "disk_full",
+                "1 if writes are rejected for lack of space, otherwise 0",
+                None,
+                disk.full.into(),
+            )?;
+        }
+        // A limit of 0 would make every ratio infinite, so it has no series.
+        [
+            ("memory_used", "Memory that counts against the tightest limit", memory.used_bytes),
+            (
+                "memory_limit",
+                "The tightest of process-memory-max, the cgroup and the host",
+                memory.limit_bytes,
+            ),
+            ("memory_ceiling", "Size of the dataset that the voters' memory allows", memory.ceiling_bytes),
+            ("maxmemory", "The setting maxmemory", memory.maxmemory_bytes),
+        ]
+        .into_iter()
+        .filter(|(_, _, bytes)| *bytes > 0)
+        .try_for_each(|(name, help, bytes)| self.gauge(name, help, BYTES, bytes))
+    }
+
+    /// The classic format has no type `info`, so this is a gauge in both.
+    fn info(&mut self, name: &str, help: &str, labels: &[(&str, &str)]) -> fmt::Result {
+        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)
+    }
+
+    fn seconds(&mut self, name: &str, help: &str, millis: u64) -> fmt::Result {
+        ConstGauge::new(seconds(millis)).encode(self.0.encode_descriptor(
+            name,
+            help,
+            SECONDS,
+            MetricType::Gauge,
+        )?)
+    }
+
+    fn histograms<'h, K: ToString>(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        histograms: impl IntoIterator<Item = (K, &'h Histogram)>,
+    ) -> fmt::Result {
+        let mut histograms = histograms.into_iter().peekable();
+        if histograms.peek().is_none() {
+            return Ok(());
+        }
+        let mut family = self.0.encode_descriptor(name, help, SECONDS, MetricType::Histogram)?;
+        histograms.try_for_each(|(key, histogram)| {
+            encode(histogram, family.encode_family(&[(label, key.to_string())])?)
+        })
+    }
+}
+
+fn encode(histogram: &Histogram, mut encoder: MetricEncoder<'_>) -> fmt::Result {
+    let bound = |bound: Option<std::time::Duration>| {
+        bound.map_or(f64::INFINITY, |time| time.as_micros() as f64 / 1e6)
+    };
+    let buckets: Vec<_> = histogram.buckets().map(|(upper, count)| (bound(upper), count)).collect();
+    encoder.encode_histogram::<NoLabelSet>(histogram.sum_us as f64 / 1e6, histogram.count(), &buckets, None)
+}
+
+fn seconds(millis: u64) -> f64 {
+    millis as f64 / 1000.0
+}
