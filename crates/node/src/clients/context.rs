@@ -24,6 +24,7 @@ use super::request_stats::RequestStats;
 use super::saves::SaveStatus;
 use super::slowlog::Slowlog;
 use super::stats::Stats;
+use super::unknown_commands::UnknownCommands;
 use crate::clients::notifications::Notifications;
 use crate::clients::replicas::RedisReplicas;
 
@@ -78,6 +79,8 @@ pub struct ServerContext {
     pub(crate) saves: SaveStatus,
     /// Key reads to report to the eviction policy.
     pub(crate) key_accesses: KeyAccesses,
+    /// Calls of commands that Redis does not have.
+    pub(crate) unknown_commands: UnknownCommands,
     /// ACL denials.
     pub(crate) denials: Denials,
     /// Hooks that the host application has installed.
@@ -157,6 +160,7 @@ impl ServerContext {
             requests: RequestStats::default(),
             saves: SaveStatus::default(),
             key_accesses: KeyAccesses::default(),
+            unknown_commands: UnknownCommands::default(),
             denials: Denials::default(),
             hooks: HostHooks::default(),
             slow_threshold_micros: AtomicU64::new(tunables.slow_threshold_micros()),

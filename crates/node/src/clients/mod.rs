@@ -25,3 +25,4 @@ pub(crate) mod saves;
 pub(crate) mod slowlog;
 pub(crate) mod stats;
 pub(crate) mod style;
+mod unknown_commands;

@@ -7,6 +7,7 @@ pub mod backup;
 pub(crate) mod binding;
 pub(crate) mod client;
 mod departures;
+mod diagnostics;
 mod error;
 pub(crate) mod formats;
 mod handle;

@@ -85,6 +85,8 @@ impl<B: Backend> Session<B> {
                 text = format!("EXECABORT Transaction discarded because of: {reason}");
                 self.discard();
             }
+        } else if !self.must_authenticate() {
+            self.backend.front().unknown_commands.record(&args[0]);
         }
         self.multi.abort();
         self.backend.front().stats.error(text.as_bytes());

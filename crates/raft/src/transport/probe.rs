@@ -3,13 +3,13 @@
 //! On a path with a smaller MTU than its ends assume, small messages pass while a connection stalls for good at its first
 //! large one. The probe therefore uses a connection of its own.
 //!
-//! Called by: the leader's watchdog (`adapters/tasks/watchdog.rs`).
+//! Called by: the leader's watchdog (`adapters/tasks/watchdog.rs`), and the node for `quorate doctor`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_storage::NodeId;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use super::{CallError, Channel, Link, Transport};
 use crate::wire::message;
@@ -38,6 +38,17 @@ impl Transport {
             // Version 0.2.0 replies with an error, after it has received the message.
             Ok(_) | Err(CallError::Remote(_)) => Path::Clear,
             Err(_) => Path::DropsLargePackets,
+        }
+    }
+
+    /// Returns whether large messages are lost between this node and a peer that is known to reply to small ones.
+    pub async fn drops_large_packets(&self, to: NodeId) -> bool {
+        let (options, started) = (&self.inner.options, Instant::now());
+        match self.probe(to).await {
+            Path::Clear => false,
+            Path::DropsLargePackets => true,
+            // With TLS, the handshake already stalls at the certificates.
+            Path::Unreachable => options.tls.is_some() && started.elapsed() >= options.connect_timeout,
         }
     }
 
