@@ -1,4 +1,5 @@
-//! While a peer is down, a node logs only that it is unreachable, and that it is reachable again.
+//! While a peer is down, a node logs only that it is unreachable, and that it is reachable again. The doctor logs its
+//! finding once in the whole cluster.
 
 use quorate_resp::Value;
 use quorate_testkit::{Cluster, wait_until};
@@ -15,7 +16,13 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     let number = cluster.nodes[leader].number;
     let count_lines = |cluster: &Cluster, what: &str| {
         let lines = cluster.log_tail(number);
-        lines.lines().filter(|line| line.contains(what)).count()
+        lines.lines().filter(|line| line.contains(what) && !line.contains("doctor: ")).count()
+    };
+    let count_findings = |cluster: &Cluster, change: &str| {
+        let logs: String = cluster.nodes.iter().map(|node| cluster.log_tail(node.number)).collect();
+        let parts = [change, "node-unreachable", &format!("node={}", follower + 1)];
+        let is_wanted = |line: &&str| parts.iter().all(|part| line.contains(part));
+        logs.lines().filter(is_wanted).count()
     };
     let about = format!("node={}", follower + 1);
 
@@ -28,6 +35,8 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     }
     assert_eq!(count_lines(&cluster, " WARN "), 1, "{}", cluster.log_tail(number));
     assert_eq!(count_lines(&cluster, &about), 1, "{}", cluster.log_tail(number));
+    wait_until("the doctor logs it", || count_findings(&cluster, "doctor: finding raised") > 0);
+    assert_eq!(count_findings(&cluster, "doctor: finding raised"), 1, "{}", cluster.log_tail(number));
 
     cluster.spawn(follower);
     wait_until("the leader hears of it", || count_lines(&cluster, "peer reachable again") > 0);

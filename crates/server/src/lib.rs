@@ -3,6 +3,7 @@
 pub mod admin;
 mod cluster;
 mod descriptors;
+pub mod doctor;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod metrics;

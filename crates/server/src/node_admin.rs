@@ -18,7 +18,7 @@ use quorate_tls::Reload;
 
 use crate::Hooks;
 use crate::admin::{AdminBackend, BackupPart, is_open};
-use crate::metrics;
+use crate::{doctor, metrics};
 
 /// Settings whose values are secrets.
 const SECRETS: [&str; 3] = ["requirepass", "masterauth", "tls-key-file-pass"];
@@ -52,6 +52,10 @@ impl NodeAdmin {
 impl AdminBackend for NodeAdmin {
     fn status(&self) -> BoxFuture<'_, ClusterStatus> {
         self.node.status().boxed()
+    }
+
+    fn doctor(&self) -> BoxFuture<'_, doctor::Report> {
+        doctor::examine(&self.node).boxed()
     }
 
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {

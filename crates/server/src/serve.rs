@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 use crate::admin::{self, AdminOptions};
 use crate::cluster::{Emulation, TlsPort};
 use crate::descriptors::ConnectionLimit;
+use crate::doctor::Observer;
 use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
 use crate::secret::{is_world_readable, password};
@@ -202,6 +203,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !all.is_empty() {
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
     }
+    others.run("doctor", Observer::register(&node, &options, all.clone()).run(node.clone()));
     if let Some(listener) = ports.admin {
         let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all));
         let router = admin::router(backend, &admin_options);
@@ -327,14 +329,14 @@ async fn wait_for_stop(node: &Node, shutdown: &CancellationToken) -> Result<(), 
 }
 
 /// The TLS configuration of each kind of port.
-struct Tls {
+pub(crate) struct Tls {
     clients: Option<Arc<Server>>,
     admin: Option<Arc<Server>>,
     peers: Option<Arc<Peers>>,
 }
 
 impl Tls {
-    fn load(options: &ServeOptions) -> Result<Tls, ServeError> {
+    pub(crate) fn load(options: &ServeOptions) -> Result<Tls, ServeError> {
         let load = |made: Option<quorate_tls::ServerOptions>| {
             let server = |options: quorate_tls::ServerOptions| {
                 let name = options.name;
@@ -350,15 +352,15 @@ impl Tls {
         })
     }
 
-    fn all(&self) -> Vec<Arc<dyn Reload>> {
+    pub(crate) fn all(&self) -> Vec<Arc<dyn Reload>> {
         let servers = [self.clients.clone(), self.admin.clone()];
         let servers = servers.into_iter().flatten().map(|server| server as Arc<dyn Reload>);
         servers.chain(self.peers.clone().map(|peers| peers as Arc<dyn Reload>)).collect()
     }
 }
 
-/// Warns about world-readable secret files. They are still used.
-fn warn_of_readable_secrets(options: &ServeOptions) {
+/// Returns the configured files that hold secrets, with the name of each one's setting.
+pub(crate) fn secret_paths(options: &ServeOptions) -> Vec<(&'static str, &Path)> {
     let secrets = [
         ("secret-file", &options.secret_file),
         ("requirepass-file", &options.requirepass_file),
@@ -367,8 +369,13 @@ fn warn_of_readable_secrets(options: &ServeOptions) {
         ("tls-key-file", &options.tls_key_file),
         ("peer-tls-key-file", &options.peer_tls_key_file),
     ];
-    for (name, path) in secrets {
-        if let Some(path) = path.as_deref().filter(|path| is_world_readable(path)) {
+    secrets.into_iter().filter_map(|(name, path)| Some((name, path.as_deref()?))).collect()
+}
+
+/// Warns about world-readable secret files. They are still used.
+fn warn_of_readable_secrets(options: &ServeOptions) {
+    for (name, path) in secret_paths(options) {
+        if is_world_readable(path) {
             let path = path.display();
             tracing::warn!(
                 "{name}: every user on this host can read the file; fix it with: chmod o-r {path}"

@@ -62,7 +62,9 @@ pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) ->
         _ if !is_read(method) => Level::Admin,
         "/" | "/livez" | "/readyz" => Level::Public,
         "/metrics" if metrics_open => Level::Public,
-        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/node" | "/v1/slow" => Level::Status,
+        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/doctor" | "/v1/node" | "/v1/slow" => {
+            Level::Status
+        }
         "/v1/settings" => Level::Read,
         _ => Level::Admin,
     }

@@ -15,10 +15,17 @@ use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, Ref
 use quorate::metrics::SlowRequests;
 use quorate_commands::Users;
 
+use crate::doctor::{self, Report};
+
 /// The node operations that the admin API calls.
 pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the cluster status, including the reports of the peers that respond in time.
     fn status(&self) -> BoxFuture<'_, ClusterStatus>;
+
+    /// Diagnoses the cluster. The default uses only [`Self::status`], and lists every member as unchecked.
+    fn doctor(&self) -> BoxFuture<'_, Report> {
+        Box::pin(async { doctor::examine_status(&self.status().await) })
+    }
 
     /// Runs an operation, on this node or on the leader.
     ///

@@ -16,6 +16,7 @@ mod access;
 mod audit;
 mod backend;
 mod connections;
+mod doctor;
 mod exposition;
 mod input;
 mod openapi;

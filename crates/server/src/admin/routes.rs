@@ -31,6 +31,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
     OpenApiRouter::new()
         .routes(routes!(cluster))
         .routes(routes!(node))
+        .merge(super::doctor::routes())
         .routes(routes!(super::slow::slow_requests))
         .routes(routes!(add_node, remove_nodes))
         .routes(routes!(remove_node))

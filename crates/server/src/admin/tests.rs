@@ -419,6 +419,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /openapi.json",
         "get /readyz",
         "get /v1/cluster",
+        "get /v1/doctor",
         "post /v1/backups",
         "get /v1/backups/{id}",
         "post /v1/leader/transfer",

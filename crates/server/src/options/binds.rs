@@ -28,7 +28,7 @@ impl<'a> Binds<'a> {
     }
 
     /// Whether other hosts can connect.
-    pub(super) fn is_public(&self) -> bool {
+    pub(crate) fn is_public(&self) -> bool {
         self.all().any(|address| !address.is_loopback())
     }
 

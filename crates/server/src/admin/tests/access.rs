@@ -29,6 +29,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /metrics", "", Kind::Status),
     ("GET /openapi.json", "", Kind::Status),
     ("GET /v1/cluster", "", Kind::Status),
+    ("GET /v1/doctor", "", Kind::Status),
     ("GET /v1/node", "", Kind::Status),
     ("GET /v1/slow", "", Kind::Status),
     ("GET /v1/settings", "", Kind::Settings),

@@ -1,0 +1,110 @@
+//! The check of a host before a node's first start: settings, secret files, data directory, ports and peers.
+//!
+//! Invariants: the check leaves no file behind, takes no lock, listens on no port, and sends no byte to a peer. So it
+//! cannot disturb a node that is running or starting.
+
+mod directory;
+mod network;
+#[cfg(test)]
+mod tests;
+
+use std::error::Error;
+
+use super::facts::{self, NodeFacts};
+use super::report::{Finding, Report, Severity, Status};
+use super::rules::{self, text};
+use crate::secret::is_world_readable;
+use crate::serve::{Tls, secret_paths};
+use crate::{Secret, ServeError, ServeOptions, password};
+
+/// Checks whether a node with these options can start on this host, as the current user.
+pub async fn check_host(options: &ServeOptions) -> Report {
+    if let Err(error) = options.check_cluster().and_then(|()| options.check()) {
+        return invalid_config(&error.to_string());
+    }
+    let mut facts = NodeFacts { election_ms: options.election_ms, ..NodeFacts::default() };
+    let mut findings = secret_files(options);
+    match Tls::load(options) {
+        Ok(tls) => {
+            facts.certificates = tls.all().iter().flat_map(|tls| facts::certificates(&**tls)).collect()
+        }
+        Err(error) => findings.push(unusable_file(&error)),
+    }
+    findings.extend(directory::check(&options.data_dir, &mut facts).await);
+    match directory::lock_holder(&options.data_dir) {
+        Some(pid) => findings.push(
+            finding("node-running", Severity::Info, "A node is running on this data directory.")
+                .evidence(format!("Process {pid} holds the lock, so the ports were not checked"))
+                .remedy("To examine the running cluster, run `quorate doctor` without --config."),
+        ),
+        None => findings.extend(network::ports(options).await),
+    }
+    findings.extend(network::peers(options).await);
+    findings.extend(rules::resources::of_host(None, &facts));
+    // The password of an existing cluster is in its replicated state.
+    let is_new = options.join.is_empty() && !quorate::belongs_to_cluster(&options.data_dir).unwrap_or(false);
+    if is_new && options.requirepass_file.is_none() {
+        findings.extend(rules::open_port(None, &facts::ports_without_credentials(options, true)));
+    }
+    report(findings)
+}
+
+/// Returns the report on a host whose settings cannot be loaded, or contradict each other.
+#[must_use]
+pub fn invalid_config(error: &str) -> Report {
+    report(vec![
+        finding("config-invalid", Severity::Critical, "The configuration is invalid.")
+            .evidence(error)
+            .remedy(
+                "Correct the setting, and run this check again. `quorate serve --help` lists all settings.",
+            ),
+    ])
+}
+
+fn report(findings: Vec<Finding>) -> Report {
+    Report::new(findings, |status| {
+        match status {
+            Status::Ok => "Ready. This host can run the node.",
+            Status::Warning => "Ready, with warnings. This host can run the node.",
+            Status::Critical => "Not ready. Fix the critical findings before you start the node.",
+        }
+        .to_owned()
+    })
+}
+
+/// Starts a finding that only this check makes.
+fn finding(id: &str, severity: Severity, summary: impl Into<String>) -> Finding {
+    Finding { runbook: "doctor.md#check-a-host".to_owned(), ..Finding::new(id, severity, None, summary) }
+}
+
+fn secret_files(options: &ServeOptions) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (name, path) in secret_paths(options) {
+        let error = match name {
+            "requirepass-file" => password(name, path).err(),
+            // Loading the TLS configuration checks these.
+            "tls-key-file" | "peer-tls-key-file" => None,
+            _ => Secret::read(name, path).err(),
+        };
+        findings.extend(error.as_ref().map(unusable_file));
+        if is_world_readable(path) {
+            findings.push(
+                finding(
+                    "file-permissions",
+                    Severity::Warning,
+                    format!("Every local user can read `{name}`."),
+                )
+                .evidence(format!("{} is world-readable", path.display()))
+                .remedy(format!("Run: chmod o-r {}", path.display())),
+            );
+        }
+    }
+    findings
+}
+
+fn unusable_file(error: &ServeError) -> Finding {
+    let chain = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
+    finding("config-invalid", Severity::Critical, "A file that the configuration names is unusable.")
+        .evidence(text::join(chain, ": "))
+        .remedy("Correct the file or its path, and make it readable for the user that runs the node.")
+}

@@ -1,0 +1,57 @@
+//! Health diagnosis: the findings behind `GET /v1/doctor`, the web console, `quorate doctor` and the log.
+//!
+//! ```text
+//! each node: observer ──► NodeFacts ─┐
+//!                  cluster status ───┴─► Facts ──► rules::diagnose ──► Report ──► admin API, log
+//! a host before its first start: host ──► NodeFacts ──► the same rules ──► Report
+//! ```
+//!
+//! Invariants:
+//! - `rules` is a pure function of the facts. It does no I/O and reads no clock.
+//! - Collecting facts needs no leader and no quorum, and writes no log entry.
+//! - Facts hold no secret, key or value.
+
+mod facts;
+mod host;
+mod log;
+mod observer;
+mod report;
+mod rules;
+
+use std::time::Duration;
+
+use quorate::Node;
+use quorate::admin::ClusterStatus;
+
+use self::facts::Facts;
+pub use self::host::{check_host, invalid_config};
+pub(crate) use self::observer::Observer;
+pub use self::report::{Finding, Report, Severity, Status};
+
+/// The name under which nodes exchange their facts.
+const SECTION: &str = "doctor";
+/// How long a member may take to send its facts.
+const FACTS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Diagnoses the cluster as `node` sees it.
+pub(crate) async fn examine(node: &Node) -> Report {
+    rules::diagnose(&collect(node).await)
+}
+
+/// Diagnoses a cluster from its status alone, without the checks that need the members' own facts.
+pub(crate) fn examine_status(status: &ClusterStatus) -> Report {
+    rules::diagnose(&Facts::from_status(status))
+}
+
+async fn collect(node: &Node) -> Facts {
+    let reports = node.collect_reports(SECTION, serde_json::Value::Null, FACTS_TIMEOUT);
+    let (status, reports) = tokio::join!(node.status(), reports);
+    let (mut facts, own) = (Facts::from_status(&status), node.metrics());
+    facts.trouble = own.report.trouble;
+    for (id, member) in &mut facts.members {
+        member.facts = reports.get(id).and_then(|report| report.as_ref().ok()).cloned();
+        // Pings still pass on a link that is too slow for a report, or that drops large packets.
+        member.is_reachable |= member.facts.is_some() || own.peers.get(id).is_some_and(|peer| peer.reachable);
+    }
+    facts
+}

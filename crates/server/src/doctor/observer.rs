@@ -1,0 +1,282 @@
+//! A running node's part of the diagnosis: its own facts, its probes of the network, and the findings in its log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use quorate::metrics::NodeMetrics;
+use quorate::session::Backend as _;
+use quorate::{Node, NotReady};
+use quorate_tls::Reload;
+use tokio::time::{Instant, sleep};
+
+use super::facts::{self, Disk, Latency, Memory, NodeFacts};
+use super::log::{Change, FindingLog};
+use super::rules::{self, LOOKUP_TIMEOUT};
+use crate::ServeOptions;
+
+/// The pause between two diagnoses for the log.
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause between two probes of the peers' names and paths.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// An unsupported command is reported for this long after its last call.
+const UNSUPPORTED_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The observations that the node's metrics lack.
+pub(crate) struct Observer {
+    options: ServeOptions,
+    tls: Vec<Arc<dyn Reload>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// When each learner was first seen as one.
+    learners: BTreeMap<u64, Instant>,
+    /// The calls of each unsupported command, and when that number last changed.
+    unsupported: BTreeMap<String, (u64, Instant)>,
+    lossy: Failures<()>,
+    lookups: Failures<String>,
+    log: FindingLog,
+}
+
+/// The peers whose latest probe failed, and whether the one before failed too. A single failure may be one lost packet.
+#[derive(Default)]
+struct Failures<T>(BTreeMap<u64, (T, bool)>);
+
+impl<T> Failures<T> {
+    fn record(&mut self, peer: u64, failure: Option<T>) {
+        let has_failed_before = self.0.remove(&peer).is_some();
+        self.0.extend(failure.map(|failure| (peer, (failure, has_failed_before))));
+    }
+
+    fn repeated(&self) -> impl Iterator<Item = (u64, &T)> {
+        self.0
+            .iter()
+            .filter(|(_, (_, is_repeated))| *is_repeated)
+            .map(|(peer, (failure, _))| (*peer, failure))
+    }
+}
+
+impl Observer {
+    /// Makes `node` send its facts to the members that request them.
+    pub(crate) fn register(node: &Node, options: &ServeOptions, tls: Vec<Arc<dyn Reload>>) -> Arc<Observer> {
+        let observer = Arc::new(Observer { options: options.clone(), tls, state: Mutex::default() });
+        let shared = Arc::clone(&observer);
+        node.add_report_section(super::SECTION, move |node, _| {
+            std::future::ready(serde_json::to_value(shared.facts(&node)).unwrap_or_default()).boxed()
+        });
+        observer
+    }
+
+    /// Probes the peers and logs findings, until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>, node: Node) {
+        tokio::join!(self.probe_paths(&node), self.probe_names(&node), self.log_findings(&node));
+    }
+
+    /// Does no I/O, because it runs on the consensus thread.
+    fn facts(&self, node: &Node) -> NodeFacts {
+        let (metrics, readiness, tunables) = (node.metrics(), node.readiness(), node.front().tunables());
+        // A starting node does not know the cluster's password yet.
+        let has_no_password = !node.admission().is_unsettled() && tunables.default_is_open;
+        let open_ports =
+            has_no_password.then(|| facts::ports_without_credentials(&self.options, tunables.protected_mode));
+        let disk = metrics.disk.unwrap_or_default();
+        let evicts = tunables.maxmemory_policy() != "noeviction";
+        let certificates = self.tls.iter().flat_map(|tls| facts::certificates(tls.as_ref())).collect();
+
+        let mut state = self.state.lock();
+        state.observe(&metrics, node.unknown_commands());
+        let unsupported = state.unsupported.iter().filter(|(_, (_, at))| at.elapsed() < UNSUPPORTED_TIMEOUT);
+        NodeFacts {
+            election_ms: self.options.election_ms,
+            is_lagging: matches!(readiness, Err(NotReady::Lagging { .. })),
+            is_leaderless: matches!(readiness, Err(NotReady::NoLeader | NotReady::NoQuorum { .. })),
+            fsync: Latency::of(&metrics.recent.fsync),
+            fsync_pending_ms: metrics.fsync_pending_ms,
+            disk: Disk {
+                size: disk.size_bytes,
+                free: disk.free_bytes,
+                reserved: disk.reserved_bytes,
+                is_full: matches!(readiness, Err(NotReady::DiskFull)),
+            },
+            memory: Memory {
+                used: metrics.memory.used_bytes,
+                limit: metrics.memory.limit_bytes,
+                data: metrics.report.memory_bytes,
+                ceiling: metrics.memory.ceiling_bytes,
+                maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
+            },
+            certificates,
+            settings: facts::compared_settings(&self.options),
+            open_ports: open_ports.unwrap_or_default(),
+            listed: self.options.peers.keys().copied().collect(),
+            learners: state.learners.iter().map(|(id, since)| (*id, since.elapsed().as_secs())).collect(),
+            round_trips: metrics
+                .recent
+                .round_trip
+                .iter()
+                .map(|(id, times)| (*id, Latency::of(times)))
+                .collect(),
+            lossy: state.lossy.repeated().map(|(peer, ())| peer).collect(),
+            lookups: state.lookups.repeated().map(|(peer, problem)| (peer, problem.clone())).collect(),
+            unsupported: unsupported.map(|(name, (calls, _))| (name.clone(), *calls)).collect(),
+            logged: state.log.raised(),
+        }
+    }
+
+    async fn probe_paths(&self, node: &Node) {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            let probes = node.metrics().peers.into_iter().map(|(id, peer)| async move {
+                let is_lossy = peer.reachable && node.drops_large_packets(id).await;
+                self.state.lock().lossy.record(id, is_lossy.then_some(()));
+            });
+            join_all(probes).await;
+        }
+    }
+
+    async fn probe_names(&self, node: &Node) {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            let status = node.status().await;
+            let peers = status.nodes.values().filter(|peer| peer.id != status.answered_by);
+            let lookups = peers.map(|peer| async move {
+                let mut lookup = std::pin::pin!(resolve(&peer.addresses.peer));
+                let result = tokio::time::timeout(LOOKUP_TIMEOUT, &mut lookup).await;
+                let is_running = result.is_err();
+                let problem = result.map_or_else(|_| Some(slow_lookup(&peer.addresses.peer)), Result::err);
+                self.state.lock().lookups.record(peer.id, problem);
+                // A lookup occupies a thread and cannot be cancelled, so the next one waits for it.
+                if is_running {
+                    let _late = lookup.await;
+                }
+            });
+            join_all(lookups).await;
+        }
+    }
+
+    async fn log_findings(&self, node: &Node) {
+        loop {
+            sleep(DIAGNOSIS_INTERVAL).await;
+            let metrics = node.metrics();
+            let may_raise = raises_findings(&metrics) && !node.draining();
+            {
+                let mut state = self.state.lock();
+                state.observe(&metrics, node.unknown_commands());
+                if !may_raise && state.log.raised().is_empty() {
+                    state.log.skip();
+                    continue;
+                }
+            }
+            let facts = super::collect(node).await;
+            // A node that is not a member logs the reason itself.
+            if !facts.members.is_empty() {
+                let findings = rules::diagnose(&facts).findings;
+                let changes = self.state.lock().log.update(&facts, findings, may_raise);
+                changes.iter().for_each(Change::log);
+            }
+        }
+    }
+}
+
+impl State {
+    fn observe(&mut self, metrics: &NodeMetrics, unknown_commands: BTreeMap<String, u64>) {
+        let now = Instant::now();
+        let members =
+            metrics.peers.iter().map(|(id, peer)| (*id, peer.voter)).chain([(metrics.node, metrics.voter)]);
+        let learners: BTreeSet<u64> = members.filter(|(_, is_voter)| !is_voter).map(|(id, _)| id).collect();
+        self.learners =
+            learners.into_iter().map(|id| (id, *self.learners.get(&id).unwrap_or(&now))).collect();
+
+        let known =
+            metrics.unsupported_commands.iter().map(|(name, calls)| (name.to_ascii_uppercase(), *calls));
+        let last_call = |(name, calls): (String, u64)| {
+            let unchanged = self.unsupported.get(&name).filter(|(before, _)| *before == calls);
+            (name, unchanged.copied().unwrap_or((calls, now)))
+        };
+        self.unsupported = known.chain(unknown_commands).map(last_call).collect();
+
+        self.lossy.0.retain(|peer, _| metrics.peers.contains_key(peer));
+        self.lookups.0.retain(|peer, _| metrics.peers.contains_key(peer));
+    }
+}
+
+/// Returns whether this node is the leader or, without a reachable leader, the reachable member with the lowest id.
+fn raises_findings(metrics: &NodeMetrics) -> bool {
+    let is_reachable =
+        |id: &u64| *id == metrics.node || metrics.peers.get(id).is_some_and(|peer| peer.reachable);
+    let lowest = || metrics.peers.keys().copied().chain([metrics.node]).filter(is_reachable).min();
+    metrics.report.leader.filter(is_reachable).or_else(lowest) == Some(metrics.node)
+}
+
+/// Looks up `host:port`. The error is the evidence for a finding.
+pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
+    let found = tokio::net::lookup_host(address).await;
+    found.map(Iterator::collect).map_err(|error| format!("The lookup of {address} fails: {error}"))
+}
+
+pub(super) fn slow_lookup(address: &str) -> String {
+    format!("The lookup of {address} takes more than {} s", LOOKUP_TIMEOUT.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate::metrics::PeerMetrics;
+
+    use super::*;
+
+    /// The metrics of node 2 in a cluster of three.
+    fn metrics(leader: Option<u64>, reachable: &[u64]) -> NodeMetrics {
+        let mut metrics = NodeMetrics::default();
+        (metrics.node, metrics.voter, metrics.report.leader) = (2, true, leader);
+        for id in [1, 3] {
+            let mut peer = PeerMetrics::default();
+            (peer.voter, peer.reachable) = (true, reachable.contains(&id));
+            metrics.peers.insert(id, peer);
+        }
+        metrics
+    }
+
+    #[test]
+    fn one_node_on_each_side_of_a_partition_raises_findings() {
+        let cases: [(Option<u64>, &[u64], bool); 5] = [
+            (Some(2), &[1, 3], true),
+            (Some(3), &[3], false),
+            (Some(1), &[3], true),
+            (None, &[1], false),
+            (None, &[], true),
+        ];
+        for (leader, reachable, expected) in cases {
+            assert_eq!(raises_findings(&metrics(leader, reachable)), expected, "{leader:?} {reachable:?}");
+        }
+    }
+
+    #[test]
+    fn a_probe_counts_once_it_has_failed_twice_in_a_row() {
+        let mut failures = Failures::default();
+        let counts = [true, false, true, true, true, false].map(|has_failed| {
+            failures.record(2, has_failed.then_some(()));
+            failures.repeated().count()
+        });
+        assert_eq!(counts, [0, 0, 0, 1, 1, 0]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ages_start_at_the_last_change() {
+        let (mut state, mut metrics) = (State::default(), metrics(Some(1), &[1, 3]));
+        let mut ages = Vec::new();
+        for (is_voter, calls) in [(false, 1), (false, 1), (true, 2), (false, 2)] {
+            metrics.voter = is_voter;
+            state.observe(&metrics, [("JSON.GET".to_owned(), calls)].into());
+            let learner = state.learners.get(&2).map(|since| since.elapsed().as_secs());
+            ages.push((learner, state.unsupported["JSON.GET"].1.elapsed().as_secs()));
+            tokio::time::advance(Duration::from_secs(7)).await;
+        }
+        assert_eq!(ages, [(Some(0), 0), (Some(7), 7), (None, 0), (Some(0), 7)]);
+    }
+}

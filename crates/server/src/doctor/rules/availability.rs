@@ -1,0 +1,194 @@
+//! Findings about the quorum, the leader, and members that do not serve or do not vote.
+
+use super::text::{join, nodes, span};
+use crate::doctor::facts::{Facts, Member};
+use crate::doctor::report::{Finding, Severity};
+
+/// A learner that should vote becomes a warning after this many seconds.
+const LEARNER_SECONDS_MAX: u64 = 600;
+/// The fewest voters that survive a failure.
+const VOTERS_MIN: usize = 3;
+/// Findings that explain why a node lags or is not ready.
+const CAUSES: [&str; 4] = ["slow-fsync", "disk-full", "slow-link", "large-packets-dropped"];
+
+/// Why the cluster serves no client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outage {
+    NotMember,
+    NoQuorum,
+    NoLeader,
+    NoneReady,
+}
+
+impl Outage {
+    pub(super) fn summary(self) -> &'static str {
+        match self {
+            Outage::NotMember => "This node is not a member of a cluster.",
+            Outage::NoQuorum => "The cluster has no quorum.",
+            Outage::NoLeader => "The cluster has no leader.",
+            Outage::NoneReady => "No node is ready to serve clients.",
+        }
+    }
+}
+
+pub(super) fn outage(facts: &Facts) -> Option<Outage> {
+    let reachable = facts.voters().filter(|(_, voter)| voter.is_reachable).count();
+    let has_quorum = if facts.is_joint { facts.has_joint_quorum } else { reachable >= majority(facts) };
+    if facts.members.is_empty() {
+        Some(Outage::NotMember)
+    } else if !has_quorum {
+        Some(Outage::NoQuorum)
+    } else if facts.reachable().any(|(_, member)| !member.is_unready) {
+        // Nodes stay ready during an ordinary election.
+        None
+    } else if facts.leader.is_none() || facts.checked().any(|(_, node)| node.is_leaderless) {
+        Some(Outage::NoLeader)
+    } else {
+        Some(Outage::NoneReady)
+    }
+}
+
+pub(super) fn failures_tolerated(facts: &Facts) -> u64 {
+    let serving = facts.voters().filter(|(_, voter)| is_serving(voter)).count();
+    if facts.is_joint { 0 } else { serving.saturating_sub(majority(facts)) as u64 }
+}
+
+/// `causes` are the findings about disks and links.
+pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
+    let outage = outage(facts);
+    let mut findings =
+        Vec::from_iter(outage.map(|outage| unavailable(facts, outage)).or_else(|| no_fault_tolerance(facts)));
+    let causes = || causes.iter().filter(|cause| CAUSES.contains(&cause.id.as_str()));
+    for (&id, member) in &facts.members {
+        if !member.is_reachable {
+            findings.push(unreachable(facts, id, member));
+            continue;
+        }
+        // Another node's disk or link stalls this node only if it stalls the leader.
+        let is_explained =
+            causes().any(|cause| cause.node.is_none_or(|node| node == id || Some(node) == facts.leader));
+        if member.is_unready && outage.is_none() && !is_explained {
+            findings.push(not_ready(id, member));
+        }
+        if member.is_draining {
+            findings.push(draining(id));
+        }
+        if member.is_unpromoted {
+            findings.push(learner(facts, id, member));
+        }
+    }
+    findings
+}
+
+fn majority(facts: &Facts) -> usize {
+    facts.voters().count() / 2 + 1
+}
+
+fn is_serving(member: &Member) -> bool {
+    member.is_reachable && !member.is_unready
+}
+
+fn unavailable(facts: &Facts, outage: Outage) -> Finding {
+    let finding = |id| Finding::new(id, Severity::Critical, None, outage.summary());
+    let reported = format!("Node {} reports: {}", facts.answered_by, facts.trouble);
+    match outage {
+        Outage::NotMember => finding("node-not-ready")
+            .evidence(format!("The node reports: {}", facts.trouble))
+            .remedy("Check `peers` or `join`, and start the other nodes. To examine an existing cluster, query a member."),
+        Outage::NoQuorum => {
+            let reachable = facts.voters().filter(|(_, voter)| voter.is_reachable).count();
+            finding("no-quorum")
+                .evidence(format!(
+                    "Node {} reaches {reachable} of {} voters, and a quorum needs {}",
+                    facts.answered_by,
+                    facts.voters().count(),
+                    majority(facts)
+                ))
+                .remedy(
+                    "Start the unreachable voters, and check the network between the nodes. If they are running, \
+                     this node is partitioned from them: query one of them.",
+                )
+        }
+        Outage::NoLeader => finding("no-leader").evidence(reported).remedy(
+            "Check that the voters reach each other in both directions, and that `election` is long enough for \
+             their fsync latency and round trips.",
+        ),
+        Outage::NoneReady => finding("node-not-ready")
+            .evidence(reported)
+            .remedy("Fix the other findings first. `quorate cluster status` shows the cause on each node."),
+    }
+}
+
+fn no_fault_tolerance(facts: &Facts) -> Option<Finding> {
+    let voters = facts.voters().count();
+    if facts.is_joint || voters < 2 || failures_tolerated(facts) > 0 {
+        return None;
+    }
+    let failed: Vec<u64> = facts.voters().filter(|(_, voter)| !is_serving(voter)).map(|(id, _)| id).collect();
+    let remedy = if failed.is_empty() {
+        "Add a third voter: start a node with `join`, then run `quorate cluster promote`.".to_owned()
+    } else {
+        format!("Bring {} back into service. Do not stop another voter until then.", nodes(&failed))
+    };
+    let finding = Finding::new(
+        "no-fault-tolerance",
+        Severity::Warning,
+        None,
+        "The cluster cannot survive a node failure.",
+    );
+    let (ready, needed) = (voters - failed.len(), majority(facts));
+    Some(
+        finding
+            .evidence(format!("Ready voters: {ready} of {voters}. A quorum needs {needed}"))
+            .remedy(remedy),
+    )
+}
+
+fn unreachable(facts: &Facts, id: u64, member: &Member) -> Finding {
+    let mut evidence = format!("Node {} gets no reply from {}", facts.answered_by, member.address);
+    if !member.trouble.is_empty() {
+        evidence = format!("{evidence} ({})", member.trouble);
+    }
+    Finding::new("node-unreachable", Severity::Warning, Some(id), format!("Node {id} is unreachable."))
+        .evidence(evidence)
+        .remedy(
+            "Start the node, or check its host and the network path to its peer port. If the host is lost, replace \
+             the node.",
+        )
+}
+
+fn not_ready(id: u64, member: &Member) -> Finding {
+    let (kind, summary, remedy) = if member.facts.as_ref().is_some_and(|facts| facts.is_lagging) {
+        let remedy =
+            "Check the node's CPU, disk and network, and look for slow commands. It catches up by itself.";
+        ("node-lagging", format!("Node {id} lags behind the leader."), remedy)
+    } else {
+        let remedy =
+            "Wait if the node is starting; otherwise read its log. A restart does not make it ready.";
+        ("node-not-ready", format!("Node {id} is not ready to serve clients."), remedy)
+    };
+    Finding::new(kind, Severity::Warning, Some(id), summary)
+        .evidence(format!("The node reports: {}", member.trouble))
+        .remedy(remedy)
+}
+
+fn draining(id: u64) -> Finding {
+    Finding::new("node-draining", Severity::Info, Some(id), format!("Node {id} is draining."))
+        .evidence("The node refuses new connections, and still replicates")
+        .remedy(format!("Stop the node, or return it to service: quorate cluster undrain {id}"))
+}
+
+fn learner(facts: &Facts, id: u64, member: &Member) -> Finding {
+    // A node forgets the age when it restarts, so the longest observation counts.
+    let seconds = facts.checked().filter_map(|(_, node)| node.learners.get(&id).copied()).max().unwrap_or(0);
+    let is_listed = facts.checked().any(|(_, node)| node.listed.contains(&member.number));
+    let voters = facts.voters().count();
+    let is_forgotten = seconds >= LEARNER_SECONDS_MAX && (is_listed || voters < VOTERS_MIN);
+    let severity = if is_forgotten { Severity::Warning } else { Severity::Info };
+    let summary = format!("Node {id} is a learner and does not count towards the quorum.");
+    let listed = if is_listed { ", although `peers` lists it" } else { "" };
+    let all = facts.reachable().filter(|(_, member)| member.is_unpromoted).map(|(id, _)| id);
+    Finding::new("learner-not-promoted", severity, Some(id), summary)
+        .evidence(format!("It has been a learner for at least {}{listed}. Voters: {voters}", span(seconds)))
+        .remedy(format!("Unless that is intended, run: quorate cluster promote {}", join(all, " ")))
+}

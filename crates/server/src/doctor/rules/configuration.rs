@@ -1,0 +1,87 @@
+//! Findings about versions, settings, open ports and unsupported commands.
+
+use std::collections::BTreeMap;
+
+use super::text::{join, nodes, subject};
+use crate::doctor::facts::{COMPARED_SETTINGS, Facts};
+use crate::doctor::report::{Finding, Severity};
+
+pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
+    let open_ports = facts.checked().map(|(id, node)| open_port(Some(id), &node.open_ports));
+    let cluster = [mixed_versions(facts), different_settings(facts), unsupported_commands(facts)];
+    open_ports.chain(cluster).flatten().collect()
+}
+
+pub(in crate::doctor) fn open_port(node: Option<u64>, ports: &[String]) -> Option<Finding> {
+    let summary = format!("Other hosts can use {} without credentials.", subject(node));
+    (!ports.is_empty()).then(|| {
+        Finding::new("open-port", Severity::Warning, node, summary)
+            .evidence(format!("The default user has no password, and these ports are open: {}", join(ports, "; ")))
+            .remedy(
+                "Set a password with CONFIG SET requirepass (for a new cluster: `requirepass-file`), or bind the \
+                 ports to loopback.",
+            )
+    })
+}
+
+/// Describes which nodes have which value, unless all have the same.
+fn difference(values: impl Iterator<Item = (u64, String)>) -> Option<String> {
+    let mut holders: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+    for (id, value) in values {
+        holders.entry(value).or_default().push(id);
+    }
+    (holders.len() > 1)
+        .then(|| join(holders.iter().map(|(value, ids)| format!("{value} on {}", nodes(ids))), "; "))
+}
+
+fn mixed_versions(facts: &Facts) -> Option<Finding> {
+    let versions = facts.reachable().filter_map(|(id, member)| {
+        let (version, level) = member.version.as_ref()?;
+        Some((id, format!("{version} (feature level {level})")))
+    });
+    Some(
+        Finding::new("mixed-versions", Severity::Warning, None, "The nodes run different versions.")
+            .evidence(format!("The version is {}", difference(versions)?))
+            .remedy("Finish the rolling upgrade. New features stay off until every member supports them."),
+    )
+}
+
+fn different_settings(facts: &Facts) -> Option<Finding> {
+    let differences = COMPARED_SETTINGS.iter().filter_map(|setting| {
+        let values =
+            facts.checked().filter_map(|(id, node)| Some((id, node.settings.get(setting.name)?.clone())));
+        Some((setting, difference(values)?))
+    });
+    let differences: Vec<_> = differences.collect();
+    let must_match = differences.iter().map(|(setting, _)| setting.must_match).max()?;
+    let severity = if must_match { Severity::Warning } else { Severity::Info };
+    let names = join(differences.iter().map(|(setting, _)| setting.name), ", ");
+    let values = differences.iter().map(|(setting, values)| format!("`{}` is {values}", setting.name));
+    Some(
+        Finding::new(
+            "settings-differ",
+            severity,
+            None,
+            format!("Settings differ between the nodes: {names}."),
+        )
+        .evidence(join(values, ". "))
+        .remedy("Unless that is intended, use the same values on all nodes, and restart them one at a time."),
+    )
+}
+
+fn unsupported_commands(facts: &Facts) -> Option<Finding> {
+    let mut calls: BTreeMap<&str, u64> = BTreeMap::new();
+    for (name, count) in facts.checked().flat_map(|(_, node)| &node.unsupported) {
+        let sum = calls.entry(name.as_str()).or_default();
+        *sum = sum.saturating_add(*count);
+    }
+    let summary = "Clients send commands that Quorate does not support.";
+    let listed = calls.iter().map(|(name, count)| format!("{name} ({count})"));
+    (!calls.is_empty()).then(|| {
+        Finding::new("unsupported-commands", Severity::Info, None, summary)
+            .evidence(format!("Recently rejected, with the number of calls so far: {}", join(listed, ", ")))
+            .remedy(
+                "Change the application, or check that it handles the error. Quorate loads no Redis modules.",
+            )
+    })
+}

@@ -1,0 +1,76 @@
+//! The rules that turn facts into findings and a verdict.
+//!
+//! A cause hides its consequences: an unreachable member has no other finding, and a node that is not ready is reported
+//! as such only if no disk or link explains it. The alert rules in `packaging/` use the same thresholds.
+
+mod availability;
+mod configuration;
+mod network;
+pub(super) mod resources;
+#[cfg(test)]
+mod tests;
+pub(super) mod text;
+
+pub(super) use self::configuration::open_port;
+pub(super) use self::network::{LOOKUP_TIMEOUT, slow_dns, slow_link};
+use super::facts::{Facts, Latency};
+use super::report::{Report, Severity, Status};
+
+/// A latency is slow from this fraction of the election timeout on: an election needs several fsyncs and round trips.
+const SLOW_FRACTION: u64 = 5;
+/// One observation may be an outlier.
+const OBSERVATIONS_MIN: u64 = 2;
+
+/// Diagnoses a cluster.
+pub(super) fn diagnose(facts: &Facts) -> Report {
+    let mut causes = network::findings(facts);
+    causes.extend(resources::findings(facts));
+    let mut findings = availability::findings(facts, &causes);
+    findings.extend(causes);
+    findings.extend(configuration::findings(facts));
+
+    let tolerated = availability::failures_tolerated(facts);
+    let unchecked = facts.reachable().filter(|(_, member)| member.facts.is_none());
+    Report {
+        failures_tolerated: Some(tolerated),
+        answered_by: Some(facts.answered_by),
+        unchecked: unchecked.map(|(id, _)| id).collect(),
+        ..Report::new(findings, |status| verdict(facts, status, tolerated))
+    }
+}
+
+fn verdict(facts: &Facts, status: Status, tolerated: u64) -> String {
+    if let Some(outage) = availability::outage(facts) {
+        return format!("Unavailable. {}", outage.summary());
+    }
+    let state = match status {
+        Status::Ok => "Healthy",
+        Status::Warning => "Degraded",
+        Status::Critical => "Critical",
+    };
+    match tolerated {
+        _ if facts.is_joint => format!("{state}. The voters are changing."),
+        0 if facts.voters().count() == 1 => {
+            format!("{state}. The cluster has a single voter and survives no node failure.")
+        }
+        0 => format!("{state}. One more node failure stops the cluster."),
+        1 => format!("{state}. The cluster survives one node failure."),
+        2 => format!("{state}. The cluster survives two node failures."),
+        more => format!("{state}. The cluster survives {more} node failures."),
+    }
+}
+
+/// Returns how serious a latency is, given the election timeout. The median keeps a few stalls from counting.
+pub(super) fn slowness(latency: Latency, election_ms: u64) -> Option<Severity> {
+    let election_us = election_ms.saturating_mul(1000);
+    let exceeds = |limit_us: u64| latency.mean_us > limit_us && latency.median_us > limit_us / 2;
+    if latency.count < OBSERVATIONS_MIN || !exceeds(election_us / SLOW_FRACTION) {
+        return None;
+    }
+    Some(if exceeds(election_us) { Severity::Critical } else { Severity::Warning })
+}
+
+/// Describes the limit that [`slowness`] applies.
+fn latency_limit(election_ms: u64) -> String {
+    format!("the limit is {} ms, a fifth of `election`", election_ms / SLOW_FRACTION)
+}

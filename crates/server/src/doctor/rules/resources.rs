@@ -1,0 +1,184 @@
+//! Findings about disks, memory, clocks and certificates.
+
+use super::text::{bytes, join, latency, percent, span, subject};
+use super::{latency_limit, slowness};
+use crate::doctor::facts::{Certificate, Disk, Facts, Memory, NodeFacts};
+use crate::doctor::report::{Finding, Severity};
+
+/// An fsync that has not finished after this many milliseconds means that the disk hangs.
+const FSYNC_PENDING_MS_MAX: u64 = 5000;
+/// Free space is low below this share of the volume, unless it is at least [`FREE_BYTES_ENOUGH`].
+const FREE_PERCENT_MIN: u64 = 10;
+const FREE_BYTES_ENOUGH: u64 = 10 << 30;
+/// The shares of the memory limit at which a node warns, and rejects commands that add data.
+const MEMORY_PERCENTS: (u64, u64) = (80, 90);
+/// The same for the size of the data and its limit.
+const DATA_PERCENTS: (u64, u64) = (90, 100);
+/// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
+const USED_MEMORY_BASE_BYTES: u64 = 1 << 20;
+const CLOCK_SKEW_MS_MAX: u64 = 1000;
+const DAY_SECONDS: i64 = 86_400;
+const CERTIFICATE_WARNING_SECONDS: i64 = 30 * DAY_SECONDS;
+const CERTIFICATE_CRITICAL_SECONDS: i64 = 7 * DAY_SECONDS;
+
+pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
+    let mut findings: Vec<_> = facts.checked().flat_map(|(id, node)| of_host(Some(id), node)).collect();
+    // All nodes hold the same data. One that is catching up has less.
+    let fullest = facts.checked().map(|(_, node)| node.memory).max_by_key(|memory| memory.data);
+    findings.extend(fullest.and_then(data_size));
+    findings.extend(clock_skew(facts));
+    findings
+}
+
+/// Returns the findings that need only one host's facts. `node` is `None` before the first start.
+pub(in crate::doctor) fn of_host(node: Option<u64>, facts: &NodeFacts) -> Vec<Finding> {
+    let findings = [
+        slow_fsync(node, facts),
+        disk_space(node, facts.disk),
+        process_memory(node, facts.memory),
+        expiring_certificates(node, &facts.certificates),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+fn slow_fsync(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
+    let (severity, evidence) = if facts.fsync_pending_ms > FSYNC_PENDING_MS_MAX {
+        (
+            Severity::Critical,
+            format!("An fsync has not finished after {}", span(facts.fsync_pending_ms / 1000)),
+        )
+    } else {
+        let (count, mean) = (facts.fsync.count, latency(facts.fsync.mean_us));
+        let limit = latency_limit(facts.election_ms);
+        (
+            slowness(facts.fsync, facts.election_ms)?,
+            format!("The last {count} fsyncs took {mean} on average; {limit}"),
+        )
+    };
+    let summary = format!("The disk of {} is too slow for the election timeout.", subject(node));
+    Some(Finding::new("slow-fsync", severity, node, summary).evidence(evidence).remedy(
+        "Stop other I/O on the volume, or move `data-dir` to a faster disk. If the disk cannot be faster, raise \
+         `election` on all nodes.",
+    ))
+}
+
+fn disk_space(node: Option<u64>, disk: Disk) -> Option<Finding> {
+    let is_low = disk.free < (disk.size / 100 * FREE_PERCENT_MIN).min(FREE_BYTES_ENOUGH).max(disk.reserved);
+    let (id, severity, state) = match (disk.is_full, is_low) {
+        (true, _) => ("disk-full", Severity::Critical, "is full, and the node rejects writes"),
+        (false, true) => ("disk-space-low", Severity::Warning, "is running out of space"),
+        (false, false) => return None,
+    };
+    let (free, size) = (bytes(disk.free), bytes(disk.size));
+    let mut evidence = format!("{free} of {size} are free ({}%)", percent(disk.free, disk.size));
+    if disk.reserved > 0 {
+        evidence = format!("{evidence}, and the next snapshot needs {}", bytes(disk.reserved));
+    }
+    let finding = Finding::new(id, severity, node, format!("The disk of {} {state}.", subject(node)));
+    Some(
+        finding
+            .evidence(evidence)
+            .remedy("Delete other files on the volume, or grow it. No restart is needed."),
+    )
+}
+
+/// Returns the severity of using `used` of `limit`, given the percentages for a warning and for a critical finding.
+fn fill_level(used: u64, limit: u64, (warning, critical): (u64, u64)) -> Option<Severity> {
+    let percent = percent(used, limit);
+    (limit > 0 && percent >= warning).then_some(if percent >= critical {
+        Severity::Critical
+    } else {
+        Severity::Warning
+    })
+}
+
+fn process_memory(node: Option<u64>, Memory { used, limit, .. }: Memory) -> Option<Finding> {
+    let severity = fill_level(used, limit, MEMORY_PERCENTS)?;
+    let summary = format!("The memory usage of {} is close to its limit.", subject(node));
+    let evidence = format!(
+        "{} of {} are in use ({}%). Once a majority of the voters reaches {}%, commands that add data get -OOM",
+        bytes(used),
+        bytes(limit),
+        percent(used, limit),
+        MEMORY_PERCENTS.1
+    );
+    let remedy = "Delete data, set `maxmemory` with an eviction policy, or give the node more memory.";
+    Some(Finding::new("memory-high", severity, node, summary).evidence(evidence).remedy(remedy))
+}
+
+fn data_size(memory: Memory) -> Option<Finding> {
+    let limits = [
+        (
+            "the memory ceiling",
+            memory.data,
+            memory.ceiling,
+            "Delete data, set `maxmemory` with an eviction policy, or give every voter more memory.",
+        ),
+        (
+            "`maxmemory`",
+            memory.data.saturating_add(USED_MEMORY_BASE_BYTES),
+            memory.maxmemory,
+            "Delete data, raise `maxmemory`, or set `maxmemory-policy` to evict keys.",
+        ),
+    ];
+    let limits = limits.into_iter().filter(|(_, _, limit, _)| *limit > 0);
+    let (name, used, limit, remedy) = limits.max_by_key(|(_, used, limit, _)| percent(*used, *limit))?;
+    let severity = fill_level(used, limit, DATA_PERCENTS)?;
+    let state = if severity == Severity::Critical { "has reached" } else { "is close to" };
+    let evidence = format!(
+        "The data takes {} of {} ({}%). At 100%, commands that add data get -OOM",
+        bytes(used),
+        bytes(limit),
+        percent(used, limit)
+    );
+    let finding = Finding::new("memory-high", severity, None, format!("The data {state} {name}."));
+    Some(finding.evidence(evidence).remedy(remedy))
+}
+
+fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Option<Finding> {
+    let expiring = || certificates.iter().filter(|one| one.seconds_left < CERTIFICATE_WARNING_SECONDS);
+    let earliest = expiring().map(|one| one.seconds_left).min()?;
+    let severity =
+        if earliest < CERTIFICATE_CRITICAL_SECONDS { Severity::Critical } else { Severity::Warning };
+    let state = if earliest < 0 { "has expired" } else { "is about to expire" };
+    let describe = |Certificate { name, seconds_left }: &Certificate| match span(seconds_left.unsigned_abs())
+    {
+        time if *seconds_left < 0 => format!("The {name} expired {time} ago"),
+        time => format!("The {name} expires in {time}"),
+    };
+    let summary = format!("A TLS certificate of {} {state}.", subject(node));
+    Some(
+        Finding::new("certificate-expiring", severity, node, summary)
+            .evidence(join(expiring().map(describe), ". "))
+            .remedy("Replace the certificate and key files. A running node reloads them without a restart."),
+    )
+}
+
+fn clock_skew(facts: &Facts) -> Vec<Finding> {
+    let clocks: Vec<_> =
+        facts.reachable().filter_map(|(id, member)| Some((id, member.clock_ahead_ms?))).collect();
+    let skewed: Vec<_> =
+        clocks.iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > CLOCK_SKEW_MS_MAX).collect();
+    let describe = |(id, ahead_ms): &(u64, i64)| {
+        let direction = if *ahead_ms > 0 { "ahead of" } else { "behind" };
+        format!(
+            "The clock of node {id} is {:.1} s {direction} cluster time",
+            ahead_ms.unsigned_abs() as f64 / 1e3
+        )
+    };
+    if skewed.len() > 1 && skewed.len() == clocks.len() {
+        let finding =
+            Finding::new("clock-skew", Severity::Warning, None, "All clocks differ from cluster time.");
+        return vec![finding.evidence(join(clocks.iter().map(describe), ". ")).remedy(
+            "Check NTP on all hosts. If their clocks are right, cluster time corrects itself by one minute every 16 \
+             minutes.",
+        )];
+    }
+    let finding = |clock: &(u64, i64)| {
+        let summary = format!("The clock of node {} is wrong.", clock.0);
+        Finding::new("clock-skew", Severity::Warning, Some(clock.0), summary)
+            .evidence(describe(clock))
+            .remedy("Correct the host's clock, and run NTP on all hosts. No restart is needed.")
+    };
+    skewed.into_iter().map(finding).collect()
+}

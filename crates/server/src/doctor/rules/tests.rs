@@ -1,0 +1,325 @@
+//! Each row changes the facts of a healthy cluster, and lists all findings that result.
+
+use super::diagnose;
+use crate::ServeOptions;
+use crate::doctor::facts::{Certificate, Disk, Facts, Latency, Member, Memory, NodeFacts, compared_settings};
+use crate::doctor::report::Status;
+
+const GIB: u64 = 1 << 30;
+const DAY: i64 = 86_400;
+
+type Change = fn(&mut Facts);
+
+fn millis(mean: u64, median: u64) -> Latency {
+    Latency { count: 20, mean_us: mean * 1000, median_us: median * 1000 }
+}
+
+/// A healthy cluster that node 1 leads and describes.
+fn cluster(voters: u64) -> Facts {
+    let member = |id: u64| Member {
+        number: id as u32,
+        is_voter: true,
+        is_reachable: true,
+        version: Some(("1.0.0".into(), 5)),
+        clock_ahead_ms: Some(3),
+        facts: Some(NodeFacts {
+            election_ms: 500,
+            fsync: millis(2, 2),
+            disk: Disk { size: 50 * GIB, free: 40 * GIB, reserved: GIB, is_full: false },
+            memory: Memory { used: 2 * GIB, limit: 100 * GIB, data: GIB, ceiling: 80 * GIB, maxmemory: 0 },
+            settings: compared_settings(&ServeOptions::default()),
+            round_trips: (1..=voters).filter(|peer| *peer != id).map(|peer| (peer, millis(1, 1))).collect(),
+            ..NodeFacts::default()
+        }),
+        ..Member::default()
+    };
+    let members = (1..=voters).map(|id| (id, member(id))).collect();
+    Facts { answered_by: 1, leader: Some(1), members, ..Facts::default() }
+}
+
+fn member(facts: &mut Facts, id: u64) -> &mut Member {
+    facts.members.get_mut(&id).unwrap()
+}
+
+fn node(facts: &mut Facts, id: u64) -> &mut NodeFacts {
+    member(facts, id).facts.as_mut().unwrap()
+}
+
+fn kill(facts: &mut Facts, id: u64) {
+    let member = member(facts, id);
+    (member.is_reachable, member.version, member.facts) = (false, None, None);
+}
+
+fn all_unready(facts: &mut Facts) {
+    facts.members.values_mut().for_each(|member| member.is_unready = true);
+}
+
+fn lag(facts: &mut Facts, id: u64) {
+    member(facts, id).is_unready = true;
+    node(facts, id).is_lagging = true;
+}
+
+fn delay(facts: &mut Facts, links: &[(u64, u64)], ms: u64) {
+    for (one, other) in links {
+        node(facts, *one).round_trips.insert(*other, millis(ms, ms));
+        node(facts, *other).round_trips.insert(*one, millis(ms, ms));
+    }
+}
+
+fn add_learner(facts: &mut Facts, seconds: u64, is_listed: bool) {
+    let learner = Member { number: 9, is_voter: false, is_unpromoted: true, ..member(facts, 1).clone() };
+    facts.members.insert(9, learner);
+    node(facts, 1).learners.insert(9, seconds);
+    node(facts, 1).listed.extend(is_listed.then_some(9));
+}
+
+fn expire(facts: &mut Facts, seconds_left: i64) {
+    node(facts, 2).certificates =
+        vec![Certificate { name: "certificate for the peers".into(), seconds_left }];
+}
+
+fn set(facts: &mut Facts, name: &str, value: &str) {
+    node(facts, 2).settings.insert(name.into(), value.into());
+}
+
+/// Each expected finding is its severity, its id and any node.
+fn check(voters: u64, rows: &[(Change, &str)]) {
+    for (row, (change, expected)) in rows.iter().enumerate() {
+        let mut facts = cluster(voters);
+        change(&mut facts);
+        let findings = diagnose(&facts).findings;
+        let mut found = Vec::new();
+        for finding in &findings {
+            let node = finding.node.map(|id| format!(" {id}")).unwrap_or_default();
+            found.push(format!("{} {}{node}", finding.severity.name(), finding.id));
+            assert!(!finding.evidence.is_empty() && !finding.remedy.is_empty(), "{finding:?}");
+        }
+        assert_eq!(found.join(", "), *expected, "row {row}: {findings:#?}");
+    }
+}
+
+#[test]
+fn availability() {
+    check(
+        3,
+        &[
+            (|_| (), ""),
+            (|f| f.leader = None, ""),
+            (|f| (f.is_joint, f.has_joint_quorum) = (true, true), ""),
+            (|f| f.is_joint = true, "critical no-quorum"),
+            (|f| f.members.clear(), "critical node-not-ready"),
+            (|f| member(f, 2).is_draining = true, "info node-draining 2"),
+            (|f| member(f, 2).is_unready = true, "warning no-fault-tolerance, warning node-not-ready 2"),
+            (|f| lag(f, 2), "warning no-fault-tolerance, warning node-lagging 2"),
+            (|f| kill(f, 3), "warning no-fault-tolerance, warning node-unreachable 3"),
+            (all_unready, "critical node-not-ready"),
+            (
+                |f| {
+                    all_unready(f);
+                    f.leader = None;
+                },
+                "critical no-leader",
+            ),
+            (
+                |f| {
+                    all_unready(f);
+                    kill(f, 2);
+                    kill(f, 3);
+                },
+                "critical no-quorum, warning node-unreachable 2, warning node-unreachable 3",
+            ),
+        ],
+    );
+    check(5, &[(|f| kill(f, 3), "warning node-unreachable 3")]);
+    check(2, &[(|_| (), "warning no-fault-tolerance")]);
+}
+
+#[test]
+fn learners() {
+    check(
+        3,
+        &[
+            (|f| add_learner(f, 599, true), "info learner-not-promoted 9"),
+            (|f| add_learner(f, 600, true), "warning learner-not-promoted 9"),
+            (|f| add_learner(f, 600, false), "info learner-not-promoted 9"),
+        ],
+    );
+    check(1, &[(|_| (), ""), (|f| add_learner(f, 600, false), "warning learner-not-promoted 9")]);
+}
+
+#[test]
+fn a_cause_hides_its_consequences() {
+    check(
+        5,
+        &[
+            (
+                |f| {
+                    delay(f, &[(1, 3), (2, 3)], 900);
+                    node(f, 1).lossy.insert(3);
+                    node(f, 1).lookups.insert(3, "no such name".into());
+                    member(f, 3).clock_ahead_ms = Some(-9000);
+                    kill(f, 3);
+                },
+                "warning node-unreachable 3",
+            ),
+            (
+                |f| {
+                    lag(f, 2);
+                    node(f, 2).fsync = millis(300, 300);
+                },
+                "warning slow-fsync 2",
+            ),
+            (
+                |f| {
+                    lag(f, 2);
+                    node(f, 3).fsync = millis(300, 300);
+                },
+                "warning node-lagging 2, warning slow-fsync 3",
+            ),
+            (
+                |f| {
+                    member(f, 2).is_unready = true;
+                    node(f, 2).disk = Disk { size: GIB, free: 0, reserved: 5, is_full: true };
+                },
+                "critical disk-full 2",
+            ),
+            (
+                |f| {
+                    delay(f, &[(1, 2)], 900);
+                    node(f, 1).lossy.insert(2);
+                },
+                "critical slow-link",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn disks() {
+    check(
+        3,
+        &[
+            (|f| node(f, 2).fsync = millis(100, 100), ""),
+            (|f| node(f, 2).fsync = millis(101, 98), "warning slow-fsync 2"),
+            (|f| node(f, 2).fsync = millis(501, 400), "critical slow-fsync 2"),
+            (|f| node(f, 2).fsync = millis(400, 2), ""),
+            (|f| node(f, 2).fsync = Latency { count: 1, ..millis(900, 900) }, ""),
+            (
+                |f| {
+                    *node(f, 2) =
+                        NodeFacts { election_ms: 2000, fsync: millis(300, 300), ..NodeFacts::default() }
+                },
+                "",
+            ),
+            (|f| node(f, 2).fsync_pending_ms = 5001, "critical slow-fsync 2"),
+            (|f| node(f, 2).disk.free = 5 * GIB, ""),
+            (|f| node(f, 2).disk.free = 4 * GIB, "warning disk-space-low 2"),
+            (|f| node(f, 2).disk.size = 4000 * GIB, ""),
+            (|f| node(f, 2).disk.reserved = 41 * GIB, "warning disk-space-low 2"),
+        ],
+    );
+}
+
+#[test]
+fn links() {
+    check(
+        3,
+        &[
+            (|f| delay(f, &[(1, 3), (2, 3)], 100), ""),
+            (|f| delay(f, &[(1, 3), (2, 3)], 150), "warning slow-link 3"),
+            (|f| delay(f, &[(1, 2), (1, 3)], 600), "critical slow-link 1"),
+            (|f| delay(f, &[(2, 3)], 150), "warning slow-link"),
+            (|f| delay(f, &[(1, 2), (1, 3), (2, 3)], 150), "warning slow-link"),
+            (|f| node(f, 1).round_trips = [(2, millis(300, 300)), (3, millis(300, 300))].into(), ""),
+            (|f| node(f, 1).lossy = [2].into(), "critical large-packets-dropped"),
+            (
+                |f| {
+                    (node(f, 1).lossy, node(f, 2).lossy) = ([3].into(), [3].into());
+                    member(f, 3).facts = None;
+                },
+                "critical large-packets-dropped 3",
+            ),
+            (|f| node(f, 2).lookups = [(3, "slow".into())].into(), "warning slow-dns 2"),
+        ],
+    );
+}
+
+#[test]
+fn memory_clocks_and_certificates() {
+    check(
+        3,
+        &[
+            (|f| node(f, 2).memory.used = 79 * GIB, ""),
+            (|f| node(f, 2).memory.used = 80 * GIB, "warning memory-high 2"),
+            (|f| node(f, 2).memory.used = 90 * GIB, "critical memory-high 2"),
+            (|f| node(f, 2).memory.data = 72 * GIB, "warning memory-high"),
+            (|f| (1..=3).for_each(|id| node(f, id).memory.maxmemory = GIB), "critical memory-high"),
+            (|f| member(f, 2).clock_ahead_ms = Some(1000), ""),
+            (|f| member(f, 2).clock_ahead_ms = Some(i64::MIN), "warning clock-skew 2"),
+            (|f| (1..=3).for_each(|id| member(f, id).clock_ahead_ms = Some(5000)), "warning clock-skew"),
+            (|f| expire(f, 30 * DAY), ""),
+            (|f| expire(f, 7 * DAY), "warning certificate-expiring 2"),
+            (|f| expire(f, DAY), "critical certificate-expiring 2"),
+            (|f| expire(f, -1), "critical certificate-expiring 2"),
+        ],
+    );
+}
+
+#[test]
+fn configuration() {
+    check(
+        3,
+        &[
+            (|f| member(f, 2).version = Some(("0.2.0".into(), 5)), "warning mixed-versions"),
+            (|f| member(f, 2).version = Some(("1.0.0".into(), 3)), "warning mixed-versions"),
+            (|f| member(f, 2).facts = None, ""),
+            (|f| set(f, "election", "1s"), "warning settings-differ"),
+            (|f| set(f, "read-mode", "lease"), "info settings-differ"),
+            (|f| node(f, 2).open_ports = vec!["resp-bind a:1".into()], "warning open-port 2"),
+            (|f| node(f, 2).unsupported = [("JSON.SET".into(), 2)].into(), "info unsupported-commands"),
+        ],
+    );
+}
+
+#[test]
+fn verdicts() {
+    let rows: [(u64, Change, Status, &str); 8] = [
+        (3, |_| (), Status::Ok, "Healthy. The cluster survives one node failure."),
+        (
+            5,
+            |f| member(f, 2).is_draining = true,
+            Status::Ok,
+            "Healthy. The cluster survives two node failures.",
+        ),
+        (1, |_| (), Status::Ok, "Healthy. The cluster has a single voter and survives no node failure."),
+        (3, |f| kill(f, 2), Status::Warning, "Degraded. One more node failure stops the cluster."),
+        (5, |f| kill(f, 2), Status::Warning, "Degraded. The cluster survives one node failure."),
+        (3, |f| expire(f, -1), Status::Critical, "Critical. The cluster survives one node failure."),
+        (2, |f| kill(f, 2), Status::Critical, "Unavailable. The cluster has no quorum."),
+        (3, all_unready, Status::Critical, "Unavailable. No node is ready to serve clients."),
+    ];
+    for (voters, change, status, verdict) in rows {
+        let mut facts = cluster(voters);
+        change(&mut facts);
+        let report = diagnose(&facts);
+        assert_eq!((report.status, report.verdict.as_str()), (status, verdict));
+    }
+}
+
+#[test]
+fn evidence_names_the_values_and_the_report_names_unchecked_members() {
+    let mut facts = cluster(4);
+    set(&mut facts, "election", "1s");
+    node(&mut facts, 1).unsupported = [("FAILOVER".into(), 1), ("JSON.SET".into(), 2)].into();
+    node(&mut facts, 2).unsupported = [("JSON.SET".into(), 3)].into();
+    member(&mut facts, 4).facts = None;
+    let report = diagnose(&facts);
+    assert_eq!(
+        Vec::from_iter(report.findings.iter().map(|finding| finding.evidence.as_str())),
+        [
+            "`election` is 1s on node 2; 500ms on nodes 1 and 3.",
+            "Recently rejected, with the number of calls so far: FAILOVER (1), JSON.SET (5).",
+        ]
+    );
+    assert_eq!(report.unchecked, [4]);
+}

@@ -1,0 +1,50 @@
+//! Numbers and lists in the text of findings.
+
+use std::fmt::Display;
+
+pub(in crate::doctor) fn bytes(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} bytes"),
+    }
+}
+
+pub(in crate::doctor) fn latency(micros: u64) -> String {
+    match micros {
+        ..10_000 => format!("{:.1} ms", micros as f64 / 1e3),
+        10_000..10_000_000 => format!("{} ms", micros / 1000),
+        10_000_000.. => format!("{} s", micros / 1_000_000),
+    }
+}
+
+pub(super) fn span(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7200 => format!("{} minutes", seconds / 60),
+        7200..172_800 => format!("{} hours", seconds / 3600),
+        172_800.. => format!("{} days", seconds / 86_400),
+    }
+}
+
+pub(super) fn percent(part: u64, whole: u64) -> u64 {
+    u64::try_from(u128::from(part) * 100 / u128::from(whole.max(1))).unwrap_or(u64::MAX)
+}
+
+pub(in crate::doctor) fn join(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// `node 1`, or `nodes 1, 2 and 3`.
+pub(super) fn nodes(ids: &[u64]) -> String {
+    match ids {
+        [] => "no node".to_owned(),
+        [one] => format!("node {one}"),
+        [others @ .., last] => format!("nodes {} and {last}", join(others, ", ")),
+    }
+}
+
+/// The subject of a finding: a member, or the host that is checked before its first start.
+pub(super) fn subject(node: Option<u64>) -> String {
+    node.map_or_else(|| "this host".to_owned(), |id| format!("node {id}"))
+}
