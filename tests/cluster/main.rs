@@ -15,6 +15,7 @@ mod conversations;
 mod databases;
 mod deliveries;
 mod disk;
+mod doctor;
 mod eviction;
 mod failover;
 mod golden;

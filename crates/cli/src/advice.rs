@@ -51,12 +51,15 @@ pub(crate) fn parse<P: Parser>() -> P {
         let line: Vec<_> =
             std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
         advise(P::command(), &line, &mut error);
+        // To a monitoring system, clap's status 2 would mean that the cluster is in a critical state.
+        let is_doctor = error.exit_code() != 0 && line.first().is_some_and(|command| command == "doctor");
+        let code = if is_doctor { crate::doctor::UNKNOWN.into() } else { error.exit_code() };
         // clap quotes an invalid value verbatim.
         let is_unprintable =
             |value: &ContextValue| matches!(value, ContextValue::String(text) if printable(text) != *text);
-        if error.context().any(|(_, value)| is_unprintable(value)) {
+        if is_doctor || error.context().any(|(_, value)| is_unprintable(value)) {
             crate::output::note(&error.render().to_string());
-            std::process::exit(error.exit_code());
+            std::process::exit(code);
         }
         error.exit()
     })

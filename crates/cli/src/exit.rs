@@ -1,4 +1,4 @@
-//! Exit statuses, the same for all commands.
+//! Exit statuses, the same for all commands except [`crate::doctor`].
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub(crate) enum Code {
 
 /// The help text on exit statuses.
 pub(crate) const HELP: &str = "\
-Exit status:
+Exit status (`doctor` has its own):
   0  success
   1  failure
   2  invalid command line or settings

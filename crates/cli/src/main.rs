@@ -3,7 +3,7 @@
 //! This crate reads the command line, the environment and settings files, and prints results. It is the only crate that
 //! uses clap and anyhow. [`quorate_server`] runs the node.
 //!
-//! Invariant: every command's exit status follows [`exit::Code`].
+//! Invariant: every command's exit status follows [`exit::Code`], except that of [`doctor`].
 
 // These macros panic on a closed pipe; use `output`.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -17,6 +17,7 @@ mod cluster;
 mod compat;
 mod credentials;
 mod dev;
+mod doctor;
 mod exit;
 mod export;
 mod health;
@@ -64,6 +65,8 @@ enum Command {
     Dev(dev::DevArgs),
     /// Inspect and manage a cluster through the admin API of any node.
     Cluster(cluster::ClusterArgs),
+    /// Diagnose a cluster, or check this host before a node's first start. Exits like a Nagios plugin.
+    Doctor(doctor::DoctorArgs),
     /// Benchmark throughput and latency, and optionally verify that no write is lost.
     Bench(Box<bench::BenchArgs>),
     /// Inject faults under load, and check the client history for consistency anomalies.
@@ -106,6 +109,7 @@ fn main() -> ExitCode {
         Command::Serve(args) => serve::run(&args),
         Command::Dev(args) => dev::run(&args),
         Command::Cluster(args) => cluster::run(&args),
+        Command::Doctor(args) => return doctor::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Chaos(args) => chaos::run(&args),
         Command::Import(args) => import::run(&args),
@@ -197,6 +201,9 @@ mod tests {
             "chaos --sentinel mymaster@a:1,b:2 --fault kill=./kill --history h --page p",
             "chaos --start 5 --own-hosts --faults cut,kill --base-port 7100 --dir d -- --log-engine sled",
             "chaos --judge h",
+            "doctor",
+            "doctor --url a:1,b:1 --token-file f --timeout 1s --json",
+            "doctor --config f --json",
             "health",
             "health --live --url http://a:1 --timeout 1s",
             "import dump.rdb --to a:1,b:2",

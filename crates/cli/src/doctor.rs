@@ -1,0 +1,161 @@
+//! `quorate doctor`: prints the diagnosis of a cluster, or checks this host before a node's first start.
+//!
+//! [`quorate_server::doctor`] makes the findings. Unlike the other commands, this one exits like a Nagios plugin.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use quorate_server::admin::ProblemKind;
+use quorate_server::doctor::{self, Report, Status};
+use quorate_settings::printable;
+use serde_json::json;
+
+use crate::credentials::CredentialArgs;
+use crate::exit::Failure;
+use crate::http::{AdminClient, CallError};
+use crate::output;
+use crate::settings::{ServeArgs, duration, environment, load};
+use crate::tls::TlsArgs;
+use crate::url::UrlArgs;
+
+/// The exit status when there is no diagnosis.
+pub(crate) const UNKNOWN: u8 = 3;
+
+const EXIT_HELP: &str = "\
+Exit status:
+  0  healthy: no findings, or only of severity info
+  1  warning
+  2  critical
+  3  unknown: no node reachable, invalid credentials or invalid command line";
+
+/// Arguments of `quorate doctor`.
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_HELP)]
+pub(crate) struct DoctorArgs {
+    /// Check this host instead of a cluster: whether a node with this configuration file can start. Run it as the
+    /// node's user, with the node's QUORATE_* variables.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    url: UrlArgs,
+    #[command(flatten)]
+    credentials: CredentialArgs,
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// Timeout for the response of each node.
+    #[arg(long, value_name = "TIME", default_value = "8s", value_parser = duration)]
+    timeout: Duration,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints the report to standard output, where monitoring systems read it, even if there is no diagnosis.
+pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
+    let report = match &args.config {
+        Some(config) => check_host(config),
+        None => query(args),
+    };
+    let (text, code) = match report {
+        Ok(report) if args.json => (format!("{}\n", json!(report)), exit_status(report.status)),
+        Ok(report) => (format(&report), exit_status(report.status)),
+        Err(failure) => {
+            let verdict = format!("Unknown. No diagnosis: {failure}");
+            let text = if args.json {
+                json!({ "status": "unknown", "verdict": verdict, "findings": [] }).to_string()
+            } else {
+                verdict
+            };
+            (text + "\n", UNKNOWN)
+        }
+    };
+    // `output` would exit with 0 on a closed pipe, which means healthy.
+    let _nobody_reads = std::io::stdout().lock().write_all(printable(&text).as_bytes());
+    ExitCode::from(code)
+}
+
+fn exit_status(status: Status) -> u8 {
+    match status {
+        Status::Ok => 0,
+        Status::Warning => 1,
+        Status::Critical => 2,
+    }
+}
+
+fn query(args: &DoctorArgs) -> Result<Report, Failure> {
+    let credentials = args.credentials.read()?;
+    let found = args.url.resolve(|note| {
+        if !args.json {
+            output::note(&format!("quorate: {note}\n"));
+        }
+    })?;
+    let (urls, tls) = args.tls.urls(&found)?;
+    let client = AdminClient::with_tls(&urls, credentials, args.timeout, tls);
+    // A node that is paused or runs an older version must not hide the diagnosis of the next one.
+    let body = client.get_text("/v1/doctor").map_err(|error| match error {
+        CallError::Problem(problem) if problem.kind == ProblemKind::NotFound => {
+            Failure::from(anyhow!("the node's version has no doctor; query a node that has been upgraded"))
+        }
+        error => Failure::from(error),
+    })?;
+    Ok(serde_json::from_str(&body)
+        .context("unexpected response; check that the URL is a node's admin API")?)
+}
+
+fn check_host(config: &Path) -> Result<Report, Failure> {
+    let args = ServeArgs { config: Some(config.to_owned()), ..ServeArgs::default() };
+    let options = match load(&args, &environment()) {
+        Ok(loaded) => loaded.settings.options,
+        Err(error) => return Ok(doctor::invalid_config(&error.to_string())),
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("cannot start the runtime")?;
+    let report = runtime.block_on(doctor::check_host(&options));
+    // A hung disk or name server may still block a thread.
+    runtime.shutdown_background();
+    Ok(report)
+}
+
+fn format(report: &Report) -> String {
+    let mut text = format!("{}\n", report.verdict);
+    for finding in &report.findings {
+        text += &format!(
+            "\n{} {}: {}\n  Evidence: {}\n  Remedy:   {}\n  See:      docs/{}\n",
+            finding.severity.name().to_uppercase(),
+            finding.id,
+            finding.summary,
+            finding.evidence,
+            finding.remedy,
+            finding.runbook
+        );
+    }
+    for node in &report.unchecked {
+        text += &format!(
+            "\nNode {node} was only partly checked: it runs an older version, or replied too late.\n"
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_verdict_comes_first_and_each_finding_has_evidence_and_a_remedy() {
+        let report = json!({
+            "status": "warning", "verdict": "Degraded.", "unchecked": [2], "added_later": 1,
+            "findings": [{"id": "slow-fsync", "severity": "warning", "node": 3, "summary": "Slow.",
+                "evidence": "300 ms.", "remedy": "Replace it.", "runbook": "runbook.md#slow-fsync"}],
+        });
+        let report: Report = serde_json::from_value(report).expect("a report");
+        let expected = "Degraded.\n\nWARNING slow-fsync: Slow.\n  Evidence: 300 ms.\n  Remedy:   Replace it.\n  \
+                        See:      docs/runbook.md#slow-fsync\n\nNode 2 was only partly checked: it runs an older \
+                        version, or replied too late.\n";
+        assert_eq!((format(&report).as_str(), exit_status(report.status)), (expected, 1));
+    }
+}

@@ -1,0 +1,77 @@
+//! `quorate doctor` against real nodes. The unit tests of its rules cover each finding and its thresholds.
+
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
+use serde_json::Value;
+
+use crate::{call_line, call_ok, prepare_cluster};
+
+/// Runs the command, and returns its exit status and its report.
+fn doctor(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
+    let output =
+        cluster.binary_command().args(["doctor", "--json"]).args(arguments).output().expect("it runs");
+    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
+}
+
+/// Waits for a finding, and returns it with the exit status. A busy machine may cause further findings.
+fn wait_finding(cluster: &Cluster, arguments: &[&str], id: &str, node: Option<u64>) -> (Option<i32>, Value) {
+    until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
+        let (status, report) = doctor(cluster, arguments);
+        let is_wanted = |finding: &&Value| finding["id"] == id && finding["node"].as_u64() == node;
+        Some((status, report["findings"].as_array()?.iter().find(is_wanted)?.clone()))
+    })
+}
+
+#[test]
+fn the_doctor_sees_the_facts_of_other_nodes_and_works_without_a_quorum() {
+    let mut cluster = prepare_cluster(3, &[]);
+    cluster.add_args(2, &["--read-mode", "lease"]);
+    cluster.start_all();
+    let url = cluster.nodes[0].admin.to_string();
+    let url = ["--url", url.as_str()];
+
+    let (_, settings) = wait_finding(&cluster, &url, "settings-differ", None);
+    assert!(settings["evidence"].as_str().is_some_and(|text| text.contains("lease on node 3")), "{settings}");
+
+    call_ok(&mut cluster.client(0), &["CONFIG", "SET", "requirepass", "sesame"]);
+    let mut client = cluster.client(0);
+    for line in ["sesame", "sesame", "sesame", "AUTH sesame", "json.set key $ value", "FAILOVER"] {
+        call_line(&mut client, line);
+    }
+    let (_, commands) = wait_finding(&cluster, &url, "unsupported-commands", None);
+    let evidence = commands["evidence"].as_str().unwrap_or_default();
+    assert!(evidence.ends_with(": FAILOVER (1), JSON.SET (1)."), "{commands}");
+
+    cluster.kill(2);
+    let (status, _) = wait_finding(&cluster, &url, "node-unreachable", Some(3));
+    assert!(matches!(status, Some(1 | 2)), "{status:?}");
+    cluster.kill(1);
+    assert_eq!(wait_finding(&cluster, &url, "no-quorum", None).0, Some(2));
+
+    cluster.kill(0);
+    let (status, report) = doctor(&cluster, &url);
+    assert_eq!((status, report["status"].as_str()), (Some(3), Some("unknown")));
+    assert_eq!(doctor(&cluster, &["--no-such-flag"]).0, Some(3));
+}
+
+#[test]
+fn the_check_of_a_host_recognizes_a_running_node_and_leaves_it_alone() {
+    let mut cluster = prepare_cluster(1, &[]);
+    let (node, config) = (&cluster.nodes[0], cluster.dir().join("quorate.toml"));
+    let (data, resp, peer) = (node.data.display(), node.resp, node.peer);
+    let settings = format!(
+        "node = 1\npeers = '1={peer}'\ndata-dir = '{data}'\nresp-bind = '{resp}'\npeer-bind = '{peer}'\nadmin-bind = ''"
+    );
+    std::fs::write(&config, settings).expect("a writable directory");
+    let config = ["--config", config.to_str().expect("a UTF-8 path")];
+
+    let (_, report) = doctor(&cluster, &config);
+    assert!(report["verdict"].is_string() && !report.to_string().contains("config-invalid"), "{report}");
+    assert!(!cluster.nodes[0].data.exists());
+
+    cluster.start_all();
+    wait_finding(&cluster, &config, "node-running", None);
+    call_ok(&mut cluster.client(0), &["SET", "key", "value"]);
+
+    std::fs::write(config[1], "nodes = 1").expect("a writable directory");
+    assert_eq!(wait_finding(&cluster, &config, "config-invalid", None).0, Some(2));
+}
