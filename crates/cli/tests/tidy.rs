@@ -25,7 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("raft", &["mutations", "settings", "storage", "tls"]),
     ("node", &["commands", "keyspace", "mutations", "raft", "resp", "settings", "storage", "tls"]),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
-    ("server", &["client", "commands", "node", "resp", "settings", "tls"]),
+    ("server", &["client", "commands", "keyspace", "node", "resp", "settings", "tls"]),
     ("load", &["client", "resp", "tls"]),
     ("chaos", &["client", "history", "resp", "tls"]),
     ("cli", &["chaos", "client", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"]),

@@ -6,6 +6,7 @@ mod descriptors;
 pub mod doctor;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod inspect;
 mod metrics;
 mod multi_listener;
 mod node_admin;

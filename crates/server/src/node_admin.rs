@@ -18,6 +18,9 @@ use quorate_tls::Reload;
 
 use crate::Hooks;
 use crate::admin::{AdminBackend, BackupPart, is_open};
+use crate::inspect::clients::{self, ClientFilter, ClientList};
+use crate::inspect::keys::KeyBrowser;
+use crate::inspect::stats::ClusterStats;
 use crate::{doctor, metrics};
 
 /// Settings whose values are secrets.
@@ -39,13 +42,20 @@ pub fn is_cluster_setting(name: &str) -> bool {
 pub(crate) struct NodeAdmin {
     node: Node,
     client: Client,
+    key_browser: KeyBrowser,
     hooks: Hooks,
     tls: Vec<Arc<dyn Reload>>,
 }
 
 impl NodeAdmin {
     pub(crate) fn new(node: Node, hooks: Hooks, tls: Vec<Arc<dyn Reload>>) -> NodeAdmin {
-        NodeAdmin { client: node.client(), node, hooks, tls }
+        NodeAdmin {
+            client: node.client(),
+            key_browser: KeyBrowser::new(Arc::new(node.clone())),
+            node,
+            hooks,
+            tls,
+        }
     }
 }
 
@@ -91,6 +101,18 @@ impl AdminBackend for NodeAdmin {
 
     fn metrics_text(&self) -> String {
         metrics::text(&self.node, &self.hooks, &self.tls)
+    }
+
+    fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {
+        async { Ok(ClusterStats::new(self.node.cluster_metrics().await)) }.boxed()
+    }
+
+    fn clients(&self, filter: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
+        clients::collect(&self.node, filter).map(Ok).boxed()
+    }
+
+    fn key_browser(&self) -> Option<&KeyBrowser> {
+        Some(&self.key_browser)
     }
 
     fn live(&self) -> bool {

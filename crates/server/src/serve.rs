@@ -204,6 +204,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
     }
     others.run("doctor", Observer::register(&node, &options, all.clone()).run(node.clone()));
+    crate::inspect::clients::register(&node);
     if let Some(listener) = ports.admin {
         let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all));
         let router = admin::router(backend, &admin_options);

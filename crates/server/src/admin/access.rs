@@ -18,6 +18,7 @@
 //! Invariant: a route that [`required_level`] does not list needs `Admin`.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN, WWW_AUTHENTICATE};
@@ -34,6 +35,7 @@ use super::owner::{Connection, Owner};
 use super::problem::{Problem, ProblemKind};
 use super::{AdminOptions, SharedBackend};
 use crate::Secrets;
+use crate::inspect::viewer::Viewer;
 
 /// A user has admin rights if it may run all of these. The API then gives it no data or setting that RESP does not.
 const ADMIN_COMMANDS: [&[&[u8]]; 3] =
@@ -46,13 +48,13 @@ const PROXY_HEADERS: [&str; 6] =
 /// What a route needs or a caller may do. Each level includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
-    /// Health checks, and the status page, which holds no data itself.
+    /// Health checks, and the console's files, which hold no data.
     Public,
     /// Status, metrics and the OpenAPI document.
     Status,
-    /// The settings, without their secrets.
+    /// The settings without their secrets, and the list of clients.
     Read,
-    /// Backups, and every change.
+    /// Keys, backups, and every change.
     Admin,
 }
 
@@ -60,12 +62,11 @@ pub(super) enum Level {
 pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) -> Level {
     match path {
         _ if !is_read(method) => Level::Admin,
-        "/" | "/livez" | "/readyz" => Level::Public,
+        "/" | "/console/{file}" | "/livez" | "/readyz" => Level::Public,
         "/metrics" if metrics_open => Level::Public,
-        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/doctor" | "/v1/node" | "/v1/slow" => {
-            Level::Status
-        }
-        "/v1/settings" => Level::Read,
+        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/doctor" | "/v1/node" | "/v1/stats"
+        | "/v1/slow" => Level::Status,
+        "/v1/clients" | "/v1/settings" => Level::Read,
         _ => Level::Admin,
     }
 }
@@ -96,9 +97,13 @@ pub(super) struct Access {
 
 /// The layer that passes a request on or rejects it.
 pub(super) async fn guard(State(access): State<Access>, request: Request, next: Next) -> Response {
-    let (head, body) = request.into_parts();
-    let Err(problem) = access.authorize(&head).await else {
-        return next.run(Request::from_parts(head, body)).await;
+    let (mut head, body) = request.into_parts();
+    let problem = match access.authorize(&head).await {
+        Ok(viewer) => {
+            head.extensions.insert(viewer);
+            return next.run(Request::from_parts(head, body)).await;
+        }
+        Err(problem) => problem,
     };
     let is_challenge = problem.kind == ProblemKind::Unauthorized;
     let mut response = problem.into_response();
@@ -110,7 +115,8 @@ pub(super) async fn guard(State(access): State<Access>, request: Request, next: 
 }
 
 impl Access {
-    async fn authorize(&self, head: &Parts) -> Result<(), Problem> {
+    /// Returns the ACL that applies to the caller's view of keys and clients.
+    async fn authorize(&self, head: &Parts) -> Result<Viewer, Problem> {
         let AdminOptions { token, read_token, metrics_open, open, .. } = &self.options;
         check_site(token.is_some(), head).map_err(|detail| Problem::new(ProblemKind::Forbidden, detail))?;
         // An unknown path reaches no handler.
@@ -118,7 +124,7 @@ impl Access {
         let needed =
             route.map_or(Level::Status, |path| required_level(&head.method, path.as_str(), *metrics_open));
         if needed == Level::Public || needed == Level::Status && token.is_none() {
-            return Ok(());
+            return Ok(Viewer::default());
         }
         let identify = |auth, user: &str| {
             if let Some(audit) = head.extensions.get::<Audit>() {
@@ -131,13 +137,13 @@ impl Access {
         };
         if is_sent(token) {
             identify("admin-token", "");
-            return Ok(());
+            return Ok(Viewer::default());
         }
         if is_sent(read_token) {
             identify("read-token", "");
-            let detail = "the read-only token cannot make changes or download backups; use the token in \
-                          admin-token-file, or a Redis user with admin rights";
-            return permit(needed <= Level::Read, detail);
+            let detail = "the read-only token cannot make changes or download backups, and cannot read keys; use \
+                          the token in admin-token-file, or a Redis user with admin rights";
+            return permit(needed <= Level::Read, detail).map(|()| Viewer::default());
         }
 
         let login = credentials(head, "basic").and_then(|encoded| STANDARD.decode(encoded).ok());
@@ -149,7 +155,7 @@ impl Access {
                 identify("redis-user", &String::from_utf8_lossy(user.name()));
                 let detail = "this Redis user has no admin rights: it must be allowed to run ACL SETUSER, \
                               CONFIG SET and PSYNC (+@admin)";
-                return permit(is_admin(user), detail);
+                return permit(is_admin(user), detail).map(|()| Viewer::of_user(user));
             }
         }
         if token.is_some() {
@@ -169,14 +175,15 @@ impl Access {
             identify("local-user", &format!("uid {uid}"));
         }
         if *open || matches!(owner, Owner::Trusted(_)) {
-            return Ok(());
+            return Ok(Viewer::default());
         }
         let users = match users {
             Some(users) => users,
             None => self.backend.users().await,
         };
-        if is_open(&users?) {
-            return Ok(());
+        let users = users?;
+        if is_open(&users) {
+            return Ok(Viewer::of_user(users.default_user()));
         }
         Err(Problem::new(
             ProblemKind::Unauthorized,
@@ -202,12 +209,12 @@ fn token_required(offered: Option<&[u8]>) -> &'static str {
 }
 
 /// The user that `name:password` identifies. An empty name is `default`, as in a `redis://` URL.
-fn authenticate<'a>(users: &'a Users, login: &[u8]) -> Option<&'a User> {
+fn authenticate<'a>(users: &'a Users, login: &[u8]) -> Option<&'a Arc<User>> {
     let colon = login.iter().position(|byte| *byte == b':')?;
     let name = if colon == 0 { quorate_commands::DEFAULT_USER } else { &login[..colon] };
     let user = users.authenticate(name, &login[colon + 1..])?;
     // Anyone can log in as a user without a password, or create a user on an open cluster. Neither may bypass a token.
-    (!user.needs_no_password() && !is_open(users)).then_some(&**user)
+    (!user.needs_no_password() && !is_open(users)).then_some(user)
 }
 
 /// The value of the `Authorization` header, if it uses this scheme.

@@ -15,6 +15,10 @@ use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, Ref
 use quorate::metrics::SlowRequests;
 use quorate_commands::Users;
 
+use crate::inspect::clients::{ClientFilter, ClientList};
+use crate::inspect::keys::KeyBrowser;
+use crate::inspect::stats::ClusterStats;
+
 use crate::doctor::{self, Report};
 
 /// The node operations that the admin API calls.
@@ -76,6 +80,29 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// [`Invalid`](quorate::admin::RefusalKind::Invalid) for an unknown name or a wrong value, and as
     /// for [`Self::call`].
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>>;
+
+    /// The statistics of the nodes that respond in time.
+    ///
+    /// # Errors
+    /// [`Unavailable`](RefusalKind::Unavailable) if the backend collects none.
+    fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {
+        let detail = "this node collects no statistics".to_owned();
+        Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
+    }
+
+    /// The clients of the nodes that respond in time.
+    ///
+    /// # Errors
+    /// [`Unavailable`](RefusalKind::Unavailable) if the backend cannot list clients.
+    fn clients(&self, _filter: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
+        let detail = "this node cannot list clients".to_owned();
+        Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
+    }
+
+    /// Read-only access to this node's keys, if the backend has any.
+    fn key_browser(&self) -> Option<&KeyBrowser> {
+        None
+    }
 
     /// The cluster's Redis users, which decide who may use the API without a token.
     ///

@@ -16,6 +16,7 @@ mod access;
 mod audit;
 mod backend;
 mod connections;
+mod console;
 mod doctor;
 mod exposition;
 mod input;
@@ -98,8 +99,10 @@ impl Default for Limits {
 
 /// Builds the API as a service, without a socket.
 pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
-    let mut described =
-        OpenApiRouter::with_openapi(openapi::base_document()).merge(routes::all()).merge(document_route());
+    let mut described = OpenApiRouter::with_openapi(openapi::base_document())
+        .merge(routes::all())
+        .merge(console::routes())
+        .merge(document_route());
     openapi::add_problems(described.get_openapi_mut());
     let (router, document) = described.split_for_parts();
     let inputs = input::Inputs::of(&serde_json::to_value(&document).expect("the document is JSON"));

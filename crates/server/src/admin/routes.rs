@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, VARY};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, VARY};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorate::admin::{Call, ClusterStatus, Done, NodeReport};
@@ -50,7 +50,6 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(livez))
         .routes(routes!(readyz))
         .routes(routes!(metrics))
-        .routes(routes!(page))
 }
 
 async fn change(backend: &SharedBackend, call: Call) -> JsonResult<Done> {
@@ -300,19 +299,4 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
 async fn metrics(State(backend): State<SharedBackend>, headers: HeaderMap) -> impl IntoResponse {
     let (content_type, text) = super::exposition::negotiate(&headers, backend.metrics_text());
     ([(CONTENT_TYPE, content_type), (VARY, "accept")], text)
-}
-
-/// Status page for browsers. It fetches `/v1/cluster`, and prompts for the token if one is required.
-#[utoipa::path(get, path = "/", tag = "health", security(()),
-    responses((status = 200, description = "The page.", body = String, content_type = "text/html")))]
-async fn page() -> impl IntoResponse {
-    let headers = [
-        (CONTENT_TYPE, "text/html; charset=utf-8"),
-        (
-            CONTENT_SECURITY_POLICY,
-            "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
-             frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
-        ),
-    ];
-    (headers, include_str!("status.html"))
 }

@@ -1,7 +1,7 @@
 //! Tests of the API against a fake node: the call that each route makes, and the error responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -25,8 +25,12 @@ use super::{
     AdminBackend, AdminOptions, BackupPart, Limits, PROBLEM_JSON, Problem, ProblemKind, router, run,
 };
 use crate::Secret;
+use crate::inspect::clients::{ClientFilter, ClientList};
+use crate::inspect::keys::KeyBrowser;
+use crate::inspect::stats::ClusterStats;
 
 mod access;
+mod console;
 mod document;
 
 const TOKEN: &str = "0123456789abcdef";
@@ -40,6 +44,7 @@ struct Fake {
     unhealthy: bool,
     /// `None` while the node starts.
     users: Option<Users>,
+    key_browser: OnceLock<KeyBrowser>,
 }
 
 impl Fake {
@@ -88,6 +93,18 @@ impl AdminBackend for Fake {
     }
     fn metrics_text(&self) -> String {
         "# EOF\n".into()
+    }
+    fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {
+        async { Ok(ClusterStats::default()) }.boxed()
+    }
+    fn clients(&self, _: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
+        async { Ok(ClientList::default()) }.boxed()
+    }
+    fn key_browser(&self) -> Option<&KeyBrowser> {
+        Some(
+            self.key_browser
+                .get_or_init(|| KeyBrowser::new(Arc::<quorate::session::InMemoryBackend>::default())),
+        )
     }
     fn live(&self) -> bool {
         !self.unhealthy
@@ -414,6 +431,13 @@ async fn cross_site_requests_are_rejected() {
 async fn the_document_has_every_route_and_its_errors() {
     let routes = [
         "get /",
+        "get /console/{file}",
+        "get /v1/clients",
+        "get /v1/key",
+        "get /v1/keys",
+        "get /v1/largest-keys",
+        "post /v1/largest-keys",
+        "get /v1/stats",
         "get /livez",
         "get /metrics",
         "get /openapi.json",
@@ -453,7 +477,11 @@ async fn the_document_has_every_route_and_its_errors() {
             let problem = &operation["responses"]["default"]["content"][PROBLEM_JSON]["schema"]["$ref"];
             assert_eq!(problem, "#/components/schemas/Problem", "{method} {path}");
             // A described route exists: whatever it answers, it is not "no such path" or "no such method".
-            let line = format!("{} {}", method.to_uppercase(), path.replace("{id}", "4"));
+            let line = format!(
+                "{} {}",
+                method.to_uppercase(),
+                path.replace("{id}", "4").replace("{file}", "main.js")
+            );
             assert!(!matches!(send(&api, &line, &[], "").await.status, 404 | 405), "{line}");
         }
     }

@@ -19,11 +19,14 @@ enum Kind {
     Status,
     Settings,
     Admin,
+    /// Like `Admin`, but the ACL of a Redis user applies too.
+    Keys,
 }
 
 /// Every route, with a valid body. The test fails if a route has no row.
 const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /", "", Kind::Health),
+    ("GET /console/{file}", "", Kind::Health),
     ("GET /livez", "", Kind::Health),
     ("GET /readyz", "", Kind::Health),
     ("GET /metrics", "", Kind::Status),
@@ -32,6 +35,12 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /v1/doctor", "", Kind::Status),
     ("GET /v1/node", "", Kind::Status),
     ("GET /v1/slow", "", Kind::Status),
+    ("GET /v1/stats", "", Kind::Status),
+    ("GET /v1/clients", "", Kind::Settings),
+    ("GET /v1/keys", "", Kind::Keys),
+    ("GET /v1/key", "", Kind::Keys),
+    ("GET /v1/largest-keys", "", Kind::Keys),
+    ("POST /v1/largest-keys", "", Kind::Keys),
     ("GET /v1/settings", "", Kind::Settings),
     ("PATCH /v1/settings", r#"{"timeout":1}"#, Kind::Admin),
     ("POST /v1/backups", "", Kind::Admin),
@@ -137,9 +146,11 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
                 Kind::Health => 200,
                 Kind::Status => status,
                 Kind::Settings => settings,
-                Kind::Admin => admin,
+                // This user has admin rights, but may not read keys.
+                Kind::Keys if admin == 200 && header == basic("ops:pass:word") => 403,
+                Kind::Admin | Kind::Keys => admin,
             };
-            let line = route.replace("{id}", "4");
+            let line = route.replace("{id}", "4").replace("{file}", "main.js");
             let head = line.strip_prefix("GET").map(|path| format!("HEAD{path}"));
             for line in [Some(line), head].into_iter().flatten() {
                 let answer = send_as(&api, owner, &line, headers, body).await;

@@ -153,7 +153,11 @@ async fn the_openapi_document_predicts_which_requests_succeed() {
         for (method, operation) in item.as_object().expect("methods") {
             let query = if method == "delete" && path == "/v1/nodes" { "?nodes=4,5" } else { "" };
             let line = |id: &str, query: &str| {
-                format!("{} {}{query}", method.to_uppercase(), path.replace("{id}", id))
+                format!(
+                    "{} {}{query}",
+                    method.to_uppercase(),
+                    path.replace("{id}", id).replace("{file}", "main.js")
+                )
             };
             let body = &operation["requestBody"]["content"]["application/json"]["schema"];
             let example = if body.is_null() { String::new() } else { document.example(body).to_string() };

@@ -1,0 +1,162 @@
+//! The web console: its embedded files, and the routes for statistics, clients and keys.
+
+use axum::extract::{Path, Query, State};
+use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::SharedBackend;
+use super::problem::{Problem, ProblemKind};
+use crate::inspect::clients::{ClientList, ClientQuery};
+use crate::inspect::keys::{KeyBrowser, KeyDetail, KeyName, KeyPage, KeyQuery};
+use crate::inspect::largest::Search;
+use crate::inspect::stats::ClusterStats;
+use crate::inspect::viewer::{ViewError, Viewer};
+
+/// No inline code and no other origin. Trusted Types make the browser reject every string that is assigned as HTML.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+                      frame-ancestors 'none'; base-uri 'none'; form-action 'none'; \
+                      require-trusted-types-for 'script'; trusted-types 'none'";
+
+macro_rules! embed {
+    ($($name:literal),* $(,)?) => { &[$(($name, include_str!(concat!("console/", $name)))),*] };
+}
+
+/// The files below `/console/`, by name.
+const FILES: &[(&str, &str)] = embed![
+    "actions.js",
+    "activity.js",
+    "api.js",
+    "charts.js",
+    "clients.js",
+    "console.css",
+    "dom.js",
+    "format.js",
+    "health.js",
+    "icon.svg",
+    "keys.js",
+    "main.js",
+    "nodes.js",
+    "traffic.js",
+];
+
+pub(super) fn routes() -> OpenApiRouter<SharedBackend> {
+    OpenApiRouter::new()
+        .routes(routes!(page))
+        .routes(routes!(console_file))
+        .routes(routes!(stats))
+        .routes(routes!(clients))
+        .routes(routes!(keys))
+        .routes(routes!(key))
+        .routes(routes!(largest_keys, find_largest_keys))
+}
+
+impl From<ViewError> for Problem {
+    fn from(error: ViewError) -> Problem {
+        let kind = match error {
+            ViewError::Invalid { .. } => ProblemKind::Invalid,
+            ViewError::Denied(_) => ProblemKind::Forbidden,
+            ViewError::Unavailable(_) => ProblemKind::Unavailable,
+        };
+        Problem::new(kind, error.to_string())
+    }
+}
+
+fn key_browser(backend: &SharedBackend) -> Result<&KeyBrowser, Problem> {
+    backend
+        .key_browser()
+        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, "this node has no key browser"))
+}
+
+fn file_response(content_type: &'static str, content: &'static str) -> Response {
+    let headers =
+        [(CONTENT_TYPE, content_type), (CONTENT_SECURITY_POLICY, POLICY), (REFERRER_POLICY, "no-referrer")];
+    (headers, content).into_response()
+}
+
+/// The web console. It holds no data itself, and prompts for credentials if they are required.
+#[utoipa::path(get, path = "/", tag = "console", security(()),
+    responses((status = 200, description = "The page.", body = String, content_type = "text/html")))]
+async fn page() -> Response {
+    file_response("text/html; charset=utf-8", include_str!("console/index.html"))
+}
+
+/// Get a script, style sheet or image of the console.
+#[utoipa::path(get, path = "/console/{file}", tag = "console", security(()), params(("file" = String, Path)),
+    responses((status = 200, description = "The file.",
+        content((String = "text/css"), (String = "text/javascript"), (String = "image/svg+xml")))))]
+async fn console_file(Path(name): Path<String>) -> Result<Response, Problem> {
+    let Some((_, content)) = FILES.iter().find(|(known, _)| *known == name) else {
+        return Err(Problem::new(ProblemKind::NotFound, format!("the console has no file {name:?}")));
+    };
+    let content_type = match name.rsplit('.').next() {
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    };
+    Ok(file_response(content_type, content))
+}
+
+/// Get the statistics of all nodes, and the latest elections and membership changes. Works without a quorum.
+#[utoipa::path(get, path = "/v1/stats", tag = "console",
+    responses((status = 200, description = "The statistics.", body = ClusterStats)))]
+async fn stats(State(backend): State<SharedBackend>) -> Result<Json<ClusterStats>, Problem> {
+    Ok(Json(backend.stats().await?))
+}
+
+/// List the clients of all nodes. A Redis user must be allowed to run `CLIENT LIST`.
+#[utoipa::path(get, path = "/v1/clients", tag = "console", params(ClientQuery),
+    responses((status = 200, description = "The clients.", body = ClientList)))]
+async fn clients(
+    State(backend): State<SharedBackend>,
+    Extension(viewer): Extension<Viewer>,
+    Query(query): Query<ClientQuery>,
+) -> Result<Json<ClientList>, Problem> {
+    viewer.require("CLIENT LIST", &[])?;
+    Ok(Json(backend.clients(query.validate()?).await?))
+}
+
+/// List keys, one page at a time. A Redis user must be allowed to run `SCAN`, and sees the keys on which it may run
+/// `TYPE`.
+#[utoipa::path(get, path = "/v1/keys", tag = "console", params(KeyQuery),
+    responses((status = 200, description = "A page of keys.", body = KeyPage)))]
+async fn keys(
+    State(backend): State<SharedBackend>,
+    Extension(viewer): Extension<Viewer>,
+    Query(query): Query<KeyQuery>,
+) -> Result<Json<KeyPage>, Problem> {
+    Ok(Json(key_browser(&backend)?.list(&viewer, query).await?))
+}
+
+/// Get a key and the start of its value. A Redis user must be allowed to read the whole value.
+#[utoipa::path(get, path = "/v1/key", tag = "console", params(KeyName),
+    responses((status = 200, description = "The key, or nulls if it does not exist.", body = KeyDetail)))]
+async fn key(
+    State(backend): State<SharedBackend>,
+    Extension(viewer): Extension<Viewer>,
+    Query(query): Query<KeyName>,
+) -> Result<Json<KeyDetail>, Problem> {
+    Ok(Json(key_browser(&backend)?.detail(&viewer, query).await?))
+}
+
+/// Get the progress and the result of this node's latest search for the largest keys.
+#[utoipa::path(get, path = "/v1/largest-keys", tag = "console",
+    responses((status = 200, description = "The latest search.", body = Search)))]
+async fn largest_keys(
+    State(backend): State<SharedBackend>,
+    Extension(viewer): Extension<Viewer>,
+) -> Result<Json<Search>, Problem> {
+    Ok(Json(key_browser(&backend)?.largest(&viewer)?))
+}
+
+/// Start a background search for the largest keys on this node, unless one is running.
+#[utoipa::path(post, path = "/v1/largest-keys", tag = "console",
+    responses((status = 200, description = "The running search.", body = Search)))]
+async fn find_largest_keys(
+    State(backend): State<SharedBackend>,
+    Extension(viewer): Extension<Viewer>,
+) -> Result<Json<Search>, Problem> {
+    Ok(Json(key_browser(&backend)?.find_largest(&viewer).await?))
+}

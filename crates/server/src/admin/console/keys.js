@@ -1,0 +1,168 @@
+// The read-only key browser, and the search for the largest keys. Both load data only on request.
+
+import { change, get, latestOnly } from "./api.js";
+import { badge, byId, el, empty, failure, meter, render, setText, table } from "./dom.js";
+import { NONE, bytes, compact, count, micros, plural, seconds, time } from "./format.js";
+
+const PAGE_KEYS = 100;
+/** A page ends after this many requests, even if a rare pattern has not filled it. */
+const PAGE_REQUESTS_MAX = 20;
+const PROGRESS_INTERVAL_MS = 1000;
+
+const [latestPage, latestDetail, latestSearch] = [latestOnly(), latestOnly(), latestOnly()];
+const detailCard = byId("key-detail");
+
+/** The current listing: its query, the cursor of the next page, and the keys scanned so far. */
+let listing = null;
+let progressTimer;
+
+const ttl = (key) => (key.ttl_ms == null ? NONE : seconds(key.ttl_ms / 1000));
+const displayName = (key) => (key.name === "" ? el("em", {}, "empty name") : key.name);
+
+function keyButton(key) {
+  if (key.name_truncated) return el("code", { class: "key", title: "The name is too long to open" }, `${key.name}…`);
+  const open = () => {
+    location.hash = "#keys";
+    showKey(key.db, key.name);
+  };
+  return el("button", { type: "button", class: "key", title: key.name, onclick: open }, displayName(key));
+}
+
+function showKey(db, name) {
+  const show = (...content) => {
+    detailCard.replaceChildren(...content.filter(Boolean));
+    // In one column, the value is below the list.
+    detailCard.scrollIntoView({ block: "nearest" });
+  };
+  const gone = () => show(empty("This key does not exist any more."));
+  return latestDetail(
+    get("/v1/key", { db, name }),
+    ({ key, value }) => (key ? show(...detail(key, value)) : gone()),
+    (error) => show(failure(error)),
+  );
+}
+
+function detail(key, value) {
+  const isString = key.type === "string";
+  const facts = [
+    ["Database", key.db],
+    ["Length", isString ? plural(key.length, "byte") : plural(key.length, "element")],
+    ["Size", bytes(key.bytes)],
+    ["TTL", ttl(key)],
+    ["Encoding", value.encoding],
+  ];
+  const columns = value.columns.map((name, index) => [
+    name === "id" ? "ID" : name[0].toUpperCase() + name.slice(1),
+    (row) => el("code", {}, row[index]),
+    index === value.columns.length - 1 ? "wide value" : "value label",
+  ]);
+  const content = isString ? el("pre", {}, value.rows[0][0]) : table(columns, value.rows);
+  return [
+    el("header", {}, el("h2", { class: "name" }, displayName(key)), badge(key.type)),
+    el("dl", { class: "facts" }, facts.map(([name, text]) => el("div", {}, el("dt", {}, name), el("dd", {}, text)))),
+    el("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Content" }, content),
+    value.truncated && el("p", { class: "note" }, "The preview shows only part of this value."),
+  ];
+}
+
+async function loadPage({ query, cursor, scanned }) {
+  const keys = [];
+  for (let requests = 1; ; requests++) {
+    const page = await get("/v1/keys", { ...query, cursor, limit: PAGE_KEYS - keys.length });
+    keys.push(...page.keys);
+    [cursor, scanned] = [page.cursor, scanned + page.scanned];
+    if (!cursor || keys.length >= PAGE_KEYS || requests === PAGE_REQUESTS_MAX) {
+      return { query, cursor, scanned, keys, databases: page.databases };
+    }
+  }
+}
+
+/** Looks up a name without wildcards, which needs no scan. */
+async function loadName({ query }) {
+  const [{ key }, { databases }] = await Promise.all([
+    get("/v1/key", { db: query.db, name: query.pattern }),
+    get("/v1/keys", { db: query.db, limit: 1 }),
+  ]);
+  const keys = key && (!query.type || key.type === query.type) ? [key] : [];
+  return { query, cursor: 0, keys, databases };
+}
+
+function showPage(page) {
+  listing = page;
+  const db = Number(page.query.db);
+  const sizes = new Map([[0, 0], [db, 0], ...page.databases.map((size) => [size.db, size.keys])]);
+  const options = [...sizes].sort(([a], [b]) => a - b).map(([index, keys]) => el("option", { value: index }, `db ${index} (${compact(keys)})`));
+  render(byId("key-db"), options);
+  byId("key-db").value = db;
+
+  const columns = [
+    ["Name", keyButton, "wide clipped"],
+    ["Type", (key) => badge(key.type)],
+    ["TTL", ttl, "number optional"],
+    ["Size", (key) => bytes(key.bytes), "number"],
+  ];
+  const keys = page.keys.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  const none = page.cursor ? "No match in this part of the database." : "No matching keys.";
+  byId("key-list").replaceChildren(keys.length ? table(columns, keys) : empty(none));
+  byId("key-list").scrollTop = 0;
+  const progress = page.scanned == null ? "" : ` Scanned ${count(page.scanned)} of ${count(sizes.get(db))}.`;
+  setText(byId("key-note"), `${plural(keys.length, "key")} on this page.${progress}`);
+  byId("key-more").hidden = !page.cursor;
+}
+
+function showPageError(error) {
+  listing = null;
+  render(byId("key-list"), failure(error));
+  setText(byId("key-note"), "");
+  byId("key-more").hidden = true;
+}
+
+function load(loader, position) {
+  setText(byId("key-note"), "Searching…");
+  return latestPage(loader(position), showPage, showPageError);
+}
+
+function search() {
+  const query = { db: byId("key-db").value, pattern: byId("key-pattern").value, type: byId("key-type").value };
+  const isName = /^([^*?[\\]|\\\\|\\x[0-9a-f]{2})+$/i.test(query.pattern);
+  return load(isName ? loadName : loadPage, { query, cursor: 0, scanned: 0 });
+}
+
+export const openKeys = () => listing ?? search();
+
+byId("key-search").onsubmit = (event) => {
+  event.preventDefault();
+  search();
+};
+byId("key-db").onchange = byId("key-type").onchange = search;
+byId("key-more").onclick = () => load(loadPage, listing);
+
+function showLargest({ running, started_ms: started, elapsed_ms: elapsed, scanned, total, keys }) {
+  const columns = [
+    ["Name", keyButton, "wide clipped"],
+    ["DB", (key) => key.db, "optional"],
+    ["Type", (key) => badge(key.type)],
+    ["Length", (key) => count(key.length), "number optional"],
+    ["Size", (key) => bytes(key.bytes), "number"],
+    ["Relative size", (key) => meter(key.bytes / keys[0].bytes), "share optional"],
+  ];
+  const none = started == null ? "The search reads all databases in the background, in short steps between client requests." : "No keys found.";
+  render(byId("largest-list"), keys.length ? table(columns, keys) : empty(running ? "Searching…" : none));
+  Object.assign(byId("largest-progress"), { hidden: !running, max: total || 1, value: scanned });
+  byId("largest-start").setAttribute("aria-disabled", running);
+  const done = started == null ? "" : `Scanned ${plural(scanned, "key")} in ${micros(elapsed * 1000)}, at ${time(started)}.`;
+  setText(byId("largest-note"), running ? `Scanned ${count(scanned)} of ${plural(total, "key")}…` : done);
+  clearTimeout(progressTimer);
+  if (running) progressTimer = setTimeout(() => byId("view-largest").hidden || openLargest(), PROGRESS_INTERVAL_MS);
+}
+
+function showLargestError(error) {
+  render(byId("largest-list"), failure(error));
+  setText(byId("largest-note"), "");
+  byId("largest-progress").hidden = true;
+  byId("largest-start").removeAttribute("aria-disabled");
+}
+
+export const openLargest = () => latestSearch(get("/v1/largest-keys"), showLargest, showLargestError);
+
+byId("largest-start").onclick = () => latestSearch(change("POST", "/v1/largest-keys"), showLargest, showLargestError);

@@ -1,0 +1,39 @@
+//! The console's files, and the input checks of its routes.
+
+use super::*;
+
+#[tokio::test]
+async fn every_file_of_the_console_is_served_under_a_strict_policy() {
+    let (_, api) = api(Fake::default(), AdminOptions::default());
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/admin/console");
+    for file in std::fs::read_dir(directory).expect("a directory") {
+        let name = file.expect("a file").file_name().into_string().expect("UTF-8");
+        let line = if name == "index.html" { "GET /".to_owned() } else { format!("GET /console/{name}") };
+        let response = send(&api, &line, &[], "").await;
+        assert_eq!(response.status, 200, "{name} needs a row in FILES");
+        let policy = response.header("content-security-policy");
+        assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
+    }
+    assert_eq!(send(&api, "GET /console/..%2Fmod.rs", &[], "").await.problem().status, 404);
+}
+
+#[tokio::test]
+async fn invalid_queries_are_rejected() {
+    let (_, api) = api(Fake::default(), AdminOptions::default());
+    let long = "x".repeat(600);
+    for path in [
+        "keys?db=256",
+        "keys?limit=0",
+        "keys?limit=501",
+        "keys?type=json",
+        "keys?cursor=281474976710656",
+        "keys?match=a",
+        &format!("keys?pattern={long}"),
+        "key?name=%5Cq",
+        "clients?limit=0",
+        &format!("clients?filter={long}"),
+    ] {
+        let problem = send(&api, &format!("GET /v1/{path}"), &[], "").await.problem();
+        assert_eq!(problem.kind, ProblemKind::Invalid, "{path}");
+    }
+}

@@ -1,0 +1,192 @@
+//! Tests of the views against an in-memory backend.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use quorate::session::{Backend, ClientOrigin, InMemoryBackend, Session};
+use quorate_resp::Request;
+
+use super::clients::{ClientFilter, local};
+use super::keys::{KeyBrowser, KeyDetail, KeyName, KeyQuery, KeySummary};
+use super::largest::Search;
+use super::viewer::{ViewError, Viewer};
+
+struct Fixture {
+    backend: Arc<InMemoryBackend>,
+    session: Session<InMemoryBackend>,
+    browser: KeyBrowser,
+}
+
+impl Fixture {
+    async fn new(commands: &[&str]) -> Fixture {
+        let backend = Arc::new(InMemoryBackend::default());
+        let mut session = Session::new(Arc::clone(&backend), ClientOrigin::default());
+        session.trust();
+        let mut fixture = Fixture { browser: KeyBrowser::new(Arc::clone(&backend)), backend, session };
+        for command in commands {
+            fixture.run(command.as_bytes()).await;
+        }
+        fixture
+    }
+
+    async fn run(&mut self, command: &[u8]) -> String {
+        let mut requests = VecDeque::from([Request::from_args(command.split(|byte| *byte == b' '))]);
+        let _flow = self.session.execute(&mut requests).await;
+        let reply = String::from_utf8_lossy(&self.session.take_output().concat()).into_owned();
+        assert!(!reply.starts_with('-'), "{reply}");
+        reply
+    }
+
+    fn user(&self, name: &str) -> Viewer {
+        self.backend.with_state(|state| Viewer::of_user(state.users.get(name.as_bytes()).expect("a user")))
+    }
+
+    async fn detail(&self, viewer: &Viewer, name: &str) -> Result<KeyDetail, ViewError> {
+        self.browser.detail(viewer, KeyName { db: None, name: Some(name.into()) }).await
+    }
+
+    async fn search(&self) -> Search {
+        let mut search = self.browser.find_largest(&Viewer::default()).await.expect("a search");
+        while search.running {
+            tokio::task::yield_now().await;
+            search = self.browser.largest(&Viewer::default()).expect("a search");
+        }
+        search
+    }
+}
+
+fn names(keys: &[KeySummary]) -> Vec<&str> {
+    keys.iter().map(|key| key.name.as_str()).collect()
+}
+
+fn numbered(prefix: &str, count: usize, item: impl Fn(usize) -> String) -> String {
+    format!("{prefix} {}", (0..count).map(item).collect::<Vec<_>>().join(" "))
+}
+
+#[tokio::test]
+async fn pages_hold_every_matching_key_once() {
+    let fixture =
+        Fixture::new(&[&numbered("MSET", 300, |i| format!("a{i} 1 b{i} 1")), "RPUSH a-list x"]).await;
+    let (mut seen, mut cursor) = (BTreeSet::new(), 0);
+    loop {
+        let (pattern, kind) = (Some("a*".into()), Some("string".into()));
+        let query = KeyQuery { db: None, pattern, kind, cursor: Some(cursor), limit: Some(70) };
+        let page = fixture.browser.list(&Viewer::default(), query).await.expect("a page");
+        assert!(page.keys.len() <= 70);
+        page.keys.into_iter().for_each(|key| assert!(seen.insert(key.name)));
+        cursor = page.cursor;
+        if cursor == 0 {
+            break;
+        }
+    }
+    assert_eq!(seen, (0..300).map(|i| format!("a{i}")).collect::<BTreeSet<_>>());
+}
+
+#[tokio::test]
+async fn every_type_has_a_preview() {
+    let mut fixture = Fixture::new(&[
+        "HSET hash f v",
+        "RPUSH list a 7",
+        "SADD set 5",
+        "ZADD zset 1.5 m",
+        "XADD stream 1-1 f old",
+        "XADD stream 2-0 f new",
+    ])
+    .await;
+    fixture.run(b"SET \xff\\ a\x00 EX 100").await;
+    for (name, expected) in [
+        (r"\xff\\", r"a\x00"),
+        ("hash", "f v"),
+        ("list", "0 a, 1 7"),
+        ("set", "5"),
+        ("zset", "1.5 m"),
+        ("stream", "2-0 f new, 1-1 f old"),
+    ] {
+        let detail = fixture.detail(&Viewer::default(), name).await.expect("a key");
+        let (key, value) = (detail.key.expect("a key"), detail.value.expect("a value"));
+        let rows: Vec<_> = value.rows.iter().map(|row| row.join(" ")).collect();
+        assert_eq!((key.name.as_str(), rows.join(", ").as_str()), (name, expected));
+        assert_eq!(key.ttl_ms.is_some(), key.kind == "string");
+        assert!(!value.truncated);
+    }
+    assert!(fixture.detail(&Viewer::default(), "absent").await.expect("a reply").key.is_none());
+}
+
+#[tokio::test]
+async fn previews_are_bounded() {
+    let list = numbered("RPUSH list", 101, |_| "x".repeat(600));
+    let stream = numbered("XADD stream 1-1", 101, |i| format!("f{i} v"));
+    let fixture = Fixture::new(&[&list, &stream, "SETRANGE string 100000 x"]).await;
+    for (name, rows, characters) in [("list", 100, 513), ("stream", 100, 1), ("string", 1, 4 * 16384 + 1)] {
+        let value = fixture.detail(&Viewer::default(), name).await.expect("a key").value.expect("a value");
+        let last_cell = value.rows[0].last().expect("a cell");
+        assert_eq!((value.rows.len(), last_cell.chars().count(), value.truncated), (rows, characters, true));
+    }
+}
+
+#[tokio::test]
+async fn the_search_finds_the_largest_keys_and_changes_nothing() {
+    let many = numbered("MSET", 5000, |i| format!("k{i} 1"));
+    let policy = "CONFIG SET maxmemory-policy allkeys-lfu";
+    let fixture =
+        Fixture::new(&[policy, &many, "SETRANGE second 5000 x", "SELECT 3", "SETRANGE first 90000 x"]).await;
+    let digest = || fixture.backend.with_state(|state| state.keyspace.digest());
+    let before = digest();
+
+    let search = fixture.search().await;
+    assert_eq!((search.scanned, search.total, search.keys.len()), (5002, 5002, 100));
+    assert_eq!(names(&search.keys[..2]), ["first", "second"]);
+    assert_eq!(search.keys[0].db, 3);
+    assert!(fixture.detail(&Viewer::default(), "second").await.expect("a reply").key.is_some());
+    // The digest covers each key's LFU counter.
+    assert_eq!(digest(), before);
+}
+
+#[tokio::test]
+async fn a_second_request_joins_the_running_search() {
+    let fixture = Fixture::new(&[&numbered("MSET", 5000, |i| format!("k{i} 1"))]).await;
+    assert!(fixture.browser.find_largest(&Viewer::default()).await.expect("a search").running);
+    // A second task would count every key again.
+    assert_eq!(fixture.search().await.scanned, 5000);
+}
+
+#[tokio::test]
+async fn the_acl_of_a_user_applies() {
+    let fixture = Fixture::new(&[
+        "MSET app:1 v secret v",
+        "HSET app:hash f v",
+        "ACL SETUSER app on ~app:* +@all -hgetall -select",
+        "ACL SETUSER writer on %W~* +@all",
+        "ACL SETUSER ops on ~* +@admin",
+        "SELECT 1",
+        "SET app:2 v",
+    ])
+    .await;
+    let (app, writer, ops) = (fixture.user("app"), fixture.user("writer"), fixture.user("ops"));
+    fixture.search().await;
+    let page = fixture.browser.list(&app, KeyQuery::default()).await.expect("a page");
+    assert_eq!(page.databases.len(), 1);
+    for keys in [page.keys, fixture.browser.largest(&app).expect("a search").keys] {
+        assert_eq!(BTreeSet::from_iter(names(&keys)), BTreeSet::from(["app:1", "app:hash"]));
+    }
+    assert!(fixture.detail(&app, "app:1").await.is_ok());
+    for (viewer, name) in [(&app, "secret"), (&app, "absent"), (&app, "app:hash"), (&writer, "app:1")] {
+        assert!(matches!(fixture.detail(viewer, name).await, Err(ViewError::Denied(_))), "{name}");
+    }
+    let other_db = KeyQuery { db: Some(1), ..KeyQuery::default() };
+    assert!(matches!(fixture.browser.list(&app, other_db).await, Err(ViewError::Denied("SELECT"))));
+    assert!(matches!(fixture.browser.list(&ops, KeyQuery::default()).await, Err(ViewError::Denied("SCAN"))));
+    assert!(matches!(fixture.browser.find_largest(&ops).await, Err(ViewError::Denied("SCAN"))));
+}
+
+#[tokio::test]
+async fn clients_are_filtered_and_counted() {
+    let fixture = Fixture::new(&["CLIENT SETNAME Web=<b>"]).await;
+    let _second = Session::new(Arc::clone(&fixture.backend), ClientOrigin::default());
+    let all = local(fixture.backend.front(), &ClientFilter::new("", 1));
+    assert_eq!((all.total, all.clients.len()), (2, 1));
+    let named = local(fixture.backend.front(), &ClientFilter::new("web", 10));
+    let [client] = &named.clients[..] else { panic!("{named:?}") };
+    assert_eq!([&client.name, &client.user, &client.command], ["Web=<b>", "default", "client|setname"]);
+    assert!(client.memory_bytes > 0);
+}
