@@ -93,7 +93,7 @@ mod tests {
             ("openraft=warn", "info,openraft=warn"),
             ("quorat=debug", "info,quorat=debug"),
             ("level=info", "info,level=info"),
-            ("quorate_raft::adapters=debug", "quorate_raft::glue=debug"),
+            ("quorate_raft::adapters=debug", "quorate_raft::adapters=debug"),
             ("off,hyper=debug", "off,hyper=debug"),
         ] {
             assert_eq!(effective(&parse(text).expect(text)), expected, "{text:?}");
