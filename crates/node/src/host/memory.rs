@@ -92,11 +92,11 @@ pub(crate) struct ClusterMemory {
 impl ClusterMemory {
     /// Measures this node's pressure. `max` is the setting, 0 for none.
     pub(crate) fn measure(&self, max: u64) {
-        let Some(tightest) = usages(max).into_iter().max_by_key(Usage::percent) else {
-            *self.usage.lock() = (process::resident_bytes(), process::machine_bytes());
-            return;
-        };
-        *self.usage.lock() = (tightest.used, tightest.max);
+        let usages = usages(max);
+        let host = process::machine_bytes();
+        *self.usage.lock() =
+            reachable_limit(&usages, host).unwrap_or_else(|| (process::resident_bytes(), host));
+        let Some(tightest) = usages.into_iter().max_by_key(Usage::percent) else { return };
         let pressure = tightest.pressure();
         let before = MemoryPressure::from_byte(self.own.swap(pressure as u8, Ordering::Relaxed));
         let (percent, max_bytes, limit) = (tightest.percent(), tightest.max, tightest.limit);
@@ -171,6 +171,12 @@ fn usages(max: u64) -> Vec<Usage> {
     [own, group, machine].into_iter().flatten().collect()
 }
 
+/// Returns the bytes in use and the tightest limit that fits into the host. cgroup v1 reports "unlimited" as a number.
+fn reachable_limit(usages: &[Usage], host_bytes: u64) -> Option<(u64, u64)> {
+    let reachable = usages.iter().filter(|usage| usage.max <= host_bytes || host_bytes == 0);
+    reachable.max_by_key(|usage| usage.percent()).map(|usage| (usage.used, usage.max))
+}
+
 fn machine_usage(meminfo: &str) -> Option<Usage> {
     let bytes = |name: &str| -> Option<u64> {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
@@ -219,6 +225,13 @@ fn cgroup_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Us
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unlimited_cgroup_is_not_reported_as_a_limit() {
+        let usages = [1 << 30, i64::MAX as u64].map(|max| Usage { used: 7, max, limit: "" });
+        assert_eq!(reachable_limit(&usages, 8 << 30), Some((7, 1 << 30)));
+        assert_eq!(reachable_limit(&usages[1..], 8 << 30), None);
+    }
 
     #[test]
     fn the_tightest_cgroup_counts_without_its_page_cache() {
