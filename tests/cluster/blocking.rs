@@ -335,7 +335,7 @@ struct Outcome {
     refused: usize,
 }
 
-/// What a consumer received.
+/// The elements that a consumer received.
 #[derive(Debug, Default)]
 struct Taken {
     /// Producer and number, in order of arrival.

@@ -54,7 +54,7 @@ pub enum FaultKind {
     FullDisk,
 }
 
-/// What a fault requires besides the node processes.
+/// A fault's prerequisite, besides the node processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requirement {
     /// No requirement.

@@ -305,7 +305,7 @@ fn anchors(page: &str) -> Vec<String> {
     prose.filter(|line| line.starts_with('#')).map(anchor).collect()
 }
 
-/// What is wrong with a link from one page, if anything.
+/// Returns the reason if a link from this page is broken.
 fn broken(page: &str, link: &str) -> Option<String> {
     if link.contains("://") || link.starts_with("mailto:") {
         return None;

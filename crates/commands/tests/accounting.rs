@@ -15,7 +15,7 @@ const ELEMENTS_PER_KEY: usize = 4;
 /// The allowed relative error.
 const TOLERANCE: f64 = 0.1;
 
-/// What this thread has allocated and not freed, rounded up as the allocator does.
+/// The bytes that this thread has allocated and not freed, rounded up as the allocator does.
 fn allocated_bytes() -> i64 {
     let allocated = tikv_jemalloc_ctl::thread::allocatedp::read().expect("the allocator counts").get();
     let freed = tikv_jemalloc_ctl::thread::deallocatedp::read().expect("the allocator counts").get();

@@ -49,7 +49,7 @@ impl Snapshot {
         self.keys(db).map_or(0, Keys::len)
     }
 
-    /// What is stored under a key, expired or not.
+    /// Returns the entry of a key, expired or not.
     pub fn get(&self, db: DbIndex, key: &[u8]) -> Option<&Entry> {
         self.keys(db)?.get(key)
     }

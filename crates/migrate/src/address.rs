@@ -55,7 +55,7 @@ impl Address {
         let (credentials, rest) = rest.rsplit_once('@').map_or((None, rest), |(all, rest)| (Some(all), rest));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let invalid = |cause: &str| {
-            // What follows `=` may be a password, as in the connection strings of .NET.
+            // The text after `=` may be a password, as in the connection strings of .NET.
             let public = rest.split('=').next().unwrap_or_default();
             Error::Usage(format!(
                 "invalid address {public:?}: {cause}; give host:port or redis://[user:password@]host:port"

@@ -116,7 +116,7 @@ fn with_databases(db: u32, args: &[&[u8]], replacements: &[(usize, u32)]) -> Map
 mod tests {
     use super::*;
 
-    /// What is sent for a line, each command as `db: line`.
+    /// Returns the commands that are sent for a line, each as `db: line`.
     fn sent(databases: &Databases, db: u32, line: &str) -> Result<Vec<String>, Unmappable> {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         Ok(match databases.map_command(db, &args)? {

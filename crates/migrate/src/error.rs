@@ -12,7 +12,7 @@ pub enum Error {
     Corrupt {
         /// Where in the file.
         offset: u64,
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
     /// The file has another format, which the text names.
@@ -23,7 +23,7 @@ pub enum Error {
     Unsupported {
         /// Where in the file.
         offset: u64,
-        /// What it is.
+        /// A description of the item.
         what: String,
     },
     /// Keys have types that Quorate lacks, which the text names.
@@ -53,7 +53,7 @@ pub enum Error {
     Protocol {
         /// Which server.
         who: String,
-        /// What was wrong with the reply.
+        /// The problem with the reply.
         what: String,
     },
     /// A server sent an error reply.

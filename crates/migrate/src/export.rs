@@ -13,7 +13,7 @@ use crate::{Address, Error, Observer, Progress, Stage};
 
 const READ_BYTES: usize = 256 * 1024;
 
-/// What was exported.
+/// A summary of an export.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Exported {
     /// Keys.

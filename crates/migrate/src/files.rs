@@ -29,13 +29,13 @@ pub struct FileOptions {
 /// The result of a file import.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// What the RDB parts held.
+    /// A summary of the RDB parts.
     pub loaded: Loaded,
     /// Commands of the AOF parts.
     pub commands: u64,
     /// Keys that already existed and were kept.
     pub skipped: u64,
-    /// What the comparison found, if there was one.
+    /// The result of the comparison, if there was one.
     pub comparison: Option<Comparison>,
 }
 

@@ -31,7 +31,7 @@ const OTHER_FORMATS: [(&[u8], &str); 10] = [
     (b"file ", "it looks like an AOF manifest; pass its directory, or give it a name that ends in .manifest"),
 ];
 
-/// What a file starts with.
+/// A file's format, as detected from its first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     Empty,

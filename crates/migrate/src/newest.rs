@@ -142,7 +142,7 @@ mod tests {
         for (dump_began, dump_ended, base_began, base_ended, written, expected) in [
             // The AOF was disabled, or Redis shut down gracefully.
             (Some(900), 900.5, 0, 0.5, 500.0, Newest::Dump),
-            // The log goes on after the dump, or while a large one is written.
+            // The log continues after the dump, or while a large one is written.
             (Some(900), 900.5, 0, 0.5, 950.0, Newest::Log),
             (Some(900), 901.9, 0, 0.5, 901.5, Newest::Log),
             (Some(900), 900.5, 0, 0.5, 900.6, Newest::Log),

@@ -92,8 +92,8 @@ pub struct SnapshotStats {
     pub has_failed: bool,
     /// Finished since the start.
     pub written: u64,
-    /// Cluster time of the newest stored snapshot, whoever wrote it, in milliseconds since the Unix epoch; 0 if there
-    /// is none.
+    /// Cluster time of the newest stored snapshot, written or received, in milliseconds since the Unix epoch; 0 if
+    /// there is none.
     pub newest_ms: u64,
 }
 

@@ -220,7 +220,7 @@ pub(crate) fn has_complete_reply(buf: &[u8], limits: &ValueLimits) -> Result<boo
             Header::Line | Header::Null => 0,
             Header::Text(_, length) => length.saturating_add(2),
             Header::Open(kind, count) => {
-                // Attributes are no element of their own: the reply that they describe is still to come.
+                // Attributes do not count as an element: the reply that they describe is still to come.
                 wanted =
                     wanted.saturating_add(count).saturating_add(usize::from(matches!(kind, Kind::Attribute)));
                 0

@@ -52,7 +52,7 @@ pub enum ServeError {
     SecretFile {
         /// The setting.
         name: &'static str,
-        /// What is wrong, without the file's contents.
+        /// The cause, without the file's contents.
         detail: String,
     },
     /// Certificates, keys or CAs are unusable: fix the files.

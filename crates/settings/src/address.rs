@@ -104,7 +104,7 @@ impl AddressError {
         Self { text: text.to_owned(), cause: cause.to_owned() }
     }
 
-    /// What is wrong. For [`HostPort::parse_partial`] it quotes none of the input, which may contain credentials.
+    /// The cause. For [`HostPort::parse_partial`] it quotes none of the input, which may contain credentials.
     #[must_use]
     pub fn cause(&self) -> &str {
         &self.cause

@@ -29,7 +29,7 @@ pub struct Setting<D: 'static, A = ()> {
     pub name: &'static str,
     /// The heading under which help and documentation show it.
     pub group: &'static str,
-    /// What it does, in a few sentences.
+    /// Its description, in a few sentences.
     pub doc: &'static str,
     /// The default value.
     pub default: D,

@@ -19,7 +19,7 @@ pub enum Error {
     /// The disk is full. Nothing was written, and the call may succeed once space is free.
     #[error("not enough disk space for {what}{}", if *.needed_bytes > 0 { format!(" ({} bytes needed)", .needed_bytes) } else { String::new() })]
     DiskFull {
-        /// What did not fit.
+        /// The item that did not fit.
         what: &'static str,
         /// The space needed; 0 if unknown.
         needed_bytes: u64,
@@ -37,7 +37,7 @@ pub enum Error {
         file: String,
         /// Where the corruption was detected.
         offset: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         reason: String,
     },
     /// A file given by the user is of the wrong type.
@@ -69,9 +69,9 @@ pub enum Error {
     /// The data directory belongs to another node or cluster than the one configured.
     #[error("the data directory belongs to {found}, not to {expected}")]
     Identity {
-        /// What the caller asked for.
+        /// The configured identity.
         expected: String,
-        /// What the directory holds.
+        /// The identity in the directory.
         found: String,
     },
     /// The existing log was written by a different engine than the configured one.
@@ -94,7 +94,7 @@ pub enum Error {
     /// One item is larger than the format can hold.
     #[error("{what} of {bytes} bytes exceeds the limit of {bytes_max} bytes")]
     TooLarge {
-        /// What is too large.
+        /// The item that is too large.
         what: &'static str,
         /// Its size.
         bytes: u64,

@@ -6,7 +6,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// A cluster member's id, unique for its lifetime. A node that lost its disk keeps it.
+/// A cluster member's id, unique for its lifetime. A node that lost its disk rejoins under a new id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 

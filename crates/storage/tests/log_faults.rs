@@ -474,7 +474,7 @@ fn random_bytes_never_panic() {
     }
 }
 
-/// Readers run while segments are purged and recycled under them: they get what is there, or nothing, never junk.
+/// Readers run while segments are purged and recycled under them: they get valid entries or none, never garbage.
 #[test]
 fn reading_while_segments_are_recycled() {
     let root = tempfile::tempdir().unwrap();

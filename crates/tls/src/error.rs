@@ -24,7 +24,7 @@ pub enum Error {
     Contents {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
     /// The files do not match each other, or another option is invalid.

@@ -214,7 +214,7 @@ fn is_pkcs12(bytes: &[u8]) -> bool {
     matches!(x509::element(bytes, x509::SEQUENCE), Some(([2, 1, 3, ..], _)))
 }
 
-/// What the file holds instead, and how to convert it; empty if that is unknown.
+/// Describes the file's actual format, and how to convert it; empty if that is unknown.
 fn other_format(path: &Path, bytes: &[u8], sections: &[Section]) -> String {
     let path = path.display();
     let has = |label: &str| sections.iter().any(|section| section.label.ends_with(label));

@@ -154,7 +154,7 @@ async fn new_files_are_used_and_bad_ones_are_not() {
     assert!(!server.has_changed());
     assert_eq!(handshake(&server, &client, "renewed").await.0, "well");
 
-    // The key of another certificate, something that is no key, and nothing at all.
+    // The key of another certificate, an invalid key, and no key.
     place.ca.issue(place.path(), "other", &["other"], Valid::Now);
     let key = place.path().join("server.key");
     let secret = std::fs::read_to_string(place.path().join("other.key")).expect("a key");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// Who writes a body, which determines its compatible changes.
+/// The side that writes a body, which determines its compatible changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Side {
     /// The client: no required field may be added.

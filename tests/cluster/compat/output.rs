@@ -1,4 +1,4 @@
-//! What commands print with `--json`, as a script reads it: the fields and their types.
+//! The output of commands with `--json`, as a script reads it: the fields and their types.
 
 use std::collections::BTreeSet;
 

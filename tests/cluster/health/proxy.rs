@@ -15,7 +15,7 @@ const APPEND: u8 = 1;
 const SNAPSHOT: u8 = 3;
 const FORWARD: u8 = 4;
 
-/// What happens to traffic towards one node. Heartbeats, votes, pings and read barriers always pass.
+/// What happens to traffic towards one node. Heartbeats, votes, pings and read index requests always pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Fault {
     #[default]

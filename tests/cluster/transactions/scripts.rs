@@ -67,7 +67,7 @@ fn no_client_of_any_node_notices_an_aborted_script() {
     assert_eq!(popped.as_array().and_then(|parts| parts[1].as_str()), Some("job"));
 }
 
-/// What clients have seen while a script ran.
+/// The clients' observations while a script ran.
 #[derive(Debug, Default)]
 struct Seen {
     acknowledged: i64,

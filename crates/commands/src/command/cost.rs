@@ -10,7 +10,7 @@ use crate::{Args, State};
 /// Whether one request is short.
 pub type IsShortFn = fn(&State, DbIndex, Args<'_>) -> bool;
 
-/// What a command costs.
+/// The cost of a command.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
     /// The time complexity.

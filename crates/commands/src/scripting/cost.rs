@@ -1,4 +1,4 @@
-//! What a script pays for a command before it runs.
+//! The cost that a script is charged for a command before it runs.
 //!
 //! From [`State::SCRIPT_ROLLBACK`] on, that is only work which is known in advance. Other commands report their work as
 //! they do it ([`super::meter`]). Below that level a command pays for the whole size of the values that it may pass over.

@@ -16,13 +16,13 @@ use crate::{
     AclDenied, Args, BlockMode, Command, Error, Flag, Read, Route, State, User, Write, lookup, resolve,
 };
 
-/// What a script may do besides reading, given its flags and the memory use at its start.
+/// A script's permissions besides reading, given its flags and the memory use at its start.
 #[derive(Debug, Clone, Copy)]
 struct Permissions {
     writes: bool,
     /// `denyoom` commands are allowed. Always true after the first write, so that the script can complete.
     may_add: bool,
-    /// The memory ceiling, not `maxmemory`, is what forbids them.
+    /// The memory ceiling, not `maxmemory`, forbids them.
     is_at_ceiling: bool,
     /// The script has seen a reply that differs between versions.
     is_version_dependent: bool,

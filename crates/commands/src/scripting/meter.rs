@@ -54,7 +54,7 @@ impl Args<'_> {
 
     /// Charges for comparing `count` elements of a list with `wanted`. A comparison reads no more than the shorter side.
     pub(crate) fn charge_search(self, count: usize, list: &ListValue, wanted: &[u8]) {
-        /// What stepping to the next element costs, as bytes that are compared in the same time.
+        /// The cost of stepping to the next element, as bytes that are compared in the same time.
         const ELEMENT_BYTES: usize = 64;
         const COMPARED_BYTES_PER_STEP: usize = 1024;
         if self.is_from_script() {

@@ -83,7 +83,7 @@ const SORTED_ELEMENT_BYTES: usize = 64;
 struct LookupBudget<'a> {
     args: Args<'a>,
     bytes: usize,
-    /// What the memory ceiling leaves for them.
+    /// The bytes that the memory ceiling leaves for them.
     bytes_max: usize,
     feature_level: u32,
 }

@@ -5,7 +5,7 @@ use quorate_keyspace::Blob;
 use crate::Read;
 use crate::args::c_string;
 
-/// What a pattern names.
+/// The target of a pattern.
 #[derive(Clone, Copy)]
 pub(super) enum Pattern<'a> {
     /// `#`: the element.

@@ -28,7 +28,7 @@ pub(crate) fn getdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     Ok(())
 }
 
-/// What `GETEX` does to the expiry.
+/// The change that `GETEX` makes to the expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change<'a> {
     Nothing,

@@ -151,7 +151,7 @@ fn unknown_subcommand(args: Args<'_>) -> Error {
     Error::UnknownSubcommand { sub, container: one_line(&args[0].to_ascii_uppercase()) }
 }
 
-/// What C's `%.*s` prints: up to `max` bytes, ending at a NUL.
+/// Truncates like C's `%.*s`: up to `max` bytes, ending at a NUL.
 fn printed(bytes: &[u8], max: usize) -> &[u8] {
     c_string(&bytes[..bytes.len().min(max)])
 }

@@ -24,7 +24,7 @@ use crate::{
     StringValue, Value, Version,
 };
 
-/// What one change of a shared container copies, roughly: a path of nodes and a leaf.
+/// The bytes that one change of a shared container copies, roughly: a path of nodes and a leaf.
 const PATH_BYTES: usize = 4096;
 /// Removing more members than this by rank is cheaper with a clone of the value.
 const PATCHED_RANKS_MAX: usize = 64;

@@ -274,7 +274,7 @@ fn random_keys_are_uniform_and_live() {
     assert!(drawn.values().all(|n| (850..1150).contains(n)), "{drawn:?}");
 }
 
-/// What a database should hold.
+/// The expected contents of a database.
 #[derive(Clone, Debug, Default)]
 struct Model(BTreeMap<Vec<u8>, (Vec<u8>, Option<i64>)>);
 

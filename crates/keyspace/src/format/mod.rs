@@ -1,7 +1,7 @@
 //! The bytes of a keyspace snapshot, versions 1 to 3.
 //!
 //! A snapshot is a sequence of blocks of at most 64 KiB; storage frames and checksums each and keeps
-//! their order. A block holds whole records, except that an entry which does not fit goes on in the
+//! their order. A block holds whole records, except that an entry which does not fit continues in the
 //! next block. Numbers of fixed width are little-endian; `varint` is LEB128 of at most 10 bytes.
 //!
 //! ```text
@@ -11,7 +11,7 @@
 //! swapped   := 0x07 version:u64                    of the last exchange with another database
 //! removals  := 0x03 count:u16 ( slot:u16 version:u64 )*
 //! entry     := 0x04 type:u8 [expires:i64] [accessed:u32] version:varint key_bytes:varint value_bytes:varint piece
-//! more      := 0x05 piece                          goes on with the entry of the block before
+//! more      := 0x05 piece                          continues the entry of the previous block
 //! end       := 0x06 keys:u64                       of all databases
 //! piece     := as much of (key value) as is left of it, or as the block has room for
 //! ```

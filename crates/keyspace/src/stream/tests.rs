@@ -37,7 +37,7 @@ fn reload(stream: &StreamValue) -> StreamValue {
     let mut bytes = Vec::new();
     let mut walk = StreamWalk::new(stream, StreamPosition::default());
     loop {
-        // From any place on, the walk goes on as if it had never stopped.
+        // From any position, the iteration resumes as if it had never stopped.
         walk = StreamWalk::new(stream, walk.position());
         if !walk.next_piece(&mut bytes) {
             break;

@@ -41,7 +41,7 @@ const HAS_KEYS: &str = "keys";
 const HAS_FIELDS: &str = "fields";
 const RESTORING: &str = "restoring";
 
-/// What an expiry belongs to.
+/// The owner of an expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     Key,
@@ -49,7 +49,7 @@ pub(crate) enum Scope {
 }
 
 impl Scope {
-    /// What is added to an expiry, in milliseconds: a whole number of seconds.
+    /// The offset that is added to an expiry, in milliseconds: a whole number of seconds.
     const fn offset(self) -> i64 {
         match self {
             Scope::Key => 7_000_000_000_000_000_000,

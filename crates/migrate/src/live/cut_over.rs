@@ -39,7 +39,7 @@ pub struct CutOver {
     pub fenced: bool,
     /// How long the source stays paused, if it could not be fenced completely.
     pub paused_on: Option<Duration>,
-    /// What the comparison found, if there was one.
+    /// The result of the comparison, if there was one.
     pub comparison: Option<Comparison>,
 }
 

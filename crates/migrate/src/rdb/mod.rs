@@ -18,7 +18,7 @@
 //! version 5 on. 0xF1 to 0xF3 are Redis' opcodes; in Valkey, 0xF3 marks a slot import.
 //!
 //! No file is rejected for a high version number: unknown types are reported individually. A value that is passed on
-//! whole is validated by whoever restores it.
+//! whole is validated by the server that restores it.
 //!
 //! Invariants: memory holds one string, or [`WHOLE_BYTES_MAX`] of a collection; every corruption error has an offset.
 

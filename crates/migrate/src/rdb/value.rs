@@ -465,7 +465,7 @@ impl PartReader {
         if self.part.elements.is_empty() {
             return Ok(None);
         }
-        // What one node or one string holds may be more than a part.
+        // The contents of one node or one string may exceed a part.
         let mut end = 0;
         let mut bytes = 0;
         let step = if matches!(self.kind(), Type::Hash) { 2 } else { 1 };
@@ -506,7 +506,7 @@ impl PartReader {
             LIST | SET => self.push(input.string()?),
             HASH => {
                 let name = match &self.names {
-                    // What is left counts from the end.
+                    // `left` counts from the end.
                     Some(names) => names[names.len() - 1 - self.left as usize].clone(),
                     None => input.string()?,
                 };

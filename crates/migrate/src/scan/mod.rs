@@ -124,7 +124,7 @@ pub struct ScanReport {
     pub fenced: bool,
     /// How long the source stays paused, if it could not be fenced completely.
     pub paused_on: Option<Duration>,
-    /// What the last pass found.
+    /// The result of the last pass.
     pub comparison: Option<Comparison>,
     /// Warnings about data that the import could not check.
     pub caveats: Vec<String>,

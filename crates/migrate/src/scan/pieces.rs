@@ -155,7 +155,7 @@ enum Scan {
     SortedSet,
 }
 
-/// What `HPEXPIRETIME` replies for a field that does not exist.
+/// The reply of `HPEXPIRETIME` for a field that does not exist.
 const NO_FIELD: i64 = -2;
 const START: &[u8] = b"0";
 

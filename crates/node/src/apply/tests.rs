@@ -280,11 +280,11 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
     };
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
     let adding: Vec<Part> = (0..30).map(|key| Part::Request(add(key))).collect();
-    // The first that is beyond the limit is still taken, as in Redis.
+    // The first write that exceeds the limit is still accepted, as in Redis.
     assert_eq!(run("noeviction", &adding), [&":0\r\n".repeat(2), &*oom.repeat(28)].concat());
     assert_eq!(run("volatile-lru", &adding), [&":0\r\n".repeat(2), &*oom.repeat(28)].concat());
     assert_eq!(run("allkeys-lru", &adding), ":0\r\n".repeat(30));
-    // A transaction runs as a whole or not at all; what adds nothing runs.
+    // A transaction runs as a whole or not at all; commands that add no data still run.
     let transaction = |line| Part::Transaction { commands: vec!["GET k0", line], watches: Watches::Nothing };
     let parts = [&adding[..2], &[transaction(add(2)), transaction("DEL k0"), adding[2].clone()]].concat();
     let aborted = format!("-EXECABORT Transaction discarded because of: {}", &oom[1..]);
@@ -313,7 +313,7 @@ impl Wake for Connection {
     }
 }
 
-/// `WAIT` right after a write counts the copies of what is applied by then.
+/// `WAIT` right after a write counts the replicas of the entries applied by then.
 #[test]
 fn a_client_that_has_its_reply_finds_its_write_applied() {
     let mut node = TestNode::new(1, Settings::default(), &[]);

@@ -36,7 +36,7 @@ const PURGE_STEP_BYTES: u64 = 8 << 20;
 const FREE_TIMEOUT: Duration = Duration::from_secs(5);
 const FREE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What this node holds beside the replicated state.
+/// The memory that this node holds outside the replicated state.
 #[derive(Debug)]
 pub(crate) struct NodeMemory {
     /// [`State::free_bytes`] after the last entry.

@@ -120,7 +120,7 @@ pub struct ConnectedClient {
     pub(crate) queued: AtomicI64,
     /// The number of keys that it watches.
     pub(crate) watched_keys: AtomicUsize,
-    /// Bytes of what it has queued and watches.
+    /// Bytes of its queued commands and watched keys.
     pub(crate) queued_bytes: AtomicUsize,
     /// Bytes of requests that wait in the input buffer.
     pub input_bytes: AtomicUsize,

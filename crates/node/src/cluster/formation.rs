@@ -132,7 +132,7 @@ pub(crate) async fn first_members(
     members.insert(rules::first_id(number), mine);
     for (other, address, answer) in discover(number, all, peers).await {
         // If the cluster has formed, this node has joined it, though it has the lowest number. A FORM would then give a
-        // blank peer an identity that is not a member, and that peer would wait for ever.
+        // blank peer an identity that is not a member, and that peer would wait forever.
         let answer = answer.ok().filter(|answer| !answer.formed && !answer.undecided)?;
         let mut info = NodeInfo { number: other, ..administration::info(&answer.addresses) };
         info.peer.clone_from(address);

@@ -52,7 +52,7 @@ fn parse_cpu_time(stat: &str) -> CpuTime {
     CpuTime { user: micros(11), system: micros(12), children_user: micros(13), children_system: micros(14) }
 }
 
-/// The operating system, as `uname -srm` says it.
+/// The operating system, as `uname -srm` prints it.
 pub(crate) fn operating_system() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(|| {

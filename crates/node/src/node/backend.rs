@@ -100,7 +100,8 @@ impl Backend for Node {
                     running.shared.wait_applied(alone.index).await;
                     Ok(running.shared.clock())
                 }
-                // A follower may need longer to apply its received entries than to obtain a read index.
+                // A follower does not wait for its received entries: they may never commit, and applying them may take
+                // longer than obtaining a read index.
                 _ => running.read_index.wait(true).await.map_err(with_cause),
             },
             ReadMode::Local => {

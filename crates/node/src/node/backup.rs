@@ -263,7 +263,7 @@ pub struct Restore {
 pub struct Restored {
     /// The new cluster's id. Pass it to the restores of the other nodes.
     pub cluster: u128,
-    /// What was restored.
+    /// A summary of the restored backup.
     pub contents: Contents,
 }
 

@@ -53,7 +53,7 @@ const CLOCKS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LEADER_RATE_MAX: (u32, u32) = (6, 5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(1);
 
-/// What a new leader knows once it has applied every entry of earlier terms.
+/// A new leader's inputs for taking over cluster time, once it has applied every entry of earlier terms.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Takeover {
     /// The newest applied timestamp.

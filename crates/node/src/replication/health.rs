@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The readiness timeout is at least this long, and at least so many election timeouts: an ordinary election must not
+/// The readiness timeout is at least this long, and at least this many election timeouts: an ordinary election must not
 /// make a node unready.
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const ELECTIONS_MIN: u32 = 4;

@@ -24,14 +24,14 @@ use crate::requests::batcher::Batcher;
 /// The longest and the shortest interval between two probes.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// So many probes fit into the staleness of a local read, and into the readiness timeout.
+/// This many probes fit into the staleness of a local read, and into the readiness timeout.
 const PROBES_PER_TIMEOUT: u32 = 4;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// A node knows the cluster time if its own is this close to the leader's, in milliseconds.
 const TIME_ERROR_MAX_MS: u64 = 500;
 
-/// What this node knows of the leader from its probes.
+/// The results of this node's probes of the leader.
 pub(crate) struct LeaderProbe {
     source: ReadIndexSource,
     batcher: Arc<Batcher>,
@@ -57,7 +57,7 @@ impl State {
 }
 
 impl LeaderProbe {
-    /// `staleness_max` is what local reads allow, `timeout` the readiness timeout.
+    /// `staleness_max` is the staleness limit of local reads, `timeout` the readiness timeout.
     pub(crate) fn new(
         source: ReadIndexSource,
         batcher: Arc<Batcher>,
@@ -69,7 +69,7 @@ impl LeaderProbe {
         LeaderProbe { source, batcher, interval, timeout, state }
     }
 
-    /// Whether this node has applied all that was acknowledged so long ago.
+    /// Whether this node has applied every write that was acknowledged at least this long ago.
     pub(crate) fn is_within(&self, span: Duration) -> bool {
         let applied = self.source.shared.applied();
         self.state.lock().up_to_date(applied).is_some_and(|requested| requested.elapsed() <= span)

@@ -180,7 +180,7 @@ mod tests {
         seven.await.expect("it ends");
         let (index, answer) = asked.recv().await.expect("a question");
         assert_eq!((index, progress.durable(NODE)), (9, 8));
-        // No answer, one that is no progress, and one at last.
+        // A failed query, a response without progress, and finally one with progress.
         answer.send(None).expect("it listens");
         asked.recv().await.expect("a question").1.send(Some(3)).expect("it listens");
         assert_eq!(progress.durable(NODE), 8, "what is known does not go back");

@@ -25,6 +25,8 @@
 //!   set before processes resume. A wrong wall clock can only end a lease early, because both clocks must agree that it
 //!   lasts.
 //!
+//! `crates/raft/src/protocol/lease.rs` has the full argument.
+//!
 //! Invariants: a read is only released by a request that started after the read arrived. No read is left waiting once
 //! the task has ended.
 

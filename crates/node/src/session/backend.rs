@@ -26,8 +26,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Replicates and applies a group with at least one write, and returns all its replies.
     fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
 
-    /// Waits until reads on this node are as consistent as `mode` requires (see ReadIndex). Returns the earliest time
-    /// to read at.
+    /// Waits until reads on this node are as consistent as `mode` requires (by read index or lease). Returns the
+    /// earliest time to read at.
     ///
     /// Expiry uses the later of that time and the state's clock. They differ only in a cluster with 0.1.0 nodes.
     ///

@@ -143,7 +143,7 @@ impl<'a> LocalBlockGuard<'a> {
         }
     }
 
-    /// Stops accepting `CLIENT UNBLOCK`. Returns one that has just won the race, since its caller was told so.
+    /// Stops accepting `CLIENT UNBLOCK`. Returns an unblock that has just won the race: its caller got the reply 1.
     pub(super) async fn finish(&mut self) -> Option<Unblock> {
         if self.client.unblock.lock().take().is_some() {
             return None;

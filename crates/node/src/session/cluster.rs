@@ -31,7 +31,7 @@ impl<B: Backend> Session<B> {
     pub(super) async fn wait_for_topology(&self, args: Args<'_>) {
         let is_query = ["SLOTS", "SHARDS", "NODES"].iter().any(|name| args.is(1, name));
         if is_query && self.backend.front().cluster_emulation().is_some() {
-            // Without a leader, the reply says what this node knows.
+            // Without a leader, the reply shows this node's last known topology.
             let _confirmed =
                 tokio::time::timeout(ELECTION_TIMEOUT, self.backend.barrier(ReadMode::Index)).await;
         }

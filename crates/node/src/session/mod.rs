@@ -96,7 +96,7 @@ pub(crate) const REMOVED: &str =
 /// The largest reply buffer that a session keeps between requests.
 const REPLY_CAPACITY_MAX: usize = 64 * 1024;
 
-/// What the owner of a connection does next.
+/// The next action for the owner of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "a connection that must be closed cannot be served further"]
 pub enum Flow {

@@ -43,7 +43,7 @@ pub(super) struct Subscriber {
     notifications: Arc<Notifications>,
 }
 
-/// What one command changes.
+/// The subscription changes of one command.
 #[derive(Debug, Clone)]
 struct Change {
     kind: SubscriptionKind,

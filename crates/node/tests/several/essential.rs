@@ -37,7 +37,7 @@ async fn has_failed(node: &Node, task: &str) -> bool {
     node.essential().ended().now_or_never().is_some()
 }
 
-/// The node that leads, once all agree who it is.
+/// Returns the leader, once all nodes agree on it.
 async fn leader(nodes: &Nodes) -> u32 {
     loop {
         let reported: BTreeSet<_> = nodes.values().map(|node| node.report().leader).collect();
@@ -65,7 +65,7 @@ async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving()
     loop {
         let number = within("all agree on a leader", leader(&nodes)).await;
         let node = nodes.remove(&number).expect("it leads");
-        // Some have done their work already.
+        // Some tasks have already finished.
         let is_next = |task: &&str| !ended.contains(*task) && node.essential().end(task);
         let Some(task) = node.essential().names().into_iter().find(is_next) else {
             nodes.insert(number, node);

@@ -24,7 +24,7 @@ impl Site {
         Site { dir, peers: (1..).zip(addresses).collect() }
     }
 
-    /// The settings of one of them, small enough for a test.
+    /// The options of one node, small enough for a test.
     pub(crate) fn options(&self, number: u32) -> NodeOptions {
         let membership = Membership::Static { number, peers: self.peers.clone() };
         let dir = self.dir.join(number.to_string());

@@ -1,4 +1,4 @@
-//! What the leader is sending to each peer, and a switch that suspends it.
+//! Tracks the leader's replication traffic to each peer, and can suspend it.
 //!
 //! The replication streams record here whether a request is in flight and when a connection broke. The watchdog
 //! (`tasks/watchdog.rs`) uses that to tell slow replication from failing replication, and suspends heartbeats and entries

@@ -1,4 +1,4 @@
-//! What the adapters and the policy task share about disk space.
+//! The disk space state that the adapters and the policy task share.
 //!
 //! The adapters report appends, purges and incoming snapshots. The policy task (`tasks::policy`) measures the volume and
 //! publishes whether it is full.

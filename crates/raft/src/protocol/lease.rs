@@ -1,28 +1,35 @@
 //! Read leases, and the argument for their safety.
 //!
 //! A lease lets the leader or a voting follower serve reads locally, without a [read index](super::read_index). A read
-//! that begins during the lease must see every acknowledged write. That takes two guarantees.
+//! that begins during the lease must see every write that was acknowledged, or seen by another read, before it began.
+//! Both imply that the write was committed. That takes two guarantees.
 //!
 //! # No other leader is elected during the lease
 //!
 //! - **Vote embargo.** The leader grants a lease only after a quorum, itself included, has made a promise: to save no
 //!   vote for any candidate for [`VOTE_EMBARGO`] ([`super::votes`]). A node promises only while this leader has its
 //!   durable vote and no other vote is pending. Every election quorum contains a node that has promised, and a vote is
-//!   saved before it counts.
+//!   saved before it counts. So no later leader was elected before the promises, and none is until they end. Only a
+//!   vote for a leader that is already elected skips the embargo, because it elects no one.
 //! - **Clock drift.** A lease lasts at most 7/8 of the embargo, counted from before the holder's request, and so from
 //!   before any of those promises. It expires first if clock rates differ by at most one eighth.
+//! - **Older versions** make no promises, so a node requests leases only from feature level 3 on.
 //! - **Restart.** Promises are not persisted. A node that starts with a vote assumes that it has just made one.
 //! - **Leadership transfers and fast elections** skip election timeouts, but not the embargo. It is enforced where a
 //!   vote is saved, and that includes a candidate's vote for itself.
 //! - **Changes of voters** could create a quorum that has made no promise. The leader waits for all leases to expire
 //!   before such a change, and grants none until it is done.
 //!
-//! # The holder knows of every write that this leader commits
+//! # The holder knows of every committed write
 //!
+//! - **Earlier terms.** A leader grants no lease until it has committed an entry of its own term. The index that a
+//!   holder must apply is at least that entry's, so it covers the commits of all earlier leaders.
 //! - **The leader** records each commit before a peer or client can learn of it, and reads once it has applied that.
 //! - **Lease holders.** The leader commits no entry that a follower with a lease has not acknowledged
-//!   ([`super::lease_holders`]). It does so for [`VOTE_EMBARGO`] after the grant, which outlasts the lease. The follower
-//!   reads once it has applied every entry that it has received.
+//!   ([`super::lease_holders`]). This holds for [`VOTE_EMBARGO`] after the grant, which outlasts the lease. The
+//!   follower learns of each commit only after the leader, so it reads locally only if it has applied all that it
+//!   has received. Otherwise it falls back to a read index. Only committed entries are applied, so a read never sees
+//!   an uncommitted write.
 //! - Acknowledgements from before the grant may commit entries that the follower lacks, so it must also have applied
 //!   the log up to [`Lease::from`].
 //!

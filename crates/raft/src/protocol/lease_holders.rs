@@ -29,7 +29,7 @@ pub(crate) struct LeaseHolders {
     /// The highest acknowledged index that was passed to openraft.
     counted: u64,
     followers: BTreeMap<NodeId, Follower>,
-    /// When the leader's own lease expires.
+    /// An upper bound on the expiry of the leader's own lease.
     own_until: Option<Instant>,
     /// Membership changes in progress; no lease is granted meanwhile.
     changes: u32,
@@ -39,7 +39,7 @@ pub(crate) struct LeaseHolders {
 struct Follower {
     /// The last entry that it has acknowledged.
     acknowledged: u64,
-    /// When its lease expires.
+    /// An upper bound on the expiry of its lease: one vote embargo after the grant.
     until: Option<Instant>,
     /// The first entry whose commit it has delayed, and since when.
     behind: Option<(u64, Instant)>,

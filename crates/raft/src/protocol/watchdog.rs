@@ -45,7 +45,7 @@ pub(crate) enum Stall {
     LargePackets,
 }
 
-/// What the leader knows about the first uncommitted entry and its voters.
+/// The leader's view of the first uncommitted entry and its voters.
 #[derive(Debug, Default)]
 pub(crate) struct View {
     /// The last committed entry, if there are entries after it.

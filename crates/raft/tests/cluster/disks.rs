@@ -20,7 +20,7 @@ async fn a_failed_sync_stops_the_node_with_its_reason_and_the_others_go_on() {
     assert!(error.to_string().contains("sync"), "the reason is the disk's: {error}");
     cluster.node(leader).until_count(100).await;
 
-    // A restart finds out what is on the disk, and goes on.
+    // A restart recovers the log from the disk, and the node continues.
     cluster.kill(broken).await;
     cluster.boot(broken).await;
     cluster.agree(100).await;
@@ -177,7 +177,7 @@ async fn a_leader_with_a_full_disk_hands_over_while_proposals_go_on() {
     let full = [leader.id.0];
     fill(&cluster, leader, &full).await;
     leader.until("a full disk", |now| now.disk_full).await;
-    // There is always an entry that nobody has written yet.
+    // There is always an entry that no node has written yet.
     let more = async {
         loop {
             let _refused = leader.raft.propose(bytes::Bytes::from_static(b"more"), |_| {}).await;

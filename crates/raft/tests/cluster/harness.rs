@@ -126,7 +126,7 @@ impl Node {
         panic!("node {}: {what} did not come about: {:?}", self.id, self.raft.metrics())
     }
 
-    /// Waits until so many proposals are applied.
+    /// Waits until this many proposals are applied.
     pub(crate) async fn until_count(&self, count: u64) {
         let counter = self.counter.clone();
         self.until(&format!("count {count}"), |_| counter.seen.lock().count >= count).await;
@@ -330,7 +330,7 @@ impl Cluster {
         self.running().map(|node| node.raft.metrics()).collect()
     }
 
-    /// Waits until all running nodes have applied so many proposals, and checks that they are the same ones.
+    /// Waits until all running nodes have applied this many proposals, and checks that they are the same ones.
     pub(crate) async fn agree(&self, count: u64) {
         let mut digests = BTreeSet::new();
         for node in self.running() {
@@ -349,7 +349,7 @@ impl Cluster {
     }
 }
 
-/// Tries an operation on the leader of the moment until it succeeds; errors that ask for a retry are not a failure.
+/// Tries an operation on the current leader until it succeeds; errors that ask for a retry are not a failure.
 pub(crate) async fn retry<T, F: Future<Output = Result<T, Error>>>(
     what: &str,
     mut operation: impl FnMut() -> F,

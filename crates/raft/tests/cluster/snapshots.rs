@@ -114,7 +114,7 @@ async fn the_log_stays_short_and_a_node_that_lags_beyond_it_gets_the_snapshot() 
     cluster.agree(10_000).await;
     let late = cluster.node(lagging);
     assert_eq!(late.seen().installs, 1);
-    // And from there on by the log.
+    // Later entries are replicated through the log.
     cluster.leader().await.propose(10_000, 100).await;
     cluster.agree(10_100).await;
     assert_eq!(cluster.node(lagging).seen().installs, 1);

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use quorate_resp::{Decoder, Limits, Protocol, ProtocolError, Reply, Request, encode_request};
 
-/// What a stream decodes to: its requests, then the text of the error that ended it.
+/// Decodes a stream. Returns its requests, then the text of the error that ended it.
 fn decode(limits: Limits, stream: &[u8]) -> (Vec<Vec<Vec<u8>>>, Option<Vec<u8>>) {
     let (mut decoder, mut buf) = (Decoder::new(limits), BytesMut::from(stream));
     let mut requests = Vec::new();
@@ -83,7 +83,7 @@ fn broken_arrays() {
     }
     // The offending byte is repeated as it is, not as UTF-8.
     check(b"*1\r\n\xfffoo\r\n", &[], Some(b"expected '$', got '\xff'"));
-    // What came before an error is still given.
+    // The requests before an error are still returned.
     check("PING\r\n*x\r\n", &[&[b"PING"]], Some(b"invalid multibulk length"));
     assert_eq!(
         ProtocolError::BulkExpected { got: b'\r' }.to_string(),

@@ -121,7 +121,7 @@ fn limits_hold() {
     assert_eq!(decode(b"*1\r\n*1\r\n*1\r\n"), Err(ProtocolError::ReplyTooBig));
     assert_eq!(decode(b"*4\r\n:1\r\n:1\r\n:1\r\n:1\r\n"), Ok(true));
     assert_eq!(decode(b"*2\r\n*2\r\n:1\r\n:1\r\n*2\r\n:1\r\n:1\r\n"), Err(ProtocolError::ReplyTooBig));
-    // Attributes cannot be used to get around the depth, nor to keep the decoder busy for ever.
+    // Attributes cannot be used to get around the depth, nor to keep the decoder busy forever.
     assert_eq!(decode(&b"|1\r\n:1\r\n:1\r\n".repeat(3)), Err(ProtocolError::ReplyTooBig));
     assert_eq!(decode(&b"|0\r\n".repeat(6)), Err(ProtocolError::ReplyTooBig));
 

@@ -2,7 +2,7 @@
 
 /// Widest integer, in bytes.
 const INTEGER_BYTES_MAX: usize = 32;
-/// What `!` alone aligns to.
+/// The alignment of `!` without a number.
 const ALIGN_DEFAULT: usize = 8;
 
 /// How a runtime raises errors.

@@ -22,7 +22,7 @@ const ELEMENT_STEPS: usize = 8;
 /// The fields that give a table a special meaning, by precedence.
 const FIELDS: [&str; 7] = ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"];
 
-/// What a script sees of a command's reply.
+/// Converts a command's reply to the Lua value that the script receives.
 pub(super) fn to_lua<'f>(frame: Frame<'f>, reply: &Resp, resp3: bool) -> Result<Value<'f>, Aborted> {
     frame.charge(ELEMENT_STEPS)?;
     let table = match reply {

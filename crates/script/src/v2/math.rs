@@ -5,7 +5,7 @@ use quorate_lua::Raise;
 use super::args::{Args, Native, message};
 use super::run::Run;
 
-/// What a transcendental function costs beyond its call.
+/// The cost of a transcendental function beyond its call.
 const FUNCTION_STEPS: usize = 2;
 
 pub(super) const FUNCTIONS: &[(&str, Native)] = &[

@@ -30,7 +30,7 @@ pub(super) fn indexes<'f>(frame: Frame<'f>, table: Table<'f>) -> Option<Indexes>
     })
 }
 
-/// What comes next in a traversal.
+/// The next step of a traversal.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step<'f> {
     Element(Value<'f>),

@@ -10,7 +10,7 @@ use super::run::Run;
 use crate::library::{BAD_NAME, valid_name};
 use crate::{Flag, Flags, Function};
 
-/// What a registration costs, apart from the bytes of its name and description.
+/// The cost of a registration, apart from the bytes of its name and description.
 const FUNCTION_STEPS: usize = 50;
 
 /// The functions that a library's code has registered.

@@ -1,4 +1,4 @@
-//! What a script can reach in runtime V2, and that it can change none of it.
+//! The globals that a script can reach in runtime V2, none of which it can change.
 
 use quorate_resp::{Protocol, Reply};
 use quorate_script::{Call, Limits, Runtime, call_function, load_library, sha1_hex};

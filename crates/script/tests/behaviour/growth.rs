@@ -1,4 +1,4 @@
-//! What common idioms cost in runtime V2, in steps. `benches/scripts/idioms.py` measures their CPU time.
+//! The cost of common idioms in runtime V2, in steps. `benches/scripts/idioms.py` measures their CPU time.
 
 use super::{run_v1, run_v2};
 

@@ -1,4 +1,4 @@
-//! What a script can reach and what it cannot change in runtime V1.
+//! The sandbox of runtime V1: the values that a script can reach, and those that it cannot change.
 
 use super::{check_v1 as check, run_large, run_v1 as run};
 

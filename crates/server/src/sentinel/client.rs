@@ -49,7 +49,7 @@ const COMMANDS: [(&str, usize, usize); 17] = [
     ("unsubscribe", 1, usize::MAX),
 ];
 
-/// What the connection must do after a request.
+/// The connection's next action after a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Continue,

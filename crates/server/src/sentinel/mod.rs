@@ -85,7 +85,7 @@ pub(crate) struct Sentinel<B> {
     failover: Box<dyn Fn() + Send + Sync>,
 }
 
-/// What all clients share.
+/// The state that all clients share.
 struct Shared {
     names: Vec<String>,
     requires_password: bool,

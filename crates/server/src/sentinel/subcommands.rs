@@ -112,7 +112,7 @@ pub(super) fn execute(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Res
         }
         b"get-master-addr-by-name" => {
             arity(3)?;
-            // A node that cannot serve sends nobody to itself: the client asks the next one.
+            // A node that cannot serve directs no client to itself: the client asks the next one.
             let found = shared.find_master_name(args.at(2)).filter(|_| view.down.is_none());
             match found.and_then(|_| view.master()) {
                 Some(master) => address(&master.address, reply),

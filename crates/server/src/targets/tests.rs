@@ -85,7 +85,7 @@ async fn a_connection_that_the_server_has_closed_is_replaced() {
 async fn an_unresponsive_server_is_given_up() {
     let reading = Some(Lost::Reading);
     for (part, replies) in [
-        // It hangs up, says what is no reply, or never ends its line.
+        // The target disconnects, sends an invalid reply, or never ends its line.
         (vec![Some("+OK\r\n"), None], vec![]),
         (vec![Some("+OK\r\n"), Some("+OK\r\nHTTP/1.1 400 Bad Request\r\n")], vec![Ok(())]),
         (vec![Some("+OK\r\n"), Some("+OK\r\n:1\r\n")], vec![Ok(())]),

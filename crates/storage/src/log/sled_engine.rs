@@ -1,6 +1,6 @@
 //! The second engine: the log in a sled database. Experimental, several times slower.
 //!
-//! It shows that the seam holds, and serves where a database file is wanted instead of segments.
+//! It shows that the engine interface fits a second format, and is for users who want a database instead of segments.
 //!
 //! | key | value |
 //! |---|---|

@@ -52,7 +52,7 @@ pub fn next_index(recovered: &Recovered) -> u64 {
     recovered.state.last.map_or(0, |last| last.index + 1)
 }
 
-/// What an operation reports.
+/// The result of a log operation.
 pub type Outcome = Result<(), Arc<Error>>;
 
 /// Returns a completion callback, and a function that waits for its result.

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! An element popped by a blocking command stays a pending delivery in the replicated state
-//! ([`quorate_commands::HandOvers`]) until this node acks it; a lost one is put back. Acks piggyback on the node's next
-//! batch, or get a batch of their own after a short delay.
+//! ([`quorate_commands::PendingDeliveries`]) until this node acks it; a lost one is put back. Acks piggyback on the
+//! node's next batch, or get a batch of their own after a short delay.
 //!
 //! Invariants: each delivery is acked once. A client never gets an element that may already have been put back. The
 //! cluster puts back an unreachable node's deliveries after `PUT_BACK_TIMEOUT`, and this node writes only those that

@@ -87,7 +87,7 @@ impl RecoverError {
 pub struct Recovered {
     /// The file, in the scratch directory.
     pub file: PathBuf,
-    /// What it holds.
+    /// A summary of its contents.
     pub contents: Contents,
     /// The last entry that the node knew to be committed.
     pub committed: u64,

@@ -17,7 +17,7 @@ const LOCK: i64 = 1000;
 /// The timeout of a query to a dead node.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// A wall clock that is wrong by so much.
+/// A wall clock with an adjustable offset.
 struct SkewedClock {
     by: Arc<AtomicI64>,
     began: Instant,
@@ -354,7 +354,7 @@ async fn of_two_clocks_the_wrong_one_moves_nothing() {
     assert!(ahead[&NodeId(2)] < -DAY / 2 && ahead[&NodeId(1)].abs() < 30, "{ahead:?}");
 }
 
-/// While time is corrected, the next leader goes on where it is.
+/// While cluster time slews, the next leader continues from its current value.
 #[tokio::test(start_paused = true)]
 async fn a_transfer_during_a_long_correction_makes_no_leap() {
     let mut cluster = Cluster::new([0; 3], Millis(0));
@@ -400,7 +400,7 @@ async fn after_a_full_stop_time_goes_on_from_the_real_time() {
         cluster.stamped = LeaderId { term: 5, node: 2 };
         cluster.leader = cluster.stamped;
         advance(Duration::from_millis(900)).await;
-        // The leader hears of one other first.
+        // The leader samples one other node's clock first.
         let wall = cluster.of(1).wall.clone();
         let others = [2, 3].map(|node| (NodeId(node), cluster.of(node).wall.clone()));
         tokio::spawn(async move {
@@ -412,7 +412,7 @@ async fn after_a_full_stop_time_goes_on_from_the_real_time() {
         cluster.led_by(1).await;
         let off = cluster.ahead() - ahead;
         assert!((-150..=1).contains(&off), "{case}: it is {} ms ahead", cluster.ahead());
-        // What is set from now on lasts its time, whatever the clocks say.
+        // A TTL that is set from now on lasts its full duration, whatever the wall clocks show.
         cluster.run(Duration::from_secs(5)).await;
         assert!(cluster.locks.len() <= 5, "{case}");
     }
@@ -422,7 +422,7 @@ async fn after_a_full_stop_time_goes_on_from_the_real_time() {
 async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_their_stamps() {
     let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
     advance(Duration::from_secs(3600)).await;
-    // Another node has led for a moment, and its stamp is applied only when this one leads.
+    // Another node has led for a moment, and its timestamp is applied only when this one leads.
     cluster.applied = Millis(EPOCH + 3_600_000);
     cluster.stamped = LeaderId { term: 5, node: 2 };
     cluster.leader = cluster.stamped;
@@ -466,7 +466,7 @@ async fn the_reported_time_is_that_of_correct_wall_clocks() {
     for (wrong_by, told) in [(0, 0), (DAY, -20)] {
         let cluster = Cluster::new([wrong_by; 3], Millis(EPOCH));
         let time = &cluster.of(2).time;
-        // A stamp that has come late.
+        // A timestamp that arrives late.
         time.observe(Millis(EPOCH - 20));
         let ahead = time.now().expect("it has heard of it").0 - EPOCH;
         assert_eq!(ahead, told, "the clocks are wrong by {wrong_by}");

@@ -29,7 +29,7 @@ struct InfoSource<'a> {
     awaited_keys: usize,
     /// Keys, keys that expire, and hashes with a field that expires, by database.
     databases: Vec<(DbIndex, [usize; 3])>,
-    /// Channels, patterns and shard channels that anybody in the cluster is subscribed to.
+    /// Channels, patterns and shard channels that any client in the cluster is subscribed to.
     subscriptions: [usize; 3],
     scripts: Scripts,
     loading: bool,

@@ -81,7 +81,7 @@ async fn losing_access_to_a_key_unblocks_the_client() {
     .map(|pipeline| spawn_client(&solo, pipeline))
     .into();
     until_blocked(&solo, 4).await;
-    // An added permission unblocks nobody.
+    // An added permission unblocks no client.
     assert_eq!(talk.run("ACL SETUSER ann ~b*").await, "+OK|");
     tokio::task::yield_now().await;
     assert_eq!(talk.run("ACL SETUSER ann resetkeys ~a:k*").await, "+OK|");

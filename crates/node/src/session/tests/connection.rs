@@ -91,7 +91,7 @@ async fn a_password_is_asked_for() {
     let mut late = TestClient::to(&solo);
     assert!(late.run("HELLO 3 AUTH default other SETNAME x").await.starts_with("%7|"));
     check(&mut late, &[("CLIENT GETNAME", "$1|x|")]).await;
-    // Without a password, nobody has to authenticate, connections from before included.
+    // Without a password, no client has to authenticate, including those already connected.
     let mut waiting = TestClient::to(&solo);
     check(&mut waiting, &[("GET a", no_auth)]).await;
     late.run("CONFIG SET requirepass ").await;

@@ -104,7 +104,7 @@ async fn what_a_transaction_holds_is_bounded() {
     for _ in 0..3 {
         talk.run(&format!("SELECT 0\nWATCH {large}")).await;
     }
-    // The same key takes no more.
+    // Watching the same key again takes no more memory.
     assert_eq!(talk.run(&format!("WATCH a{large} b{large}")).await, "+OK|");
     assert_eq!(talk.run(&format!("WATCH c{large}")).await, too_large);
     assert_eq!(talk.run("UNWATCH").await, "+OK|");

@@ -158,7 +158,7 @@ impl Policy {
     fn publish(&mut self, usage: &Usage, log: &LogState, is_full: bool, now: Instant) -> u64 {
         let unmeasured_max =
             (usage.writable_bytes.max(usage.low_water_bytes) / MEASUREMENTS_MIN).min(UNMEASURED_BYTES_MAX);
-        // What an empty log could store. An entry needs its size twice: in the log, and in the snapshot that purges it.
+        // The capacity of an empty log. An entry needs its size twice: in the log, and in the snapshot that purges it.
         let capacity = usage.writable_bytes.saturating_add(2 * usage.log_bytes + usage.older_snapshot_bytes);
         self.raft.storage.space.measured(is_full, unmeasured_max, capacity / 2);
         self.raft

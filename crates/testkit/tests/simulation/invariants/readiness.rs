@@ -20,7 +20,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(1_500);
 /// How often readiness is sampled while a request is outstanding.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is known of the readiness of one host's node.
+/// The observed readiness of one host's node.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness(Mutex<State>);
 
@@ -86,7 +86,7 @@ impl Readiness {
     }
 }
 
-/// What `/readyz` says.
+/// Returns the result that `/readyz` would report.
 fn is_ready(node: &Node) -> bool {
     node.readiness().is_ok()
 }

@@ -163,7 +163,7 @@ impl Scenario {
         Duration::from_secs(base) + self.fsync.unwrap_or_default() * fsyncs + lookup * 2
     }
 
-    /// What is wrong with one node of the minority.
+    /// Returns the faults of one node of the minority.
     fn outage(&self, number: u32, majority: &[u32]) -> Vec<Fault> {
         let (seeds, victim, length) = (&self.seeds, Victim::Node(number), FOREVER);
         let other = self.pick(majority);
