@@ -11,6 +11,8 @@ use super::report::{Finding, Severity};
 /// Consecutive diagnoses in which a finding must be present to be raised, and absent to be cleared.
 const RAISE_ROUNDS: u32 = 2;
 const CLEAR_ROUNDS: u32 = 3;
+/// Findings that compare all members.
+const COMPARISONS: [&str; 2] = ["mixed-versions", "settings-differ"];
 
 /// The findings that this node has seen in its latest diagnoses.
 #[derive(Debug, Default)]
@@ -38,13 +40,13 @@ impl FindingLog {
         let mut changes = Vec::new();
         let mut pending = BTreeMap::new();
         for (key, (_, absent)) in &mut self.raised {
-            // Nothing is known about the disk or the clock of an unreachable member.
-            let is_unknown =
-                key.1.is_some_and(|id| facts.members.contains_key(&id) && !facts.is_reachable(id));
-            *absent = if is_unknown { 0 } else { *absent + 1 };
+            *absent = if is_unknown(key, facts) { 0 } else { *absent + 1 };
         }
         for finding in findings {
             let key = (finding.id.clone(), finding.node);
+            // The links of a node recover one by one. The last of them is not a new finding.
+            let is_remainder = key.1.is_none()
+                && self.raised.iter().any(|((id, _), (_, absent))| *id == key.0 && *absent > 1);
             let is_new = match self.raised.get_mut(&key) {
                 Some((severity, absent)) => {
                     *absent = 0;
@@ -52,7 +54,7 @@ impl FindingLog {
                 }
                 None => {
                     let mut others = facts.checked().filter(|(id, _)| *id != facts.answered_by);
-                    may_raise && !others.any(|(_, node)| node.logged.contains(&key))
+                    may_raise && !is_remainder && !others.any(|(_, node)| node.logged.contains(&key))
                 }
             };
             let rounds = self.pending.get(&key).map_or(1, |rounds| rounds + 1);
@@ -73,6 +75,12 @@ impl FindingLog {
     pub(super) fn skip(&mut self) {
         self.pending.clear();
     }
+}
+
+/// Returns whether a finding may be absent only because a member is unreachable.
+fn is_unknown((id, node): &FindingKey, facts: &Facts) -> bool {
+    let mut unreachable = facts.members.keys().filter(|member| !facts.is_reachable(**member));
+    unreachable.any(|member| *node == Some(*member) || COMPARISONS.contains(&id.as_str()))
 }
 
 impl Change {
@@ -138,6 +146,23 @@ mod tests {
         ] {
             assert_eq!(run(rounds, false), lines, "{rounds}");
         }
+    }
+
+    #[test]
+    fn a_comparison_stays_raised_while_a_member_is_unreachable() {
+        let facts = Facts { members: [(2, Member::default())].into(), ..Facts::default() };
+        assert!(is_unknown(&("settings-differ".to_owned(), None), &facts));
+        assert!(!is_unknown(&("no-quorum".to_owned(), None), &facts));
+    }
+
+    #[test]
+    fn the_last_link_to_recover_is_not_a_new_finding() {
+        let mut log = FindingLog::default();
+        let changes = [Some(3), Some(3), None, None, None].map(|node| {
+            let finding = Finding::new("slow-link", Severity::Warning, node, "");
+            log.update(&Facts::default(), vec![finding], true).len()
+        });
+        assert_eq!((changes, log.raised().len()), ([0, 1, 0, 0, 1], 0));
     }
 
     #[test]

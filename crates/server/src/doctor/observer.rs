@@ -23,6 +23,8 @@ use crate::ServeOptions;
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two probes of the peers' names and paths.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause after a failed probe of a path, so that all nodes notice a change at about the same time.
+const REPROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// An unsupported command is reported for this long after its last call.
 const UNSUPPORTED_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -131,7 +133,8 @@ impl Observer {
 
     async fn probe_paths(&self, node: &Node) {
         loop {
-            sleep(PROBE_INTERVAL).await;
+            let has_failed = !self.state.lock().lossy.0.is_empty();
+            sleep(if has_failed { REPROBE_INTERVAL } else { PROBE_INTERVAL }).await;
             let probes = node.metrics().peers.into_iter().map(|(id, peer)| async move {
                 let is_lossy = peer.reachable && node.drops_large_packets(id).await;
                 self.state.lock().lossy.record(id, is_lossy.then_some(()));
