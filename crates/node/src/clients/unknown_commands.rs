@@ -1,7 +1,7 @@
 //! Counts the calls of unknown commands by name, for `quorate doctor`.
 //!
-//! An unknown name may be a value or a password that was typed in the wrong place. So a name is kept only if it looks
-//! like a command, and is reported only if it belongs to a well-known Redis module or was sent repeatedly.
+//! An unknown name may be a value or a password that was sent in the wrong place. So only the commands of well-known
+//! Redis modules and of other servers keep their name. All others are counted together.
 
 use std::collections::BTreeMap;
 
@@ -9,40 +9,40 @@ use parking_lot::Mutex;
 
 const NAMES_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 32;
-/// Calls after which a name without a module's prefix is reported.
-const CALLS_MIN: u64 = 3;
-const MODULE_PREFIXES: [&str; 9] =
-    ["BF.", "CF.", "CMS.", "FT.", "GRAPH.", "JSON.", "TDIGEST.", "TOPK.", "TS."];
+/// Stands for all names that are not kept.
+const OTHERS: &str = "unknown names";
+const MODULE_PREFIXES: [&str; 10] =
+    ["BF.", "CF.", "CL.", "CMS.", "FT.", "GRAPH.", "JSON.", "TDIGEST.", "TOPK.", "TS."];
+/// Commands of Sentinel, Valkey, and Redis 8's vector sets.
+const NAMES: &str =
+    "SENTINEL COMMANDLOG VADD VCARD VDIM VEMB VGETATTR VINFO VISMEMBER VLINKS VRANDMEMBER VREM VSETATTR VSIM";
 
 #[derive(Debug, Default)]
 pub(crate) struct UnknownCommands(Mutex<BTreeMap<String, u64>>);
 
 impl UnknownCommands {
-    /// Counts a call. A new name replaces the rarest one in a full table.
+    /// Counts a call. Once the table is full, new names count as [`OTHERS`].
     pub(crate) fn record(&self, name: &[u8]) {
-        let is_allowed = |byte: &u8| byte.is_ascii_alphabetic() || matches!(byte, b'.' | b'_');
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.iter().all(is_allowed) {
-            return;
-        }
-        let name = String::from_utf8_lossy(name).to_ascii_uppercase();
+        let name = well_known(name);
         let mut calls = self.0.lock();
-        if calls.len() >= NAMES_MAX
-            && !calls.contains_key(&name)
-            && let Some(rarest) = calls.iter().min_by_key(|(_, count)| **count).map(|(name, _)| name.clone())
-        {
-            calls.remove(&rarest);
-        }
-        *calls.entry(name).or_default() += 1;
+        let name = name.filter(|name| calls.len() < NAMES_MAX || calls.contains_key(name));
+        *calls.entry(name.unwrap_or_else(|| OTHERS.to_owned())).or_default() += 1;
     }
 
-    /// Returns the calls of the names that may be shown.
     pub(crate) fn reported(&self) -> BTreeMap<String, u64> {
-        let mut calls = self.0.lock().clone();
-        calls.retain(|name, count| {
-            *count >= CALLS_MIN || MODULE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-        });
-        calls
+        self.0.lock().clone()
     }
+}
+
+/// Returns the name in upper case, if it may be shown.
+fn well_known(name: &[u8]) -> Option<String> {
+    let is_allowed = |byte: &u8| byte.is_ascii_alphabetic() || matches!(byte, b'.' | b'_');
+    if name.len() > NAME_BYTES_MAX || !name.iter().all(is_allowed) {
+        return None;
+    }
+    let name = String::from_utf8_lossy(name).to_ascii_uppercase();
+    let is_of_module = MODULE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    (is_of_module || NAMES.split(' ').any(|known| known == name)).then_some(name)
 }
 
 #[cfg(test)]
@@ -50,22 +50,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_modules_and_repeated_names_are_reported() {
+    fn only_well_known_names_are_kept() {
         let commands = UnknownCommands::default();
-        for name in
-            ["json.set", "secret", "vadd", "VADD", "vadd", "pass1", "pass1", "pass1", "<b>", "<b>", "<b>"]
-        {
+        for name in ["json.set", "vadd", "VADD", "secret", "secret", "secret", "json.<b>", ""] {
             commands.record(name.as_bytes());
         }
-        assert_eq!(commands.reported(), [("JSON.SET".to_owned(), 1), ("VADD".to_owned(), 3)].into());
+        let expected = [("JSON.SET", 1), ("VADD", 2), (OTHERS, 5)];
+        assert_eq!(commands.reported(), expected.map(|(name, calls)| (name.to_owned(), calls)).into());
     }
 
     #[test]
-    fn rare_names_do_not_displace_frequent_ones() {
+    fn the_table_is_bounded() {
         let commands = UnknownCommands::default();
-        (0..3).for_each(|_| commands.record(b"vadd"));
-        (b'a'..=b'z').for_each(|letter| commands.record(&[letter]));
-        assert_eq!(commands.0.lock().len(), NAMES_MAX);
-        assert_eq!(commands.reported(), [("VADD".to_owned(), 3)].into());
+        (b'a'..=b'z').for_each(|letter| commands.record(&[b'f', b't', b'.', letter]));
+        let calls = commands.reported();
+        assert_eq!((calls.len(), calls[OTHERS]), (NAMES_MAX + 1, 26 - NAMES_MAX as u64));
     }
 }

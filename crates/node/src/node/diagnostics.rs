@@ -14,7 +14,7 @@ impl Node {
         self.inner.peers.transport().drops_large_packets(NodeId(peer)).await
     }
 
-    /// Returns how often authenticated clients have sent commands that Redis itself does not have, by name.
+    /// Returns how often authenticated clients have sent commands that are not in the command table, by name.
     pub fn unknown_commands(&self) -> BTreeMap<String, u64> {
         self.inner.context.unknown_commands.reported()
     }
