@@ -153,7 +153,8 @@ impl Observer {
                 let result = tokio::time::timeout(LOOKUP_TIMEOUT, &mut lookup).await;
                 let is_running = result.is_err();
                 let problem = result.map_or_else(|_| Some(slow_lookup(&peer.addresses.peer)), Result::err);
-                self.state.lock().lookups.record(peer.id, problem);
+                // Container platforms remove the name of a stopped node.
+                self.state.lock().lookups.record(peer.id, problem.filter(|_| peer.alive));
                 // A lookup occupies a thread and cannot be cancelled, so the next one waits for it.
                 if is_running {
                     let _late = lookup.await;

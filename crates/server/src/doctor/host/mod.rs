@@ -19,7 +19,7 @@ use crate::{Secret, ServeError, ServeOptions, password};
 
 /// Checks whether a node with these options can start on this host, as the current user.
 pub async fn check_host(options: &ServeOptions) -> Report {
-    if let Err(error) = options.check_cluster().and_then(|()| options.check()) {
+    if let Err(error) = options.check() {
         return invalid_config(&error.to_string());
     }
     let mut facts = NodeFacts { election_ms: options.election_ms, ..NodeFacts::default() };
@@ -31,6 +31,14 @@ pub async fn check_host(options: &ServeOptions) -> Report {
         Err(error) => findings.push(unusable_file(&error)),
     }
     findings.extend(directory::check(&options.data_dir, &mut facts).await);
+    if facts.fsync_pending_ms > 0 {
+        // The volume hangs, and so would the remaining checks that read it.
+        findings.extend(rules::resources::of_host(None, &facts));
+        return report(findings);
+    }
+    if let Err(error) = options.check_cluster() {
+        findings.extend(invalid_config(&error.to_string()).findings);
+    }
     match directory::lock_holder(&options.data_dir) {
         Some(pid) => findings.push(
             finding("node-running", Severity::Info, "A node is running on this data directory.")

@@ -38,7 +38,7 @@ pub(super) fn outage(facts: &Facts) -> Option<Outage> {
         Some(Outage::NotMember)
     } else if !has_quorum {
         Some(Outage::NoQuorum)
-    } else if facts.reachable().any(|(_, member)| !member.is_unready) {
+    } else if facts.reachable().any(|(_, member)| is_serving(member)) {
         // Nodes stay ready during an ordinary election.
         None
     } else if facts.leader.is_none() || facts.checked().any(|(_, node)| node.is_leaderless) {
@@ -84,8 +84,10 @@ fn majority(facts: &Facts) -> usize {
     facts.voters().count() / 2 + 1
 }
 
+/// Replies to pings alone do not show that a member serves.
 fn is_serving(member: &Member) -> bool {
-    member.is_reachable && !member.is_unready
+    let has_reported = member.version.is_some() || member.facts.is_some();
+    member.is_reachable && has_reported && !member.is_unready
 }
 
 fn unavailable(facts: &Facts, outage: Outage) -> Finding {
@@ -145,7 +147,7 @@ fn no_fault_tolerance(facts: &Facts) -> Option<Finding> {
 }
 
 fn unreachable(facts: &Facts, id: u64, member: &Member) -> Finding {
-    let mut evidence = format!("Node {} gets no reply from {}", facts.answered_by, member.address);
+    let mut evidence = format!("Node {} gets no reply from {} within 1 s", facts.answered_by, member.address);
     if !member.trouble.is_empty() {
         evidence = format!("{evidence} ({})", member.trouble);
     }

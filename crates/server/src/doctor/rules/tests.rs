@@ -112,6 +112,7 @@ fn availability() {
             (|f| member(f, 2).is_unready = true, "warning no-fault-tolerance, warning node-not-ready 2"),
             (|f| lag(f, 2), "warning no-fault-tolerance, warning node-lagging 2"),
             (|f| kill(f, 3), "warning no-fault-tolerance, warning node-unreachable 3"),
+            (|f| (member(f, 3).version, member(f, 3).facts) = (None, None), "warning no-fault-tolerance"),
             (all_unready, "critical node-not-ready"),
             (
                 |f| {
