@@ -95,6 +95,16 @@ def as_written(reader: Reader, _: Cluster):
     run(reader, reader.take_rest())
 
 
+def with_password(reader: Reader, cluster: Cluster):
+    """Runs a page that needs a cluster without findings. The other pages leave its ports open."""
+    a = reader.site["a"]
+    a.sh('redis-cli CONFIG SET requirepass "$(cat password)"')
+    a.sh("until quorate doctor; do sleep 1; done")
+    as_written(reader, cluster)
+    a.sh('redis-cli -a "$(cat password)" CONFIG SET requirepass ""')
+    reader.everywhere(THREE, "until redis-cli PING; do sleep 0.1; done")
+
+
 def administration(reader: Reader, cluster: Cluster):
     # The page shows the status of a cluster that node 3 leads.
     reader.site["a"].sh("quorate cluster transfer 3")
@@ -191,7 +201,8 @@ STORIES = {
     DEPLOY: lambda reader, _: reader.take_rest(),  # Cluster.deploy has run its blocks.
     "docs/administration.md": administration,
     "docs/monitoring.md": as_written,
-    "docs/troubleshooting.md": as_written,
+    "docs/doctor.md": with_password,
+    "docs/troubleshooting.md": with_password,
     "docs/sentinel.md": as_written,
     "docs/faq.md": as_written,
     "docs/install.md": with_package,
