@@ -52,7 +52,7 @@ pub(super) enum Level {
     Public,
     /// Status, metrics and the OpenAPI document.
     Status,
-    /// The settings without their secrets, and the list of clients.
+    /// The settings without their secrets, and the lists of clients and of their slow requests.
     Read,
     /// Keys, backups, and every change.
     Admin,
@@ -64,9 +64,10 @@ pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) ->
         _ if !is_read(method) => Level::Admin,
         "/" | "/console/{file}" | "/livez" | "/readyz" => Level::Public,
         "/metrics" if metrics_open => Level::Public,
-        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/doctor" | "/v1/node" | "/v1/stats"
-        | "/v1/slow" => Level::Status,
-        "/v1/clients" | "/v1/settings" => Level::Read,
+        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/doctor" | "/v1/node" | "/v1/stats" => {
+            Level::Status
+        }
+        "/v1/clients" | "/v1/settings" | "/v1/slow" => Level::Read,
         _ => Level::Admin,
     }
 }

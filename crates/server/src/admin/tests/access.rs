@@ -34,7 +34,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /v1/cluster", "", Kind::Status),
     ("GET /v1/doctor", "", Kind::Status),
     ("GET /v1/node", "", Kind::Status),
-    ("GET /v1/slow", "", Kind::Status),
+    ("GET /v1/slow", "", Kind::Settings),
     ("GET /v1/stats", "", Kind::Status),
     ("GET /v1/clients", "", Kind::Settings),
     ("GET /v1/keys", "", Kind::Keys),
