@@ -267,6 +267,13 @@ impl ClientRegistry {
     pub fn all(&self) -> Vec<Arc<ConnectedClient>> {
         self.clients.lock().values().cloned().collect()
     }
+
+    /// Counts the blocked clients and the subscribers.
+    pub(crate) fn count_blocked_and_subscribed(&self) -> (u64, u64) {
+        self.clients.lock().values().fold((0, 0), |(blocked, subscribed), client| {
+            (blocked + u64::from(client.is_blocked()), subscribed + u64::from(client.is_subscribed()))
+        })
+    }
 }
 
 impl Registration {

@@ -193,6 +193,9 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
             () = inner.stop.cancelled() => return,
             () = tokio::time::sleep_until(next) => {}
         }
+        if next.elapsed() > PING_INTERVAL {
+            reachability.resume(Instant::now());
+        }
         let members = raft.members();
         let voters = rules::voters(&members);
         if !inner.is_simulated {
@@ -314,6 +317,11 @@ enum Change {
 }
 
 impl Reachability {
+    /// Gives every peer time to reply again, after a pause of this process in which it sent no pings.
+    fn resume(&mut self, now: Instant) {
+        self.first_seen.values_mut().for_each(|seen| *seen = now);
+    }
+
     fn update(&mut self, node: NodeId, is_reachable: bool, now: Instant) -> Option<Change> {
         let first_seen = *self.first_seen.entry(node).or_insert(now);
         if is_reachable {
@@ -394,6 +402,16 @@ mod tests {
         let mut clocks = ClockSkew::default();
         let changes = [900, 1001, 999, -1500, 500, -500, i64::MIN].map(|ahead| clocks.update(2, ahead));
         assert_eq!(changes, [None, Some(true), None, None, Some(false), None, Some(true)]);
+    }
+
+    #[test]
+    fn a_pause_of_this_node_does_not_make_its_peers_unreachable() {
+        let (mut reachability, node, start) = (Reachability::default(), NodeId(2), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        reachability.update(node, true, at(0));
+        reachability.resume(at(60));
+        let changes = [60, 62, 63].map(|seconds| reachability.update(node, false, at(seconds)));
+        assert_eq!(changes, [None, None, Some(Change::Unreachable)]);
     }
 
     #[test]

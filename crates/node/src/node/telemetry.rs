@@ -55,7 +55,7 @@ impl Inner {
         let earlier = telemetry.window.lock().front().cloned().unwrap_or_default();
         let latency = self.latencies();
         let unsupported = stats.used().filter(|stats| !stats.command.is_supported());
-        let clients = self.context.clients.all();
+        let (blocked_clients, subscribers) = self.context.clients.count_blocked_and_subscribed();
         let (used_bytes, limit_bytes) = self.peers.memory.usage();
         let (ceiling_bytes, maxmemory_bytes) = self.context.data_limits();
         let mut metrics = NodeMetrics {
@@ -73,8 +73,8 @@ impl Inner {
                 .map(|stats| (stats.command.full_name(), stats.rejected.load(Relaxed)))
                 .collect(),
             script_aborts: self.context.requests.script_aborts.load(Relaxed),
-            blocked_clients: clients.iter().filter(|client| client.is_blocked()).count() as u64,
-            subscribers: clients.iter().filter(|client| client.is_subscribed()).count() as u64,
+            blocked_clients,
+            subscribers,
             ..NodeMetrics::default()
         };
         telemetry.history.lock().copy_to(&mut metrics);
@@ -179,7 +179,8 @@ async fn probe_disk(inner: &Inner, disk: Option<Arc<dyn Disk>>) {
         rounds.tick().await;
         let syncs = inner.log_metrics().map(|log| log.syncs.load(Relaxed));
         let is_idle = std::mem::replace(&mut last_syncs, syncs) == syncs;
-        *telemetry.probe_started.lock() = is_idle.then(Instant::now);
+        // On a network file system, the query of the free space can hang too.
+        *telemetry.probe_started.lock() = Some(Instant::now());
         let measuring = tokio::task::spawn_blocking(move || {
             // A full or failed disk is reported by the log, which cannot do without it.
             let (space, fsync) = (probe.space().ok(), is_idle.then(|| probe.fsync().ok()).flatten());
