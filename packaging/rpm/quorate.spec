@@ -24,6 +24,8 @@ install -D -m 644 %{source}/packaging/systemd/quorate.service %{buildroot}%{_uni
 install -D -m 640 %{source}/packaging/quorate.toml %{buildroot}/etc/quorate/quorate.toml
 install -D -m 644 -t %{buildroot}/usr/share/quorate/hsts %{source}/packaging/hsts/hsts.conf %{source}/packaging/hsts/quorate.toml
 install -D -m 755 -t %{buildroot}/usr/share/quorate %{source}/packaging/quorate-break
+install -D -m 644 -t %{buildroot}/usr/share/quorate/prometheus %{source}/packaging/prometheus/quorate.rules.yml
+install -D -m 644 -t %{buildroot}/usr/share/quorate/grafana %{source}/packaging/grafana/quorate.json
 # Install all documentation pages, because they link to each other.
 install -d %{buildroot}/usr/share/doc/quorate
 cp -R %{source}/docs/. %{buildroot}/usr/share/doc/quorate

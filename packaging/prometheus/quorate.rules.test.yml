@@ -1,0 +1,533 @@
+# Unit tests of the rules: promtool test rules quorate.rules.test.yml
+#
+# Each check lists all firing alerts, so a wrong cause fails it too. The instance a1 is node 1 of the cluster a. The
+# clusters a and b share a job and their node IDs.
+rule_files: [quorate.rules.yml]
+evaluation_interval: 15s
+
+tests:
+  - name: a node is down for three minutes, and is not also reported as lagging or as a failed scrape
+    interval: 15s
+    input_series:
+      - &a1 { series: 'quorate_node_info{job="q",instance="a1",cluster_id="a",node_id="1"}', values: 1x260 }
+      - &b1 { series: 'quorate_node_info{job="q",instance="b1",cluster_id="b",node_id="1"}', values: 1x260 }
+      - { series: 'quorate_node_info{job="q",instance="a3",cluster_id="a",node_id="3"}', values: 1x3 stale _x11 1x9 }
+      - { series: 'up{job="q",instance="a3"}', values: 1x3 0x11 1x9 }
+      - { series: 'up{job="q",instance="a1"}', values: 1x25 }
+      - { series: 'quorate_voters{job="q",instance="a1"}', values: 3x25 }
+      - { series: 'quorate_voters{job="q",instance="b1"}', values: 3x25 }
+      - { series: 'quorate_voters_reachable{job="q",instance="a1"}', values: 3x3 2x11 3x9 }
+      - { series: 'quorate_voters_reachable{job="q",instance="b1"}', values: 3x25 }
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x25 }
+      - { series: 'quorate_leader{job="q",instance="b1"}', values: 1x25 }
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 1x25 }
+      - { series: 'quorate_ready{job="q",instance="b1"}', values: 1x25 }
+      - { series: 'quorate_failures_tolerated{job="q",instance="a1"}', values: 1x3 0x11 1x9 }
+      - { series: 'quorate_failures_tolerated{job="q",instance="b1"}', values: 1x25 }
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="3"}', values: 1x3 0x11 1x9 }
+      - { series: 'quorate_peer_up{job="q",instance="b1",peer="3"}', values: 1x25 }
+      - { series: 'quorate_peer_lag_seconds{job="q",instance="a1",peer="3"}', values: 0x3 9x11 0x9 }
+    promql_expr_test:
+      - expr: &firing count by (alertname, severity, cluster_id, node_id) (ALERTS{alertstate="firing"})
+        eval_time: 45s
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="QuorateNodeUnreachable",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+          - { labels: '{alertname="QuorateNoFaultTolerance",severity="warning",cluster_id="a"}', value: 1 }
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: QuorateNodeUnreachable
+        exp_alerts:
+          - exp_labels: { job: q, cluster_id: a, node_id: "3", severity: warning, finding: node-unreachable }
+            exp_annotations:
+              summary: Node 3 of cluster a is unreachable.
+              runbook_url: file:///usr/share/doc/quorate/runbook.md#node-unreachable
+
+  - name: only the minority of a partition is unreachable
+    interval: 15s
+    input_series:
+      - *a1
+      - &a4 { series: 'quorate_node_info{job="q",instance="a4",cluster_id="a",node_id="4"}', values: 1x260 }
+      - &a5 { series: 'quorate_node_info{job="q",instance="a5",cluster_id="a",node_id="5"}', values: 1x260 }
+      - { series: 'quorate_voters{job="q",instance="a1"}', values: 5x9 }
+      - { series: 'quorate_voters{job="q",instance="a4"}', values: 5x9 }
+      - { series: 'quorate_voters_reachable{job="q",instance="a1"}', values: 3x9 }
+      - { series: 'quorate_voters_reachable{job="q",instance="a4"}', values: 2x9 }
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x9 }
+      - { series: 'quorate_leader{job="q",instance="a4"}', values: 1x9 }
+      - { series: 'quorate_ready{job="q",instance="a4"}', values: 0x9 }
+      - { series: 'quorate_draining{job="q",instance="a4"}', values: 0x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="2"}', values: 1x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="4"}', values: 0x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="5"}', values: 0x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a4",peer="2"}', values: 0x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a4",peer="5"}', values: 1x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a5",peer="4"}', values: 1x9 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateNodeUnreachable",severity="warning",cluster_id="a",node_id="4"}', value: 1 }
+          - { labels: '{alertname="QuorateNodeUnreachable",severity="warning",cluster_id="a",node_id="5"}', value: 1 }
+
+  - name: a has no quorum, and b has a quorum but no leader
+    interval: 15s
+    input_series:
+      - *a1
+      - *b1
+      - { series: 'quorate_voters{job="q",instance="a1"}', values: 4x9 }
+      - { series: 'quorate_voters{job="q",instance="b1"}', values: 3x9 }
+      - { series: 'quorate_voters_reachable{job="q",instance="a1"}', values: 2x9 }
+      - { series: 'quorate_voters_reachable{job="q",instance="b1"}', values: 2x9 }
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_leader{job="q",instance="b1"}', values: 0x9 }
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_ready{job="q",instance="b1"}', values: 0x9 }
+      - { series: 'quorate_draining{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_draining{job="q",instance="b1"}', values: 0x9 }
+      - { series: 'quorate_failures_tolerated{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_failures_tolerated{job="q",instance="b1"}', values: 0x9 }
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="3"}', values: 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 0s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateNoQuorum",severity="critical",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateNodeUnreachable",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+          - { labels: '{alertname="QuorateNoLeader",severity="critical",cluster_id="b"}', value: 1 }
+
+  - name: a single voter and a short election raise nothing
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_voters{job="q",instance="a1"}', values: 1x9 }
+      - { series: 'quorate_voters_reachable{job="q",instance="a1"}', values: 1x9 }
+      - { series: 'quorate_failures_tolerated{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1 0 1x7 }
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 1 0 1x7 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 15s, exp_samples: [] }
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+
+  - name: a learner is reported only if the cluster needs its vote
+    interval: 15s
+    input_series:
+      - &a2 { series: 'quorate_node_info{job="q",instance="a2",cluster_id="a",node_id="2"}', values: 1x260 }
+      - &b4 { series: 'quorate_node_info{job="q",instance="b4",cluster_id="b",node_id="4"}', values: 1x260 }
+      - { series: 'quorate_voter{job="q",instance="a2"}', values: 0x50 }
+      - { series: 'quorate_voter{job="q",instance="b4"}', values: 0x50 }
+      - { series: 'quorate_voters{job="q",instance="a2"}', values: 1x50 }
+      - { series: 'quorate_voters{job="q",instance="b4"}', values: 3x50 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="QuorateLearnerNotPromoted",severity="warning",cluster_id="a",node_id="2"}', value: 1 }
+
+  - name: failovers add up over the nodes, and transfers do not count
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - *b1
+      - { series: 'quorate_elections_won_total{job="q",instance="a1",cause="timeout"}', values: 0x9 1x9 2x70 }
+      - { series: 'quorate_elections_won_total{job="q",instance="a2",cause="leader_exited"}', values: 0x9 1x19 2x60 }
+      - { series: 'quorate_elections_won_total{job="q",instance="b1",cause="transfer"}', values: 0+1x90 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 7m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="QuorateFrequentElections",severity="warning",cluster_id="a"}', value: 1 }
+      - { expr: *firing, eval_time: 20m, exp_samples: [] }
+
+  - name: fsync latency is relative to the election timeout
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - &a3 { series: 'quorate_node_info{job="q",instance="a3",cluster_id="a",node_id="3"}', values: 1x260 }
+      - *b1
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a2"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a3"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="b1"}', values: 2x20 }
+      - { series: 'quorate_fsync_duration_seconds_sum{job="q",instance="a1"}', values: 0+1.35x20 }
+      - { series: 'quorate_fsync_duration_seconds_count{job="q",instance="a1"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a1",le="0.131072"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a1",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_sum{job="q",instance="a2"}', values: 0+1.65x20 }
+      - { series: 'quorate_fsync_duration_seconds_count{job="q",instance="a2"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a2",le="0.131072"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a2",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_sum{job="q",instance="a3"}', values: 0+9x20 }
+      - { series: 'quorate_fsync_duration_seconds_count{job="q",instance="a3"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a3",le="1.048576"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a3",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_sum{job="q",instance="b1"}', values: 0+1.65x20 }
+      - { series: 'quorate_fsync_duration_seconds_count{job="q",instance="b1"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="b1",le="0.131072"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="b1",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_ready{job="q",instance="a3"}', values: 0x20 }
+      - { series: 'quorate_draining{job="q",instance="a3"}', values: 0x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateSlowFsync",severity="warning",cluster_id="a",node_id="2"}', value: 1 }
+          - { labels: '{alertname="QuorateSlowFsync",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+          - { labels: '{alertname="QuorateSlowFsync",severity="critical",cluster_id="a",node_id="3"}', value: 1 }
+
+  - name: a rare stall is not a slow disk, but a hung probe is
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x20 }
+      - { series: 'quorate_fsync_duration_seconds_sum{job="q",instance="a1"}', values: 0+20x20 }
+      - { series: 'quorate_fsync_duration_seconds_count{job="q",instance="a1"}', values: 0+100x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a1",le="0.001024"}', values: 0+99x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a1",le="+Inf"}', values: 0+100x20 }
+      - { series: 'quorate_fsync_pending_seconds{job="q",instance="a2"}', values: 0 4 19 34 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 30s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 45s
+        exp_samples:
+          - { labels: '{alertname="QuorateSlowFsync",severity="critical",cluster_id="a",node_id="2"}', value: 1 }
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+
+  - name: a slow disk is found with a scrape interval of a minute
+    interval: 1m
+    input_series:
+      - *a1
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x20 }
+      - { series: 'quorate_fsync_duration_seconds_sum{job="q",instance="a1"}', values: 0+3x20 }
+      - { series: 'quorate_fsync_duration_seconds_count{job="q",instance="a1"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a1",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_fsync_duration_seconds_bucket{job="q",instance="a1",le="+Inf"}', values: 0+15x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="QuorateSlowFsync",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+
+  - name: a node whose links are all slow is named, and its peers are not
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - *a3
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a2"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a3"}', values: 0.5x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a1",peer="2"}', values: 0+0.015x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a1",peer="2"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="2",le="0.001024"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="2",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a1",peer="3"}', values: 0+3x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a1",peer="3"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="3",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="3",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a2",peer="3"}', values: 0+3x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a2",peer="3"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a2",peer="3",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a2",peer="3",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a3",peer="1"}', values: 0+3x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a3",peer="1"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a3",peer="1",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a3",peer="1",le="+Inf"}', values: 0+15x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateSlowLink",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: QuorateSlowLink
+        exp_alerts:
+          - exp_labels: { job: q, cluster_id: a, node_id: "3", severity: warning, finding: slow-link }
+            exp_annotations:
+              summary: Round trips to node 3 of cluster a are slow.
+              runbook_url: file:///usr/share/doc/quorate/runbook.md#slow-link
+
+  - name: one slow link names no node, and one slow direction is not a slow link
+    interval: 15s
+    input_series:
+      - *a1
+      - *b1
+      - &b2 { series: 'quorate_node_info{job="q",instance="b2",cluster_id="b",node_id="2"}', values: 1x260 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="b1"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="b2"}', values: 0.5x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a1",peer="2"}', values: 0+9x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a1",peer="2"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="2",le="1.048576"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="2",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a1",peer="3"}', values: 0+0.015x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a1",peer="3"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="3",le="0.001024"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="3",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="b1",peer="2"}', values: 0+9x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="b1",peer="2"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="b1",peer="2",le="1.048576"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="b1",peer="2",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="b2",peer="1"}', values: 0+0.015x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="b2",peer="1"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="b2",peer="1",le="0.001024"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="b2",peer="1",le="+Inf"}', values: 0+15x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateSlowLink",severity="warning",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateSlowLink",severity="critical",cluster_id="a"}', value: 1 }
+
+  - name: no node is named if all links are slow
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x20 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a2"}', values: 0.5x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a1",peer="2"}', values: 0+3x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a1",peer="2"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="2",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="2",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a1",peer="3"}', values: 0+3x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a1",peer="3"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="3",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a1",peer="3",le="+Inf"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_sum{job="q",instance="a2",peer="3"}', values: 0+3x20 }
+      - { series: 'quorate_peer_round_trip_seconds_count{job="q",instance="a2",peer="3"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a2",peer="3",le="0.262144"}', values: 0+15x20 }
+      - { series: 'quorate_peer_round_trip_seconds_bucket{job="q",instance="a2",peer="3",le="+Inf"}', values: 0+15x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateSlowLink",severity="warning",cluster_id="a"}', value: 1 }
+
+  - name: free space is low below a tenth of the volume, at most 10 GiB, or below the reserve
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - *a3
+      - *b1
+      - { series: 'quorate_disk_size_bytes{job="q",instance="a1"}', values: 1e10x20 }
+      - { series: 'quorate_disk_size_bytes{job="q",instance="a3"}', values: 1e10x20 }
+      - { series: 'quorate_disk_size_bytes{job="q",instance="b1"}', values: 1e10x20 }
+      - { series: 'quorate_disk_size_bytes{job="q",instance="a2"}', values: 1e12x20 }
+      - { series: 'quorate_disk_free_bytes{job="q",instance="a1"}', values: 1.1e9x3 9e8x3 0x3 5e9x3 }
+      - { series: 'quorate_disk_full{job="q",instance="a1"}', values: 0x7 1x3 0x3 }
+      - { series: 'quorate_disk_free_bytes{job="q",instance="a2"}', values: 2e10x20 }
+      - { series: 'quorate_disk_free_bytes{job="q",instance="a3"}', values: 2e9x20 }
+      - { series: 'quorate_disk_reserved_bytes{job="q",instance="a3"}', values: 0x3 3e9x3 0x9 }
+      - { series: 'quorate_disk_free_bytes{job="q",instance="b1"}', values: 2e9x20 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateDiskSpaceLow",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateDiskSpaceLow",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+      - expr: *firing
+        eval_time: 2m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateDiskFull",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
+      - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
+
+  - name: the memory of a node
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_memory_limit_bytes{job="q",instance="a1"}', values: 100x20 }
+      - { series: 'quorate_memory_used_bytes{job="q",instance="a1"}', values: 79x3 80x3 90x3 50x3 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: *firing
+        eval_time: 2m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateMemoryHigh",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
+      - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
+    alert_rule_test:
+      - eval_time: 1m30s
+        alertname: QuorateMemoryHigh
+        exp_alerts:
+          - exp_labels: { job: q, instance: a1, cluster_id: a, node_id: "1", severity: warning, finding: memory-high }
+            exp_annotations:
+              summary: Node 1 (a1) uses 80% of its memory limit.
+              runbook_url: file:///usr/share/doc/quorate/runbook.md#memory-high
+
+  - name: the data reaches the ceiling of a and the maxmemory of b, and c is a full cache
+    interval: 15s
+    input_series:
+      - *a1
+      - *b1
+      - &c1 { series: 'quorate_node_info{job="q",instance="c1",cluster_id="c",node_id="1"}', values: 1x260 }
+      - { series: 'quorate_data_bytes{job="q",instance="a1"}', values: 8e8x3 9.5e8x3 }
+      - { series: 'quorate_data_bytes{job="q",instance="b1"}', values: 8e8x3 9.5e8x3 }
+      - { series: 'quorate_data_bytes{job="q",instance="c1"}', values: 8e8x3 9.5e8x3 }
+      - { series: 'quorate_memory_ceiling_bytes{job="q",instance="a1"}', values: 1e9x9 }
+      - { series: 'quorate_memory_ceiling_bytes{job="q",instance="b1"}', values: 8e9x9 }
+      - { series: 'quorate_maxmemory_bytes{job="q",instance="b1"}', values: 9.5e8x9 }
+      - { series: 'quorate_maxmemory_bytes{job="q",instance="c1"}', values: 9.5e8x9 }
+      - { series: 'quorate_evicted_keys_total{job="q",instance="b1"}', values: 0x9 }
+      - { series: 'quorate_evicted_keys_total{job="q",instance="c1"}', values: 7x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="b"}', value: 1 }
+          - { labels: '{alertname="QuorateMemoryHigh",severity="critical",cluster_id="b"}', value: 1 }
+
+  - name: clock skew names the node with the wrong clock, also if the target has a label node
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - *a3
+      - *b1
+      - { series: 'quorate_clock_ahead_seconds{job="q",instance="a1",node="3"}', values: 0.9x3 -5x3 0x3 }
+      - { series: 'quorate_clock_ahead_seconds{job="q",instance="a2",node="3"}', values: 0.9x3 -5x3 0x3 }
+      - { series: 'quorate_clock_ahead_seconds{job="q",instance="a1",node="2"}', values: 0x11 }
+      - { series: 'quorate_clock_ahead_seconds{job="q",instance="a2",node="2"}', values: 0x11 }
+      - { series: 'quorate_clock_ahead_seconds{job="q",instance="a3",node="2"}', values: 9x11 }
+      - { series: 'quorate_clock_ahead_seconds{job="q",instance="b1",node="host",exported_node="2"}', values: 0x3 5x3 0x3 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateClockSkew",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+          - { labels: '{alertname="QuorateClockSkew",severity="warning",cluster_id="b",node_id="2"}', value: 1 }
+      - { expr: *firing, eval_time: 2m30s, exp_samples: [] }
+
+  - name: the first certificate to expire counts (31, 29, 6 and -1 days)
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_tls_certificate_expires_in_seconds{job="q",instance="a1",of="peers",certificate="own"}', values: 2678400 2505600 518400 -86400 9e7 }
+      - { series: 'quorate_tls_certificate_expires_in_seconds{job="q",instance="a1",of="peers",certificate="ca"}', values: 2678400 2505600 9e7x2 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 0s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 15s
+        exp_samples:
+          - { labels: '{alertname="QuorateCertificateExpiring",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: *firing
+        eval_time: 30s
+        exp_samples:
+          - { labels: '{alertname="QuorateCertificateExpiring",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateCertificateExpiring",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: *firing
+        eval_time: 45s
+        exp_samples:
+          - { labels: '{alertname="QuorateCertificateExpiring",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateCertificateExpiring",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+
+  - name: a lagging node is not also reported as not ready
+    interval: 15s
+    input_series:
+      - *a1
+      - *a3
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="3"}', values: 1x20 }
+      - { series: 'quorate_peer_lag_seconds{job="q",instance="a1",peer="3"}', values: 4x3 30x7 0x3 }
+      - { series: 'quorate_ready{job="q",instance="a3"}', values: 1x3 0x7 1x3 }
+      - { series: 'quorate_draining{job="q",instance="a3"}', values: 0x20 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 2m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateNodeLagging",severity="warning",cluster_id="a",node_id="3"}', value: 1 }
+      - { expr: *firing, eval_time: 3m, exp_samples: [] }
+
+  - name: a node that is not ready is reported, also before it has an ID, unless it drains
+    interval: 15s
+    input_series:
+      - *a1
+      - *a2
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_ready{job="q",instance="a2"}', values: 0x9 }
+      - { series: 'quorate_ready{job="q",instance="new"}', values: 0x9 }
+      - { series: 'quorate_draining{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_draining{job="q",instance="new"}', values: 0x9 }
+      - { series: 'quorate_draining{job="q",instance="a2"}', values: 1x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="QuorateNodeNotReady",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateNodeNotReady",severity="warning"}', value: 1 }
+
+  - name: versions and settings are compared within a cluster
+    interval: 1m
+    input_series:
+      - *a1
+      - *a2
+      - *b1
+      - { series: 'quorate_build_info{job="q",instance="a1",version="1"}', values: 1x70 }
+      - { series: 'quorate_build_info{job="q",instance="a2",version="2"}', values: 1x70 }
+      - { series: 'quorate_build_info{job="q",instance="b1",version="2"}', values: 1x70 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a1"}', values: 0.5x70 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="a2"}', values: 1x70 }
+      - { series: 'quorate_election_timeout_seconds{job="q",instance="b1"}', values: 1x70 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 59m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 61m
+        exp_samples:
+          - { labels: '{alertname="QuorateMixedVersions",severity="warning",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateSettingsDiffer",severity="warning",cluster_id="a"}', value: 1 }
+
+  - name: unsupported commands and dropped log lines
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_unsupported_commands_total{job="q",instance="a1"}', values: 5x3 6x30 }
+      - { series: 'quorate_log_lines_dropped_total{job="q",instance="a1"}', values: 5x3 6x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="QuorateUnsupportedCommands",severity="info",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateLogLinesDropped",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+      - { expr: *firing, eval_time: 7m, exp_samples: [] }
+
+  - name: failed scrapes of one node, of a whole cluster, and of a target that never replied
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'up{job="q",instance="a1"}', values: 1x40 }
+      - { series: 'quorate_node_info{job="q",instance="a2",cluster_id="a",node_id="2"}', values: 1x3 stale }
+      - { series: 'up{job="q",instance="a2"}', values: 1x3 0x36 }
+      - { series: 'quorate_node_info{job="q",instance="b1",cluster_id="b",node_id="1"}', values: 1x3 stale }
+      - { series: 'up{job="q",instance="b1"}', values: 1x3 0x36 }
+      - { series: 'up{job="quorate",instance="new"}', values: 0x40 }
+      - { series: 'up{job="other",instance="other"}', values: 0x40 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="QuorateScrapeFailing",severity="warning",cluster_id="a",node_id="2"}', value: 1 }
+          - { labels: '{alertname="QuorateScrapeFailing",severity="warning",cluster_id="b",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateScrapeFailing",severity="critical",cluster_id="b"}', value: 1 }
+          - { labels: '{alertname="QuorateScrapeFailing",severity="warning"}', value: 1 }
