@@ -89,7 +89,7 @@ def expect_fault_tolerance(page):
 @contextlib.contextmanager
 def workload():
     addresses = [f"127.0.0.1:{REDIS + number}" for number in (1, 2, 3)]
-    command = [QUORATE, "bench", *addresses, "--rate", "200", "-c", "6", "-d", "10m"]
+    command = [QUORATE, "bench", *addresses, "--mix", "get=3,set=1", "--rate", "200", "-c", "6", "-d", "10m"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         try:
             yield
@@ -157,7 +157,7 @@ class Suite:
                 client("EVAL", "for i = 1, 5e6 do end return redis.call('SET', 'slow', 1)", 0)
                 expect(page.locator("#slow .stages").first).to_have_attribute("aria-label", re.compile("apply|read"))
             if SCREENSHOTS:
-                page.wait_for_timeout(50_000)  # Fills the charts.
+                page.wait_for_timeout(60_000)  # Fills the charts.
             screenshot(page, "healthy")
             page.emulate_media(color_scheme="dark")
             expect(page.locator("body")).to_have_css("background-color", "rgb(16, 19, 24)")
@@ -181,6 +181,9 @@ class Suite:
             expect(open_key(page, name)).to_contain_text(text)
             assert page.locator("main img, main script").count() == 0
         screenshot(page, "keys")
+        expect(page.locator("#key-detail")).to_be_focused()
+        page.keyboard.press("Escape")
+        expect(page.locator("#key-list").get_by_role("button", name="demo:hash")).to_be_focused()
 
     def test_pages_list_every_key_once(self):
         page, names = self.page, []
@@ -286,7 +289,6 @@ class Suite:
         confirm(page, 4, "Promote")
         # Four voters tolerate no more failures than three.
         page.get_by_label("Override this safety check").check()
-        screenshot(page, "override")
         assert not api(1, "v1/cluster")["nodes"]["4"]["voter"]
         page.locator("#confirm-run").click()
         expect(page.locator("#events")).to_contain_text("Node 4 became a voter")

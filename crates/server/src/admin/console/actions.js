@@ -20,7 +20,7 @@ function toast(text, isError = false) {
   toastTimer = setTimeout(() => setText(byId("toast"), ""), isError ? 4 * TOAST_TIMEOUT_MS : TOAST_TIMEOUT_MS);
 }
 
-/** Opens the dialog. `run(force, progress)` performs the action and returns `{ message }`. */
+/** Opens the dialog. `run(force, progress)` performs the action, and `done` replaces the message of its result. */
 function ask(action) {
   shown = { ...action };
   setText(byId("confirm-title"), action.title);
@@ -52,9 +52,9 @@ runButton.onclick = async () => {
   setText(byId("confirm-error"), "");
   progress("Working…");
   try {
-    const { message } = await action.run(force.checked, progress);
+    const { changed, message } = await action.run(force.checked, progress);
     if (isShown()) dialog.close();
-    toast(sentence(message));
+    toast((changed && action.done) || sentence(message));
   } catch (error) {
     const text = error.status === 0 ? `${error.message} The action may still have taken effect.` : error.message;
     if (!isShown()) return toast(`${action.label}: ${text}`, true);
@@ -76,12 +76,14 @@ export function nodeActions({ id, alive, voter, report }, cluster) {
       label: "Make leader",
       title: `Transfer leadership to node ${id}?`,
       text: "Writes pause briefly while the leader changes. Clients stay connected.",
+      done: `Node ${id} is now the leader.`,
       run: () => change("POST", "/v1/leader/transfer", { to: id }),
     },
     alive && !voter && {
       label: "Promote",
       title: `Promote node ${id} to voter?`,
       text: "The node will count towards the quorum. It must have caught up with the leader.",
+      done: `Node ${id} is now a voter.`,
       canForce: true,
       run: (force) => change("POST", `${path}/promote?force=${force}`),
     },
@@ -89,24 +91,28 @@ export function nodeActions({ id, alive, voter, report }, cluster) {
       label: "Drain",
       title: `Drain node ${id}?`,
       text: `The node ${isLeader ? "transfers leadership, " : ""}reports that it is not ready and refuses new connections, in preparation for a graceful shutdown.`,
+      done: `Node ${id} is draining.`,
       run: () => change("PUT", `${path}/drain`),
     },
     report?.draining && {
       label: "Undrain",
       title: `Return node ${id} to service?`,
       text: "The node accepts new connections again.",
+      done: `Node ${id} is back in service.`,
       run: () => change("DELETE", `${path}/drain`),
     },
     alive && {
       label: "Snapshot",
       title: `Take a snapshot on node ${id}?`,
       text: "The node writes all its data to disk and keeps serving meanwhile.",
+      done: `Node ${id} has taken a snapshot.`,
       run: () => change("POST", "/v1/snapshots", { node: id }),
     },
     {
       label: "Remove",
       title: `Remove node ${id} from the cluster?`,
       text: "This cannot be undone. The node stops serving, and can rejoin only with an empty data directory.",
+      done: `Node ${id} was removed.`,
       isDangerous: true,
       canForce: true,
       run: (force) => change("DELETE", `${path}?force=${force}`),

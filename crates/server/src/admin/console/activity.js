@@ -60,11 +60,11 @@ function longestStage({ stages }) {
 
 const SLOW_COLUMNS = [
   ["Time", (request) => time(request.time_ms), "time"],
-  ["Node", (request) => request.node],
+  ["Node", (request) => request.node, "optional"],
   ["Command", ({ command, commands, client }) => el("code", { title: `Client ${client}` }, commands > 1 ? `${command} +${commands - 1}` : command)],
   ["Total", (request) => micros(request.total_us), "number"],
   ["Stages", stageBar, "wide optional"],
-  ["Longest stage", longestStage],
+  ["Longest stage", longestStage, "flexible"],
 ];
 
 export async function refreshSlowRequests() {

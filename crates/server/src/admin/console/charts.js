@@ -4,6 +4,7 @@ import { el, render, svg, swatch } from "./dom.js";
 import { time } from "./format.js";
 
 export const WINDOW_MS = 5 * 60_000;
+const SPAN_MIN_MS = 60_000;
 const HEIGHT = 150;
 const MARGIN = { top: 10, right: 16, bottom: 24, left: 62 };
 /** Samples that are further apart are not connected. */
@@ -20,13 +21,13 @@ export class Chart {
   /** The x coordinate under the pointer. */
   #pointer = null;
 
-  /** A series is `{ key, label, color }`. `top` is the smallest upper end of the axis. */
+  /** A series is `{ key, label, color, hidesZero }`. `top` is the smallest upper end of the axis. */
   constructor(card, { series, formatValue, formatAxis, top }) {
     Object.assign(this, { card, series, formatValue, formatAxis, top });
     this.plot = svg("svg", { class: "plot", height: HEIGHT, role: "img" });
     this.plot.onpointermove = (event) => this.#point(event.clientX - this.plot.getBoundingClientRect().left);
     this.plot.onpointerleave = () => this.#point(null);
-    card.append(this.plot);
+    card.querySelector("header").after(this.plot);
     new ResizeObserver(() => this.#draw()).observe(card);
   }
 
@@ -44,8 +45,8 @@ export class Chart {
     const [samples, width] = [this.#samples, this.card.clientWidth];
     if (!width) return;
     const end = samples.at(-1)?.time ?? Date.now();
-    // The time axis grows by whole minutes until the window is full.
-    const span = Math.min(WINDOW_MS, Math.max(1, Math.ceil((end - (samples[0]?.time ?? end)) / 60_000)) * 60_000);
+    // The time axis grows until the window is full.
+    const span = Math.max(SPAN_MIN_MS, end - (samples[0]?.time ?? end));
     const top = roundUp(Math.max(this.top, ...samples.flatMap((sample) => this.series.map(({ key }) => sample[key] ?? 0))));
     const [left, right, bottom] = [MARGIN.left, width - MARGIN.right, HEIGHT - MARGIN.bottom];
     const x = (at) => right - ((end - at) / span) * (right - left);
@@ -58,13 +59,16 @@ export class Chart {
     const times = [[span, "start"], [span / 2, "middle"], [0, "end"]].map(([ago, anchor]) =>
       svg("text", { x: x(end - ago), y: HEIGHT - 7, "text-anchor": anchor }, time(end - ago)),
     );
-    const lines = this.series.map(({ key, color }) => {
+    // The first series is drawn last, on top of the others.
+    const lines = this.series.toReversed().map(({ key, color, hidesZero }) => {
+      // With `hidesZero`, a zero is drawn only next to another value: a red line on the axis would suggest errors.
+      const isDrawn = (index) =>
+        samples[index]?.[key] != null && (!hidesZero || [-1, 0, 1].some((offset) => samples[index + offset]?.[key]));
       const steps = samples.map((sample, index) => {
-        if (sample[key] == null) return "";
-        const previous = samples[index - 1];
+        if (!isDrawn(index)) return "";
         const point = `${x(sample.time).toFixed(1)} ${y(sample[key]).toFixed(1)}`;
         // A segment of length zero shows an isolated sample as a dot.
-        return previous?.[key] != null && sample.time - previous.time < GAP_MS ? `L${point}` : `M${point}h0`;
+        return isDrawn(index - 1) && sample.time - samples[index - 1].time < GAP_MS ? `L${point}` : `M${point}h0`;
       });
       return svg("path", { class: `line ${color}`, d: steps.join("") });
     });

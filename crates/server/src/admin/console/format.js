@@ -15,7 +15,7 @@ export const plural = (value, noun) => `${count(value)} ${noun}${value === 1 ? "
 export const bytes = optional((value) => {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const unit = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, value)) / 10));
-  return `${(value / 1024 ** unit).toFixed(unit ? 1 : 0)} ${units[unit]}`;
+  return `${(value / 1024 ** unit).toFixed(unit && value < 100 * 1024 ** unit ? 1 : 0)} ${units[unit]}`;
 });
 
 export const micros = optional((value) => {

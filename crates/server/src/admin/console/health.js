@@ -30,8 +30,7 @@ function finding({ id, node, severity, summary, evidence, remedy, runbook }) {
 
 export function showHealth(report, cluster) {
   const facts = [
-    cluster.cluster ? `Cluster ${cluster.cluster}` : "The cluster has not formed yet",
-    cluster.leader == null ? "no leader" : `leader: node ${cluster.leader}`,
+    !cluster.cluster ? "The cluster has not formed yet" : cluster.leader == null ? "No leader" : `Leader: node ${cluster.leader}`,
     `term ${count(cluster.term)}`,
     `commit index ${count(cluster.committed)}`,
     cluster.quorum ? `failures tolerated: ${cluster.failures_tolerated}` : "no quorum",

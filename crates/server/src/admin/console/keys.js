@@ -14,6 +14,8 @@ const detailCard = byId("key-detail");
 
 /** The current listing: its query, the cursor of the next page, and the keys scanned so far. */
 let listing = null;
+/** The button of the key that is shown. */
+let selected = null;
 let progressTimer;
 
 const ttl = (key) => (key.ttl_ms == null ? NONE : seconds(key.ttl_ms / 1000));
@@ -21,7 +23,10 @@ const displayName = (key) => (key.name === "" ? el("em", {}, "empty name") : key
 
 function keyButton(key) {
   if (key.name_truncated) return el("code", { class: "key", title: "The name is too long to open" }, `${key.name}…`);
-  const open = () => {
+  const open = (event) => {
+    selected?.removeAttribute("aria-current");
+    selected = event.currentTarget;
+    selected.setAttribute("aria-current", "true");
     location.hash = "#keys";
     showKey(key.db, key.name);
   };
@@ -31,7 +36,8 @@ function keyButton(key) {
 function showKey(db, name) {
   const show = (...content) => {
     detailCard.replaceChildren(...content.filter(Boolean));
-    // In one column, the value is below the list.
+    // The value comes after the whole list, both in the tab order and on a phone.
+    detailCard.focus({ preventScroll: true });
     detailCard.scrollIntoView({ block: "nearest" });
   };
   const gone = () => show(empty("This key does not exist any more."));
@@ -135,6 +141,9 @@ byId("key-search").onsubmit = (event) => {
   search();
 };
 byId("key-db").onchange = byId("key-type").onchange = search;
+detailCard.onkeydown = (event) => {
+  if (event.key === "Escape") (selected?.offsetParent ? selected : byId("key-pattern")).focus();
+};
 byId("key-more").onclick = () => load(loadPage, listing);
 
 function showLargest({ running, started_ms: started, elapsed_ms: elapsed, scanned, total, keys }) {

@@ -54,8 +54,9 @@ function showUpdate([report, cluster, stats]) {
   last = { report, cluster, stats, time: Date.now() };
   setState("live");
   showHealth(report, cluster);
-  showNodes(last, recordTraffic(stats.nodes));
+  showNodes(last, recordTraffic(stats));
   showEvents(stats.events);
+  setText(byId("cluster-id"), cluster.cluster && `Cluster ${cluster.cluster}`);
   setText(byId("source"), `${cluster.answered_by ? `Node ${cluster.answered_by}` : "Starting"} · updated ${time(last.time)}`);
 }
 

@@ -27,17 +27,19 @@ function notes(node, findings) {
 
 const fact = (name, value, title) => el("div", { title }, el("dt", {}, name), el("dd", {}, value));
 
-function usage(name, used, limit) {
+/** `finding` is the doctor's finding about this resource, if there is one. */
+function usage(name, used, limit, finding) {
   const text = limit ? `${bytes(used)} of ${bytes(limit)}` : used ? bytes(used) : NONE;
-  return el("div", { class: "usage" }, el("dt", {}, name), el("dd", {}, meter(limit ? used / limit : 0), el("span", {}, text)));
+  return el("div", { class: `usage ${finding?.severity ?? ""}` }, el("dt", {}, name), el("dd", {}, meter(limit ? used / limit : 0), el("span", {}, text)));
 }
 
-function facts(report, cluster, stats, rate) {
+function facts(report, cluster, stats, rate, findings) {
+  const about = (resource) => findings.find(({ id }) => id.startsWith(resource));
   const clients = stats && `${count(stats.blocked_clients)} blocked, ${count(stats.subscribers)} subscribed`;
   return el(
     "dl",
     { class: "facts" },
-    fact("Commands/s", count(rate)),
+    fact("Ops/s", count(rate)),
     fact("Clients", count(report.clients), clients),
     fact("Keys", count(report.keys)),
     fact("Data", bytes(report.memory_bytes)),
@@ -45,8 +47,8 @@ function facts(report, cluster, stats, rate) {
     fact("Lag", count(Math.max(0, cluster.committed - report.applied)), "Committed entries that are not applied yet"),
     fact("fsync", micros(stats?.fsync_us), "Recent mean"),
     fact("Peer RTT", micros(stats?.round_trip_us), "Recent mean round trip to the other nodes"),
-    usage("Memory", stats?.memory_used_bytes, stats?.memory_limit_bytes),
-    usage("Disk", stats?.disk_size_bytes - stats?.disk_free_bytes, stats?.disk_size_bytes),
+    usage("Memory", stats?.memory_used_bytes, stats?.memory_limit_bytes, about("memory-")),
+    usage("Disk", stats?.disk_size_bytes - stats?.disk_free_bytes, stats?.disk_size_bytes, about("disk-")),
   );
 }
 
@@ -64,9 +66,20 @@ function card(node, { cluster, report: { findings }, stats }, rates) {
   return el(
     "article",
     { class: "card node", "data-id": node.id, "aria-label": `Node ${node.id}` },
-    el("header", {}, el("h3", {}, `Node ${node.id}`), badge(role, role === "leader" ? "leader" : ""), el("span", { class: `state ${tone}` }, label)),
+    el(
+      "header",
+      {},
+      el("h3", {}, `Node ${node.id}`),
+      badge(role, role === "leader" ? "leader" : ""),
+      el("span", { class: `state ${tone}` }, label),
+    ),
     el("p", { class: "about muted" }, about.filter(Boolean).join(" · ")),
-    el("div", { class: "body" }, report && facts(report, cluster, stats.nodes[node.id], rates[node.id]), notes(node, own).map((note) => el("p", { class: "trouble" }, note))),
+    el(
+      "div",
+      { class: "body" },
+      report && facts(report, cluster, stats.nodes[node.id], rates[node.id], own),
+      notes(node, own).map((note) => el("p", { class: "trouble" }, note)),
+    ),
     el("footer", {}, nodeActions(node, cluster)),
   );
 }

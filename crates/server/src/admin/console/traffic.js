@@ -1,8 +1,8 @@
 // Throughput and latency, from the differences between the counters of consecutive polls.
 
 import { Chart, WINDOW_MS } from "./charts.js";
-import { byId } from "./dom.js";
-import { NONE, compact, count, micros } from "./format.js";
+import { byId, setText } from "./dom.js";
+import { NONE, compact, count, micros, missingNodes } from "./format.js";
 
 /** Bucket i of a latency histogram ends at this many microseconds times 2^i. */
 const FIRST_BUCKET_US = 16;
@@ -12,7 +12,7 @@ const charts = [
     series: [
       { key: "commands", label: "All", color: "blue" },
       { key: "writes", label: "Writes", color: "teal" },
-      { key: "errors", label: "Errors", color: "red" },
+      { key: "errors", label: "Errors", color: "red", hidesZero: true },
     ],
     formatValue: (value) => (value == null ? NONE : `${count(value)}/s`),
     formatAxis: (value) => `${compact(value)}/s`,
@@ -47,7 +47,8 @@ function quantile(buckets, fraction) {
 }
 
 /** Adds a sample to the charts, and returns each node's commands per second. */
-export function recordTraffic(nodes) {
+export function recordTraffic({ nodes, missing }) {
+  for (const note of document.querySelectorAll(".chart .note")) setText(note, missingNodes(missing));
   const [rates, buckets] = [{}, []];
   const total = { commands: 0, writes: 0, errors: 0 };
   for (const [id, now] of Object.entries(nodes)) {
