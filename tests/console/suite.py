@@ -184,6 +184,9 @@ class Suite:
         expect(page.locator("#key-detail")).to_be_focused()
         page.keyboard.press("Escape")
         expect(page.locator("#key-list").get_by_role("button", name="demo:hash")).to_be_focused()
+        log = self.work / "node-1.log"
+        until("the audit trail has the request", lambda: '"GET /v1/key"' in log.read_text())
+        assert "demo" not in log.read_text(), "the audit trail has key names"
 
     def test_pages_list_every_key_once(self):
         page, names = self.page, []
@@ -306,6 +309,7 @@ class Suite:
         screenshot(page, "degraded")
         self.nodes[2].end(signal.SIGKILL)
         expect(page.locator("#verdict")).to_have_text("Unavailable. The cluster has no quorum.")
+        expect(card(page, 1).locator(".state")).to_have_text("no quorum")
         screenshot(page, "unavailable")
         for number in (2, 3):
             self.nodes[number].start()

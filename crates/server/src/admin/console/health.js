@@ -29,8 +29,9 @@ function finding({ id, node, severity, summary, evidence, remedy, runbook }) {
 }
 
 export function showHealth(report, cluster) {
+  const leader = `${cluster.nodes[cluster.leader]?.alive ? "Leader" : "Last known leader"}: node ${cluster.leader}`;
   const facts = [
-    !cluster.cluster ? "The cluster has not formed yet" : cluster.leader == null ? "No leader" : `Leader: node ${cluster.leader}`,
+    !cluster.cluster ? "The cluster has not formed yet" : cluster.leader == null ? "No leader" : leader,
     `term ${count(cluster.term)}`,
     `commit index ${count(cluster.committed)}`,
     cluster.quorum ? `failures tolerated: ${cluster.failures_tolerated}` : "no quorum",

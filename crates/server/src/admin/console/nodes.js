@@ -7,8 +7,10 @@ import { NONE, bytes, count, micros, seconds, sentence } from "./format.js";
 const CLOCK_SKEW_MS = 1000;
 
 /** The node's state, and its tone. `findings` are those about this node, worst first. */
-function state({ alive, report }, findings) {
+function state({ alive, report }, findings, hasQuorum) {
   if (!alive) return ["unreachable", "critical"];
+  // A node reports itself as ready for a few seconds after the quorum is lost.
+  if (!hasQuorum) return ["no quorum", "critical"];
   if (report?.draining) return ["draining", "info"];
   if (!report?.ready) return ["not ready", "warning"];
   const worst = findings.find(({ severity }) => severity !== "info");
@@ -54,7 +56,7 @@ function facts(report, cluster, stats, rate, findings) {
 
 function card(node, { cluster, report: { findings }, stats }, rates) {
   const own = findings.filter((finding) => finding.node === node.id);
-  const [label, tone] = state(node, own);
+  const [label, tone] = state(node, own, cluster.quorum);
   const { report } = node;
   const about = [
     node.addresses.resp,
