@@ -52,16 +52,17 @@ fn commands_are_timed_by_class_and_an_idle_disk_is_probed() {
         assert!(count >= Some(1.0), "{stage}: {count:?}");
     }
 
+    until("an fsync that is not the log's", STARTUP_TIMEOUT, || {
+        let all = sample(&cluster, 0, "quorate_fsync_duration_seconds_count")?;
+        (all > sample(&cluster, 0, "quorate_log_groups_total")?).then_some(())
+    });
+
+    // A blocked client keeps the log busy, so it comes after the probe.
     let mut blocked = cluster.client(0);
     blocked.send(&[&["BLPOP", "nothing", "0"]]).expect("the request is sent");
     wait_for(&cluster, 0, "quorate_blocked_clients", 1.0);
     client.call(&["SUBSCRIBE", "channel"]).expect("a confirmation");
     wait_for(&cluster, 0, "quorate_subscribers", 1.0);
-
-    until("an fsync that is not the log's", STARTUP_TIMEOUT, || {
-        let all = sample(&cluster, 0, "quorate_fsync_duration_seconds_count")?;
-        (all > sample(&cluster, 0, "quorate_log_groups_total")?).then_some(())
-    });
 }
 
 #[test]
