@@ -232,6 +232,12 @@ fn check_site(has_token: bool, head: &Parts) -> Result<(), &'static str> {
              use host names",
         );
     }
+    // A foreign page cannot read the response to a GET, but it could time a search to guess names.
+    let is_search = matches!(head.uri.path(), "/v1/clients" | "/v1/key" | "/v1/keys" | "/v1/largest-keys");
+    let site = head.headers.get("sec-fetch-site");
+    if is_search && site.is_some_and(|site| site == "cross-site" || site == "same-site") {
+        return Err("pages of other origins cannot request keys or clients");
+    }
     if let Some(origin) = head.headers.get(ORIGIN).filter(|_| !is_read(&head.method)) {
         let authority =
             origin.to_str().ok().and_then(|o| o.split_once("://")).map(|(_, authority)| authority);

@@ -37,3 +37,15 @@ async fn invalid_queries_are_rejected() {
         assert_eq!(problem.kind, ProblemKind::Invalid, "{path}");
     }
 }
+
+#[tokio::test]
+async fn pages_of_other_origins_cannot_request_keys_or_clients() {
+    let (_, api) = api(Fake::default(), AdminOptions::default());
+    for (site, status) in [("same-origin", 200), ("none", 200), ("same-site", 403), ("cross-site", 403)] {
+        let header = format!("Sec-Fetch-Site: {site}");
+        for line in ["GET /v1/clients", "GET /v1/key", "GET /v1/keys?pattern=a*", "GET /v1/largest-keys"] {
+            assert_eq!(send(&api, line, &[&header], "").await.status, status, "{line} {site}");
+        }
+        assert_eq!(send(&api, "GET /", &[&header], "").await.status, 200, "a link to the console");
+    }
+}
