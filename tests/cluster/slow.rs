@@ -65,7 +65,7 @@ fn waiting_for_the_network_shows_in_the_stages_and_round_trips_but_not_in_the_sl
         |suffix: &str| sample(&cluster, follower, &format!("quorate_peer_round_trip_seconds_{suffix}"));
     wait_until("a slow ping", || {
         let all = pings(&format!("count{{peer=\"{peer}\"}}"));
-        pings(&format!("bucket{{peer=\"{peer}\",le=\"0.262144\"}}"))
+        pings(&format!("bucket{{le=\"0.262144\",peer=\"{peer}\"}}"))
             .is_some_and(|fast| all > Some(fast + 1.0))
     });
 }
