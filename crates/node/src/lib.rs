@@ -27,8 +27,8 @@
 //! }
 //! ```
 //!
-//! [`admin`] changes the membership, [`backup`] saves and restores the data, and [`metrics`] is for monitoring. Only
-//! the items in this documentation are meant for applications.
+//! [`admin`] changes the membership, and [`backup`] saves and restores the data. Only the items in this documentation
+//! are meant for applications.
 
 mod apply;
 mod clients;
@@ -39,6 +39,7 @@ pub mod fuzzing;
 mod host;
 mod log;
 mod membership;
+#[doc(hidden)]
 pub mod metrics;
 mod node;
 mod replication;

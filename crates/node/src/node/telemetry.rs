@@ -44,6 +44,7 @@ pub(crate) struct Telemetry {
 
 impl Node {
     /// Returns this node's metrics, without contacting other nodes.
+    #[doc(hidden)]
     pub fn metrics(&self) -> NodeMetrics {
         self.inner.metrics()
     }

@@ -50,11 +50,13 @@ pub(crate) enum ReportError {
 
 impl Node {
     /// Returns the metrics of all members. It waits up to a second for each, and needs no quorum.
+    #[doc(hidden)]
     pub async fn cluster_metrics(&self) -> Reports<NodeMetrics> {
         self.collect_reports(METRICS, Value::Null, REPORT_TIMEOUT).await
     }
 
     /// Returns the recent slow requests of all members. It waits up to a second for each, and needs no quorum.
+    #[doc(hidden)]
     pub async fn slow_requests(&self) -> SlowRequests {
         let threshold = self.inner.context.tunables().slow;
         let threshold_us = threshold.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
