@@ -150,7 +150,8 @@ fn commands_add_up_in_a_transaction_and_memory_can_be_freed_at_the_ceiling() {
     let mut transaction = |lines: &[String]| {
         call_line(&mut client, "MULTI");
         lines.iter().for_each(|line| drop(call_line(&mut client, line)));
-        let Value::Array(replies) = call_line(&mut client, "EXEC") else { panic!("the transaction runs") };
+        let reply = call_line(&mut client, "EXEC");
+        let Value::Array(replies) = reply else { panic!("the transaction did not run: {reply:?}") };
         replies.iter().filter(|reply| is_oom(reply)).count()
     };
     let replace = ["BITOP NOT large zeros", "DEL large"].repeat(4).into_iter().map(str::to_owned);

@@ -101,7 +101,8 @@ fn the_notifications_of_a_push_precede_the_reply_of_its_waiter() {
     assert_eq!(machine.apply(1, batch(ORIGIN, 2, &["BLPOP k 0"])), ["blocked"]);
     let effects = machine.apply(2, batch(ORIGIN, 3, &["RPUSH k x"]));
     assert_eq!(effects[..4], ["invalidated k", "event rpush", "popped for waiter", "reply *2 $1 k $1 x"]);
-    assert_eq!(effects[4..], ["executed RPUSH", "invalidated k", "event lpop", "event del"]);
+    // The pop and the deletion of the empty list each record the key.
+    assert_eq!(effects[4..], ["executed RPUSH", "invalidated k k", "event lpop", "event del"]);
 }
 
 #[test]
