@@ -17,8 +17,9 @@ fn capped(nodes: u32) -> Cluster {
 
 fn assert_within_cap(cluster: &Cluster, after: &str) {
     for node in 0..cluster.nodes.len() {
-        let peak = cluster.peak_memory_bytes(node);
-        assert!(peak <= CAP.1, "node {node} had {} MiB resident after {after}", peak / MIB);
+        // The code of a debug build takes tens of MiB, which the kernel can reclaim under memory pressure.
+        let peak = cluster.peak_memory_bytes(node) - cluster.file_memory_bytes(node);
+        assert!(peak <= CAP.1, "node {node} had {} MiB of anonymous memory after {after}", peak / MIB);
     }
 }
 

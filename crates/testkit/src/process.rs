@@ -292,9 +292,18 @@ impl Cluster {
 
     /// Returns the peak resident memory of a running node.
     pub fn peak_memory_bytes(&self, i: usize) -> u64 {
+        self.status_bytes(i, "VmHWM:")
+    }
+
+    /// Returns the part of a node's resident memory that is mapped from files, which is mostly its executable.
+    pub fn file_memory_bytes(&self, i: usize) -> u64 {
+        self.status_bytes(i, "RssFile:")
+    }
+
+    fn status_bytes(&self, i: usize, field: &str) -> u64 {
         let pid = self.nodes[i].child.as_ref().expect("it runs").id();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("its process exists");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the node is alive");
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("the node is alive");
         line.trim_end_matches("kB").trim().parse::<u64>().expect("kilobytes") << 10
     }
 
