@@ -10,16 +10,38 @@ use crate::{call_line, prepare_cluster, start_cluster};
 const MIB: u64 = 1 << 20;
 /// The memory of a capped node. Its ceiling is 168 MiB, and 152 MiB for large allocations.
 const CAP: (&str, u64) = ("256mb", 256 * MIB);
+/// What a capped node may allocate after its start. The rest of the cap is for the idle process and its code.
+const GROWTH_MAX: u64 = 190 * MIB;
 
-fn capped(nodes: u32) -> Cluster {
-    start_cluster(nodes, &["--process-memory-max", CAP.0])
+/// A cluster of capped nodes, and the memory that each had allocated at its start.
+struct Capped {
+    cluster: Cluster,
+    idle: Vec<u64>,
 }
 
-fn assert_within_cap(cluster: &Cluster, after: &str) {
-    for node in 0..cluster.nodes.len() {
-        // The code of a debug build takes tens of MiB, which the kernel can reclaim under memory pressure.
-        let peak = cluster.peak_memory_bytes(node) - cluster.file_memory_bytes(node);
-        assert!(peak <= CAP.1, "node {node} had {} MiB of anonymous memory after {after}", peak / MIB);
+impl std::ops::Deref for Capped {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+fn capped(nodes: u32) -> Capped {
+    let cluster = start_cluster(nodes, &["--process-memory-max", CAP.0]);
+    let idle = (0..cluster.nodes.len()).map(|node| peak_anonymous_bytes(&cluster, node)).collect();
+    Capped { cluster, idle }
+}
+
+/// Leaves out the code, whose size depends on the build profile, and which the kernel can reclaim.
+fn peak_anonymous_bytes(cluster: &Cluster, node: usize) -> u64 {
+    cluster.peak_memory_bytes(node) - cluster.file_memory_bytes(node)
+}
+
+fn assert_within_cap(cluster: &Capped, after: &str) {
+    for (node, idle) in cluster.idle.iter().enumerate() {
+        let (peak, peak_max) = (peak_anonymous_bytes(cluster, node), CAP.1.min(idle + GROWTH_MAX));
+        assert!(peak <= peak_max, "node {node} grew from {} to {} MiB after {after}", idle / MIB, peak / MIB);
     }
 }
 

@@ -86,7 +86,7 @@ fn a_restore_writes_into_an_empty_directory_of_a_peer_only() {
         );
     }
     assert_eq!(other.from_file(&fixture()).expect("it is restored").cluster, restored.cluster);
-    let fresh = Restore { data_dir: empty_dir("anew"), users: false, ..restore };
+    let fresh = Restore { data_dir: empty_dir("fresh"), users: false, ..restore };
     let fresh = fresh.from_file(&fixture()).expect("it is restored");
     assert_ne!(fresh.cluster, restored.cluster);
     assert_eq!(fresh.contents.state, Some(Counts { keys: 7, users: 1 }));

@@ -216,40 +216,40 @@ mod tests {
     async fn an_exit_is_reported_unless_the_task_was_asked_to_stop() {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let check = async |work: fn(&CriticalTasks), expected: ExitReason| {
-            let essential = CriticalTasks::default().until(&stop, &tasks);
-            work(&essential);
-            assert_eq!(essential.ended().await, Ended { task: "a", how: expected });
+            let critical = CriticalTasks::default().until(&stop, &tasks);
+            work(&critical);
+            assert_eq!(critical.ended().await, Ended { task: "a", how: expected });
         };
-        check(|essential| essential.spawn("a", ready(())), ExitReason::Returned).await;
-        check(|essential| essential.spawn("a", async { panic!("for the test") }), ExitReason::Panicked).await;
-        check(|essential| essential.spawn_once("a", async { panic!("for the test") }), ExitReason::Panicked)
+        check(|critical| essential.spawn("a", ready(())), ExitReason::Returned).await;
+        check(|critical| essential.spawn("a", async { panic!("for the test") }), ExitReason::Panicked).await;
+        check(|critical| essential.spawn_once("a", async { panic!("for the test") }), ExitReason::Panicked)
             .await;
-        let ended_from_outside = |essential: &CriticalTasks| {
-            essential.spawn("a", pending());
-            assert_eq!((essential.end("b"), essential.end("a")), (false, true));
+        let ended_from_outside = |critical: &CriticalTasks| {
+            critical.spawn("a", pending());
+            assert_eq!((critical.end("b"), essential.end("a")), (false, true));
         };
         check(ended_from_outside, ExitReason::Cancelled).await;
 
-        let essential = CriticalTasks::default().until(&stop, &tasks);
-        essential.spawn_once("done", ready(()));
+        let critical = CriticalTasks::default().until(&stop, &tasks);
+        critical.spawn_once("done", ready(()));
         stop.cancel();
-        essential.spawn("stopped", ready(()));
-        essential.spawn("stopped", async { panic!("for the test") });
+        critical.spawn("stopped", ready(()));
+        critical.spawn("stopped", async { panic!("for the test") });
         tasks.close();
         tasks.wait().await;
-        assert_eq!(*essential.shared.ended.borrow(), None);
+        assert_eq!(*critical.shared.ended.borrow(), None);
     }
 
     #[tokio::test]
     async fn the_first_exit_is_kept() {
-        let (essential, tasks) = (CriticalTasks::default(), TaskTracker::new());
-        let essential = essential.until(&CancellationToken::new(), &tasks);
-        essential.spawn("first", ready(()));
-        essential.ended().await;
-        essential.spawn("second", ready(()));
+        let (critical, tasks) = (CriticalTasks::default(), TaskTracker::new());
+        let critical = essential.until(&CancellationToken::new(), &tasks);
+        critical.spawn("first", ready(()));
+        critical.ended().await;
+        critical.spawn("second", ready(()));
         tasks.close();
         tasks.wait().await;
-        assert_eq!(essential.ended().await.task, "first");
+        assert_eq!(critical.ended().await.task, "first");
     }
 
     #[test]

@@ -96,8 +96,8 @@ impl Backend for Node {
         match mode {
             ReadMode::Index => running.read_index.wait(false).await.map_err(with_cause),
             ReadMode::Lease => match running.lease_read() {
-                Some(alone) if alone.is_committed || running.shared.applied() >= alone.index => {
-                    running.shared.wait_applied(alone.index).await;
+                Some(lease) if lease.is_committed || running.shared.applied() >= lease.index => {
+                    running.shared.wait_applied(lease.index).await;
                     Ok(running.shared.clock())
                 }
                 // A follower does not wait for its received entries: they may never commit, and applying them may take

@@ -182,8 +182,8 @@ impl Node {
         let tls = components.tls.clone();
         let connect_from = options.bind_outgoing;
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let essential = CriticalTasks::default().until(&stop, &tasks);
-        let transport_tasks = essential.clone();
+        let critical_tasks = CriticalTasks::default().until(&stop, &tasks);
+        let transport_tasks = critical_tasks.clone();
         let frame_bytes_max = options.limits.group_bytes_max + FRAME_OVERHEAD_BYTES;
         let bound = handle.spawn(async move {
             let listeners = binding::for_peers(&net, &listen).await?;
@@ -233,7 +233,7 @@ impl Node {
             phase: watch::Sender::new(Phase::Starting("opening the data directory".into())),
             stop,
             tasks,
-            critical_tasks: essential,
+            critical_tasks,
             _runtime: own_runtime,
             options,
         });

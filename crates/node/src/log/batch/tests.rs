@@ -88,9 +88,10 @@ fn the_first_format_stays_readable() {
     let transaction = BatchItem::Transaction { watched, requests: vec![del(2)] };
     check_fixture(&batch, &[transaction]);
     let batch = fixture_bytes(include_str!("../../../fixtures/v1/waits.hex"));
-    let anew = |deadline| BatchItem::Request(request(1, None, &[b"BLPOP", b"k", b"0"]), Some(deadline));
+    let blocking_pop =
+        |deadline| BatchItem::Request(request(1, None, &[b"BLPOP", b"k", b"0"]), Some(deadline));
     let unblock = BatchItem::Unblock { ticket: Ticket(9), how: Unblock::Error };
-    check_fixture(&batch, &[anew(Some(Millis(5000))), anew(None), unblock]);
+    check_fixture(&batch, &[blocking_pop(Some(Millis(5000))), blocking_pop(None), unblock]);
     let batch = fixture_bytes(include_str!("../../../fixtures/v1/users.hex"));
     let eval = request(3, Some(b"ann"), &[b"EVAL", b"", b"0"]);
     let transaction = BatchItem::Transaction { watched: Vec::new(), requests: vec![del(2), eval.clone()] };

@@ -52,7 +52,7 @@ async fn leader(nodes: &Nodes) -> u32 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving() {
-    let site = Site::new("essential");
+    let site = Site::new("critical-tasks");
     let start = async |number| Node::start(site.options(number), Components::real()).await.expect("a node");
     let mut nodes = Nodes::new();
     for number in 1..=3 {
