@@ -1,13 +1,16 @@
 #!/usr/bin/env python3
-"""What the console costs clients: stalls during the search for the largest keys, and throughput while it is open.
+"""What monitoring costs clients: stalls during the search for the largest keys, and throughput with an open console.
 
-    benches/console/console.py [--quorate target/release/quorate] [--keys 10000000] [--nodes 1] [--rounds 3]
-                               [--seconds 10] [--only stalls|throughput] [--port 28201]
+    benches/console/console.py [--quorate target/release/quorate] [--baseline BINARY] [--only stalls|throughput]
+                               [--keys 10000000] [--rounds N] [--seconds S] [--port 28201]
 
-Stalls: four clients send 2,000 SET and GET requests per second to the node that searches. The search restarts whenever
-it ends. Rounds without a search alternate with them, and show the stalls that the machine causes by itself.
-Throughput: 50 clients send requests at full speed, with and without the requests of an open overview page.
-Ten million keys need about 1.5 GB of memory on each node.
+Stalls: four clients send 1,000 SET and GET requests per second to one node. The search restarts whenever it ends.
+Rounds without a search alternate with them, and show the stalls that the machine causes by itself. Ten million keys
+need about 2.5 GB of memory.
+Throughput: 50 clients send requests at full speed to three nodes, with and without the requests of an open overview
+page and a scrape of the metrics. `--baseline` adds a cluster of another binary, such as one without histograms.
+
+Data directories are on tmpfs, because the variation of fsync latency would hide both effects.
 """
 
 import argparse
@@ -26,11 +29,14 @@ from dataclasses import dataclass
 from typing import Any
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from awake import cpus_awake
 from servers import Cluster, Servers, ask, table, wait_for
 
 POLLED_PATHS = ("doctor", "cluster", "stats", "slow")
 POLL_INTERVAL = 2.0
 PROGRESS_INTERVAL = 0.25
+THROUGHPUT_KEYS = 100_000
+REFRESHES = 500
 
 
 @dataclass
@@ -46,9 +52,19 @@ class Target:
         with urllib.request.urlopen(request, timeout=60) as response:
             return json.load(response)
 
+    def poll(self) -> None:
+        """Sends the requests of one refresh of the console, and of one scrape."""
+        for path in POLLED_PATHS:
+            self.api(path)
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port + 1}/metrics", timeout=60) as response:
+            response.read()
+
     def bench(self, *options: str) -> Any:
         command = [self.quorate, "bench", str(self.port), "--json", "--keys", str(self.keys), "--size", "16", *options]
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)["total"]
+        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+
+    def load(self, seconds: float, *options: str) -> Any:
+        return self.bench("--mix", "set=1,get=1", "-d", f"{round(seconds * 1000)}ms", *options)
 
     def wait_until_idle(self) -> None:
         wait_for("an idle search", lambda: not self.api("largest-keys")["running"])
@@ -74,65 +90,98 @@ def repeating(step: Callable[[], object], interval: float) -> Iterator[None]:
         result.result()
 
 
-def alternate(
-    target: Target, rounds: int, options: list[str], step: Callable[[], object], interval: float
-) -> tuple[list[Any], list[Any]]:
-    """Returns the results of a workload without and with a background step."""
-    results: dict[bool, list[Any]] = {False: [], True: []}
+def start(servers: Servers, binary: str, port: int, nodes: int, keys: int, generator: str) -> Target:
+    cluster = Cluster(servers, binary, port, name=f"node-{port}", nodes=tuple(range(1, nodes + 1)))
+    target = Target(generator, cluster.at(cluster.leader()), keys)
+    target.bench("--prefill", "-n", "1")
+    return target
+
+
+def interleave(rounds: int, variants: dict[str, Callable[[], Any]]) -> dict[str, list[Any]]:
+    """Runs every variant once per round, in a rotating order."""
+    names = list(variants)
+    results: dict[str, list[Any]] = {name: [] for name in names}
     for number in range(rounds):
-        for is_active in (False, True) if number % 2 else (True, False):
-            target.wait_until_idle()
-            with repeating(step, interval) if is_active else contextlib.nullcontext():
-                results[is_active].append(target.bench("--mix", "set=1,get=1", *options))
-    return results[False], results[True]
+        for offset in range(len(names)):
+            name = names[(number + offset) % len(names)]
+            results[name].append(variants[name]())
+    return results
 
 
-def stalls(target: Target, rounds: int, duration: str) -> str:
-    options = ["-c", "4", "--rate", "2000", "-d", duration]
-    runs = alternate(target, rounds, options, lambda: target.api("largest-keys", "POST"), PROGRESS_INTERVAL)
+def stalls(servers: Servers, args: argparse.Namespace) -> str:
+    target = start(servers, args.quorate, args.port, 1, args.keys, args.quorate)
+
+    def run(is_searching: bool) -> Any:
+        target.wait_until_idle()
+        searching = repeating(lambda: target.api("largest-keys", "POST"), PROGRESS_INTERVAL)
+        with searching if is_searching else contextlib.nullcontext():
+            return target.load(args.seconds or 12, "-c", "4", "--rate", "1000")["total"]["delays"]
+
+    results = interleave(args.rounds or 5, {"no search": lambda: run(False), "during the search": lambda: run(True)})
     target.wait_until_idle()
     search = target.api("largest-keys")
     rows = [
         [
             name,
-            *(f"{statistics.median(run['delays'][part] for run in results):.2f}" for part in ("p50", "p99")),
-            ", ".join(f"{run['delays']['max']:.1f}" for run in results),
+            *(f"{statistics.median(run[part] for run in runs):.2f}" for part in ("p50", "p99")),
+            ", ".join(f"{run['max']:.1f}" for run in runs),
         ]
-        for name, results in zip(("no search", "during the search"), runs, strict=True)
+        for name, runs in results.items()
     ]
     summary = f"One search of {search['scanned']:,} keys took {search['elapsed_ms'] / 1000:.1f} s."
     return f"{summary}\n\n{table(['client latency, ms', 'p50', 'p99', 'maximum of each round'], rows)}"
 
 
-def throughput(target: Target, rounds: int, duration: str) -> str:
-    runs = alternate(target, rounds, ["-d", duration], lambda: [*map(target.api, POLLED_PATHS)], POLL_INTERVAL)
-    rates = [[run["per_second"] for run in results] for results in runs]
-    rows = [
-        [name, f"{statistics.median(each):,.0f}", ", ".join(f"{rate:,.0f}" for rate in each)]
-        for name, each in zip(("closed", "open"), rates, strict=True)
-    ]
-    return table(["console", "median ops/s", "each round"], rows)
+def throughput(servers: Servers, args: argparse.Namespace) -> str:
+    def run(target: Target, is_open: bool) -> float:
+        with repeating(target.poll, POLL_INTERVAL) if is_open else contextlib.nullcontext():
+            return float(target.load(args.seconds or POLL_INTERVAL)["total"]["per_second"])
+
+    target = start(servers, args.quorate, args.port, 3, THROUGHPUT_KEYS, args.quorate)
+    nodes = list(servers.processes)
+    before = servers.work(nodes)
+    for _ in range(REFRESHES):
+        target.poll()
+    refresh = (servers.work(nodes) - before) / REFRESHES
+    summary = (
+        f"One refresh and scrape takes {refresh * 1000:.1f} ms of CPU time on all nodes together: "
+        f"{refresh / POLL_INTERVAL:.2%} of one CPU."
+    )
+    variants = {"console closed": lambda: run(target, False), "console open": lambda: run(target, True)}
+    if args.baseline:
+        baseline = start(servers, args.baseline, args.port + 9, 3, THROUGHPUT_KEYS, args.quorate)
+        variants = {"baseline": lambda: run(baseline, False), **variants}
+    results = interleave(args.rounds or 40, variants)
+    reference = next(iter(results.values()))
+    rows = []
+    for name, rates in results.items():
+        ratios = [rate / first for rate, first in zip(rates, reference, strict=True)]
+        error = statistics.stdev(ratios) / len(ratios) ** 0.5
+        rows.append([name, f"{statistics.median(rates):,.0f}", f"{statistics.geometric_mean(ratios):.3f} ± {error:.3f}"])
+    return f"{summary}\n\n{table(['', 'median ops/s', 'ratio to the first row, ± standard error'], rows)}"
 
 
 def main() -> None:
     measurements = {"stalls": stalls, "throughput": throughput}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quorate", default="target/release/quorate")
+    parser.add_argument("--baseline")
     parser.add_argument("--keys", type=int, default=10_000_000)
-    parser.add_argument("--nodes", type=int, default=1)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=10)
+    parser.add_argument("--rounds", type=int)
+    parser.add_argument("--seconds", type=float)
     parser.add_argument("--only", choices=measurements)
     parser.add_argument("--port", type=int, default=28201)
     args = parser.parse_args()
 
-    with tempfile.TemporaryDirectory() as directory, Servers(pathlib.Path(directory)) as servers:
-        cluster = Cluster(servers, args.quorate, args.port, nodes=tuple(range(1, args.nodes + 1)))
-        target = Target(args.quorate, cluster.at(cluster.leader()), args.keys)
-        target.bench("--prefill", "-n", "1")
-        for name, measure in measurements.items():
-            if args.only in (None, name):
-                print(measure(target, args.rounds, f"{round(args.seconds * 1000)}ms"), end="\n\n", flush=True)
+    for name, measure in measurements.items():
+        if args.only not in (None, name):
+            continue
+        with (
+            cpus_awake(),
+            tempfile.TemporaryDirectory(dir="/dev/shm") as directory,
+            Servers(pathlib.Path(directory)) as servers,
+        ):
+            print(measure(servers, args), end="\n\n", flush=True)
 
 
 if __name__ == "__main__":
