@@ -3,7 +3,8 @@
 #   docker build -t quorate -f docker/Dockerfile .
 #       builds from source. The build context is the repository root.
 #
-# To package a binary that is already built, use prebuilt.Dockerfile.
+# package.Dockerfile builds a much smaller image from the Debian package. prebuilt.Dockerfile adds a binary that
+# is already built to this image's runtime stage.
 #
 # Both base images can be overridden. The runtime base needs `useradd` and a C library at least as new as the
 # one that the binary was built against. BuildKit is not required.
@@ -12,6 +13,9 @@ ARG RUNTIME_BASE=debian:bookworm-slim
 
 # Everything except the binary. prebuilt.Dockerfile builds on this stage.
 FROM ${RUNTIME_BASE} AS runtime
+# The CA certificates are for backups to S3.
+RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
+ || { apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
 RUN groupadd --gid 6379 quorate \
  && useradd --uid 6379 --gid quorate --no-create-home --home-dir /var/lib/quorate --shell /usr/sbin/nologin quorate \
  && install -d -o quorate -g quorate -m 0750 /var/lib/quorate

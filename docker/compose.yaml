@@ -1,30 +1,38 @@
 # A three-node cluster on one host, for evaluation and testing. It survives the loss of a container, but not
 # of the host. For high availability, run one node per host with the same settings.
 #
-#   mkdir -m 700 secrets
-#   for name in peer-secret admin-token; do openssl rand -hex 32 >secrets/$name; chmod 444 secrets/$name; done
-#   docker compose up -d --build
+#   docker compose up -d
 #   redis-cli -p 7001 set greeting hello
 #   redis-cli -p 7003 get greeting
-#   docker compose exec node1 quorate cluster status --token-file /run/secrets/admin-token
+#   docker compose exec node1 quorate cluster status
 #
-# Variables, from the shell or from a .env file in this directory: QUORATE_IMAGE, QUORATE_SECRETS (a
-# directory), QUORATE_PUBLISH (the host address on which the client ports are published).
+# If the image `quorate` does not exist, the first command compiles it. package.Dockerfile builds it without
+# compiling.
+#
+# Variables, from the shell or from a .env file in this directory:
+#   QUORATE_IMAGE    the image
+#   QUORATE_PUBLISH  the host address on which the client ports are published
+#   QUORATE_SECRETS  the path of a directory with your own files peer-secret and admin-token, readable by user 6379
 
-x-node: &node
+x-container: &container
   image: ${QUORATE_IMAGE:-quorate:latest}
   build:
     context: ..
     dockerfile: docker/Dockerfile
+  # A container writes only to its volume and needs no privileges.
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-node: &node
+  <<: *container
+  depends_on:
+    generate-secrets:
+      condition: service_completed_successfully
   # Restart after a crash, but not after `docker stop`.
   restart: unless-stopped
   # Longer than drain-max, so that a graceful shutdown can finish.
   stop_grace_period: 30s
-  # The node writes only to its volume and needs no privileges.
-  read_only: true
-  cap_drop: [ALL]
-  security_opt: ["no-new-privileges:true"]
-  secrets: [peer-secret, admin-token]
   logging:
     driver: json-file
     options:
@@ -45,19 +53,41 @@ x-environment: &environment
   QUORATE_SECRET_FILE: /run/secrets/peer-secret
   QUORATE_ADMIN_BIND: 0.0.0.0:8379
   QUORATE_ADMIN_TOKEN_FILE: /run/secrets/admin-token
+  # For `quorate cluster` in the container.
+  QUORATE_TOKEN_FILE: /run/secrets/admin-token
   # Clients connect through a published port, so the node sees them as remote, and protected mode would reject
   # them while no password is set. The ports below are published on loopback only. Before publishing them more
   # widely, run `redis-cli -p 7001 CONFIG SET requirepass …` and remove this line.
   QUORATE_PROTECTED_MODE: "no"
 
 services:
+  # Creates the secrets that do not exist yet, and exits. The kernel's UUIDs have 122 random bits each.
+  generate-secrets:
+    <<: *container
+    entrypoint:
+      - /bin/sh
+      - -ec
+      - |
+        umask 077
+        for name in peer-secret admin-token; do
+          [ ! -s $$name ] || continue
+          read -r first </proc/sys/kernel/random/uuid
+          read -r second </proc/sys/kernel/random/uuid
+          echo "$$first-$$second" >$$name
+        done
+    network_mode: none
+    healthcheck:
+      disable: true
+    # A new volume takes its owner from this directory of the image.
+    volumes: ["${QUORATE_SECRETS:-secrets}:/var/lib/quorate"]
+
   node1:
     <<: *node
     hostname: node1
     environment:
       <<: *environment
       QUORATE_NODE: 1
-    volumes: ["node1:/var/lib/quorate"]
+    volumes: ["node1:/var/lib/quorate", "${QUORATE_SECRETS:-secrets}:/run/secrets:ro"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7001:6379"]
 
   node2:
@@ -66,7 +96,7 @@ services:
     environment:
       <<: *environment
       QUORATE_NODE: 2
-    volumes: ["node2:/var/lib/quorate"]
+    volumes: ["node2:/var/lib/quorate", "${QUORATE_SECRETS:-secrets}:/run/secrets:ro"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7002:6379"]
 
   node3:
@@ -75,18 +105,12 @@ services:
     environment:
       <<: *environment
       QUORATE_NODE: 3
-    volumes: ["node3:/var/lib/quorate"]
+    volumes: ["node3:/var/lib/quorate", "${QUORATE_SECRETS:-secrets}:/run/secrets:ro"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7003:6379"]
 
-# One data volume per node. Replace only one at a time. `docker compose down` keeps them; `down -v` deletes them.
+# Replace only one node's volume at a time. `docker compose down` keeps the volumes; `down -v` deletes them.
 volumes:
   node1:
   node2:
   node3:
-
-# One file per secret: one line of at least 16 characters, readable by user 6379 in the container.
-secrets:
-  peer-secret:
-    file: ${QUORATE_SECRETS:-./secrets}/peer-secret
-  admin-token:
-    file: ${QUORATE_SECRETS:-./secrets}/admin-token
+  secrets:

@@ -8,7 +8,6 @@ import http.client
 import json
 import os
 import pathlib
-import secrets
 import shutil
 import urllib.parse
 
@@ -29,18 +28,11 @@ class Cluster:
     def __init__(self, compose: pathlib.Path, image: str, work: pathlib.Path):
         self.file = compose
         self.logs = work / "logs"
-        self.secrets = work / "secrets"
         shutil.rmtree(self.logs, ignore_errors=True)
-        shutil.rmtree(self.secrets, ignore_errors=True)
         self.logs.mkdir(parents=True)
-        self.secrets.mkdir(mode=0o700)
         self.hidden = {}
-        for name in ("peer-secret", "admin-token"):
-            self.hidden[name] = secrets.token_hex(32)
-            (self.secrets / name).write_text(self.hidden[name] + "\n")
-            (self.secrets / name).chmod(0o444)
         os.environ["QUORATE_IMAGE"] = image
-        os.environ["QUORATE_SECRETS"] = str(self.secrets)
+        os.environ.pop("QUORATE_SECRETS", None)
 
     def __enter__(self):
         return self
@@ -51,10 +43,7 @@ class Cluster:
                 (self.logs / f"{node}.log").write_text(self.log(node))
             except Failed as error:
                 (self.logs / f"{node}.log").write_text(f"no log: {error}\n")
-        try:
-            self.compose("down", "--volumes", "--timeout", "30")
-        finally:
-            shutil.rmtree(self.secrets, ignore_errors=True)
+        self.compose("down", "--volumes", "--timeout", "30")
 
     def compose(self, *args, seconds: float = 180) -> str:
         """The new client's plugin, or the old program; both read the same file."""
@@ -154,6 +143,8 @@ class Cluster:
 
     def up(self):
         self.compose("up", "--detach", "--no-build")
+        volume = pathlib.Path(ask(f"/volumes/{PROJECT}_secrets")["Mountpoint"])
+        self.hidden = {name: (volume / name).read_text().strip() for name in ("peer-secret", "admin-token")}
 
     def healthy(self, *nodes: str, seconds: float = 90):
         """Waits until Docker calls the nodes healthy (all, by default)."""

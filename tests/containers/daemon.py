@@ -14,8 +14,6 @@ import subprocess
 
 from resp import Failed, until
 
-BASE = "quorate-suite-base"
-IMAGE = "quorate-suite"
 SOCKET = "/run/docker.sock"
 LINES_MAX = 40
 
@@ -135,25 +133,3 @@ def prepare_namespaces():
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     pathlib.Path("/etc/docker").mkdir(exist_ok=True)
     run("mount", "-t", "tmpfs", "tmpfs", "/etc/docker")
-
-
-def build_image(base: pathlib.Path, quorate: pathlib.Path, dockerfile: pathlib.Path, context: pathlib.Path):
-    """Builds the image from the repository's Dockerfiles, without a network."""
-    docker("import", base, BASE, seconds=300)
-    shutil.rmtree(context, ignore_errors=True)
-    context.mkdir(parents=True)
-    shutil.copy2(quorate, context / "quorate")
-    (context / "quorate").chmod(0o755)
-    try:
-        docker(
-            *("build", "--network=none", "--target=runtime", f"--build-arg=RUNTIME_BASE={BASE}"),
-            *("--file", dockerfile, "--tag", f"{IMAGE}-runtime", context),
-            seconds=300,
-        )
-        docker(
-            *("build", "--network=none", f"--build-arg=RUNTIME={IMAGE}-runtime"),
-            *("--file", dockerfile.with_name("prebuilt.Dockerfile"), "--tag", IMAGE, context),
-            seconds=300,
-        )
-    finally:
-        shutil.rmtree(context)

@@ -13,8 +13,9 @@ import threading
 import time
 import traceback
 
+import image
 from cluster import NODES, TOKEN_FILE, Cluster
-from daemon import IMAGE, Daemon, build_image, docker
+from daemon import Daemon, docker
 from resp import Closed, Counters, Failed, Late, Refused, expect, until
 
 sys.path.append(str(pathlib.Path(__file__).parents[1]))
@@ -33,8 +34,16 @@ def comes_up_healthy(cluster: Cluster):
     cluster.check_whole()
 
 
+def secrets_are_generated_once(cluster: Cluster):
+    first = cluster.hidden
+    expect("distinct secrets", 2, len(set(first.values())))
+    cluster.up()
+    expect("the secrets are unchanged", True, first == cluster.hidden)
+    cluster.healthy()
+
+
 def cli_in_the_container_shows_the_cluster(cluster: Cluster):
-    command = ("quorate", "cluster", "status", "--token-file", TOKEN_FILE)
+    command = ("quorate", "cluster", "status")
     status = json.loads(docker("exec", cluster.container("node2"), *command, "--json"))
     expect("voters", 3, sum(node["voter"] for node in status["nodes"].values()))
     table = docker("exec", cluster.container("node2"), *command)
@@ -299,6 +308,7 @@ def nodes_agree_in_the_end(cluster: Cluster):
 
 TESTS = [
     comes_up_healthy,
+    secrets_are_generated_once,
     cli_in_the_container_shows_the_cluster,
     runs_without_privileges,
     every_node_reads_what_any_node_wrote,
@@ -356,6 +366,7 @@ def carry_out(tests, cluster: Cluster) -> tuple[int, int]:
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--quorate", type=pathlib.Path, required=True)
+    parser.add_argument("--package", type=pathlib.Path, required=True)
     parser.add_argument("--base", type=pathlib.Path, required=True)
     parser.add_argument("--work", type=pathlib.Path, required=True)
     parser.add_argument("tests", nargs="*")
@@ -371,8 +382,10 @@ def main() -> int:
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit("interrupted"))
     with Daemon(args.work):
-        build_image(args.base, args.quorate, REPOSITORY / "docker/Dockerfile", args.work / "context")
-        with Cluster(REPOSITORY / "docker/compose.yaml", IMAGE, args.work) as cluster:
+        image.import_base(args.base)
+        image.check_prebuilt(args.quorate)
+        image.build(args.package, image.NAME)
+        with Cluster(REPOSITORY / "docker/compose.yaml", image.NAME, args.work) as cluster:
             passed, failed = carry_out(chosen, cluster)
     if failed:
         print(f"the nodes' logs are in {args.work / 'logs'}")
