@@ -1,0 +1,1 @@
+../../../prometheus/quorate.rules.yml

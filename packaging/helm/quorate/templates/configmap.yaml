@@ -1,0 +1,16 @@
+{{- /* The pods follow these files, so the StatefulSet has no checksum of them. */ -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "quorate.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+data:
+  voters: {{ include "quorate.voters" . | quote }}
+  settings.conf: |
+    # Cluster settings, from the chart's value `settings`.
+    {{- range $setting, $value := .Values.settings }}
+    {{- if not (kindIs "invalid" $value) }}
+    {{ $setting }} {{ include "quorate.text" $value | quote }}
+    {{- end }}
+    {{- end }}
