@@ -1,0 +1,138 @@
+"""Tests of the rendered chart. Start them with tests/kubernetes/templates."""
+
+import json
+import os
+import pathlib
+import subprocess
+import tomllib
+import unittest
+
+import yaml
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+CHART = ROOT / "packaging/helm/quorate"
+QUORATE = os.environ["QUORATE"]
+EVERYTHING = {
+    "auth": {"existingSecret": "password", "existingNodeSecret": "nodes", "usersSecret": "users"},
+    "tls": {"existingSecret": "tls", "authClients": True},
+    "admin": {"expose": True},
+    "backup": {"url": "s3://bucket/prefix", "endpoint": "https://s3.example", "region": "r", "caSecret": "ca"},
+    "restore": {"enabled": True, "to": "2026-01-02T03:04:05Z", "cluster": "0123456789abcdef" * 2},
+    "metrics": {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}},
+    "config": {"batch-requests-max": 1000000, "sentinel-auth": True, "shutdown-delay": "7s"},
+    "requireDistinctHosts": True,
+    "podLabels": {"team": "a"},
+    "tolerations": [{"operator": "Exists"}],
+}
+
+
+def helm(*args, values):
+    # No test here may reach a cluster that the user has configured.
+    environment = os.environ | {"KUBECONFIG": os.devnull}
+    command = [os.environ["HELM"], *args, CHART, "--kube-version=1.34.0", "--values=-"]
+    return subprocess.run(
+        command, input=json.dumps(values), env=environment, text=True, capture_output=True, check=False
+    )
+
+
+def render(values, release="quorate"):
+    done = helm("template", "--namespace=ns", release, values=values)
+    assert done.returncode == 0, done.stderr
+    return {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(done.stdout) if item}
+
+
+def pod(objects):
+    return objects["StatefulSet", "quorate"]["spec"]["template"]
+
+
+class Chart(unittest.TestCase):
+    def test_lint(self):
+        for values in ({}, EVERYTHING):
+            done = helm("lint", "--strict", values=values)
+            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def test_version_is_that_of_the_workspace(self):
+        version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+        chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+        self.assertEqual((chart["version"], chart["appVersion"]), (version, version))
+
+    def test_binary_reads_every_setting(self):
+        variables = pod(render(EVERYTHING))["spec"]["containers"][0]["env"]
+        environment = {v["name"]: v["value"].replace("$(POD_IP)", "10.0.0.1") for v in variables if "value" in v}
+        # It prints the settings, and then fails because the mounted files do not exist here.
+        command = [QUORATE, "serve", "--node=1", "--print-config"]
+        done = subprocess.run(command, env=environment, text=True, capture_output=True, check=False)
+        for name in environment.keys() - {"QUORATE_TOKEN_FILE", "QUORATE_URL", "QUORATE_CACERT"}:
+            self.assertRegex(done.stdout, f"(?m)# {name}$", done.stderr)
+        settings = tomllib.loads(done.stdout)
+        expected = {"batch-requests-max": "1000000", "sentinel-auth": "yes", "shutdown-delay": "7s", "resp-bind": ""}
+        self.assertEqual({name: settings[name] for name in expected}, expected)
+
+    def test_scaling_and_cluster_settings_restart_no_pod(self):
+        changed = render(
+            {"replicas": 6, "voters": 5, "settings": {"maxmemory": 2000000000, "notify-keyspace-events": ""}}
+        )
+        self.assertEqual(pod(render({})), pod(changed))
+        files = changed["ConfigMap", "quorate"]["data"]
+        self.assertEqual(files["voters"], "5")
+        self.assertEqual(
+            files["settings.conf"].splitlines()[1:], ['maxmemory "2000000000"', 'notify-keyspace-events ""']
+        )
+
+    def test_existing_secrets_replace_the_generated_ones(self):
+        self.assertEqual([name for kind, name in render(EVERYTHING) if kind == "Secret"], [])
+
+    def test_empty_lists_do_not_open_the_network_policy(self):
+        policy = render({"networkPolicy": {"clients": [], "monitoring": []}})["NetworkPolicy", "quorate"]
+        for rule in policy["spec"]["ingress"]:
+            (source,) = rule["from"]
+            self.assertEqual(source["podSelector"]["matchLabels"]["app.kubernetes.io/instance"], "quorate")
+
+    def test_selectors_match_the_nodes_only(self):
+        objects = render(EVERYTHING)
+        selectors = [item["spec"]["selector"] for (kind, _), item in objects.items() if kind == "Service"]
+        selectors.append(objects["PodDisruptionBudget", "quorate"]["spec"]["selector"]["matchLabels"])
+        selectors += [c["labelSelector"]["matchLabels"] for c in pod(objects)["spec"]["topologySpreadConstraints"]]
+        (term,) = pod(objects)["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        selectors.append(term["labelSelector"]["matchLabels"])
+        self.assertEqual(len(selectors), 7)
+        for selector in selectors:
+            self.assertTrue(selector.items() <= pod(objects)["metadata"]["labels"].items())
+            self.assertFalse(selector.items() <= objects["Pod", "quorate-test"]["metadata"]["labels"].items())
+
+    def test_monitoring(self):
+        objects = render(EVERYTHING)
+        rules = yaml.safe_load((ROOT / "packaging/prometheus/quorate.rules.yml").read_text())
+        self.assertEqual(objects["PrometheusRule", "quorate"]["spec"], rules)
+        monitor = objects["ServiceMonitor", "quorate"]["spec"]
+        services = [item for (kind, _), item in objects.items() if kind == "Service"]
+        (service,) = [
+            s for s in services if monitor["selector"]["matchLabels"].items() <= s["metadata"]["labels"].items()
+        ]
+        self.assertTrue(service["spec"]["publishNotReadyAddresses"])
+        self.assertIn(monitor["endpoints"][0]["port"], [port["name"] for port in service["spec"]["ports"]])
+
+    def test_longest_release_name(self):
+        self.assertLessEqual(max(len(name) for _, name in render({}, release="r" * 53)), 63)
+
+    def test_invalid_values_are_rejected(self):
+        for values, words in [
+            ({"replica": 5}, "replica"),
+            ({"replicas": 0}, "replicas"),
+            ({"replicas": 4}, "expected an odd number"),
+            ({"voters": 5}, "expected at most replicas"),
+            ({"voters": 2}, "voters"),
+            ({"restore": {"enabled": True}}, "needs an archive"),
+            ({"backup": {"url": "bucket/prefix"}}, "url"),
+            ({"settings": {"requirepass": "secret"}}, "auth.existingSecret"),
+            ({"tls": {"peers": "maybe"}}, "peers"),
+            ({"fullnameOverride": "1.store"}, "invalid name"),
+        ]:
+            with self.subTest(values):
+                done = helm("template", "quorate", values=values)
+                self.assertNotEqual(done.returncode, 0)
+                self.assertIn(words, done.stderr)
+
+
+if __name__ == "__main__":
+    unittest.main()
