@@ -23,6 +23,7 @@ mod health;
 mod listening;
 mod load;
 mod log_lines;
+mod managed;
 mod membership;
 mod memory;
 mod memory_ceiling;

@@ -1,6 +1,7 @@
 //! `quorate serve`: settings, logging, runtime and signals around one node.
 
 use std::io::{ErrorKind, Read};
+use std::os::unix::process::CommandExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +40,30 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     }
     let result = serve(loaded, level, args.stop_with_stdin);
     log_writer.finish();
-    result
+    match result? {
+        Ending::Exit => Ok(()),
+        Ending::Restart => Err(Failure::new(
+            Code::Failed,
+            anyhow::Error::from(execute_again()).context("cannot restart the node"),
+        )),
+    }
+}
+
+/// What the process does after its node has stopped gracefully.
+enum Ending {
+    Exit,
+    Restart,
+}
+
+/// Replaces the process with a new run of the same command. The process id stays, so no supervisor counts a failure or
+/// backs off. Returns only if that fails.
+fn execute_again() -> std::io::Error {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    match std::env::current_exe() {
+        Ok(binary) => std::process::Command::new(binary).arg0(name).args(arguments).exec(),
+        Err(error) => error,
+    }
 }
 
 /// Returns the number of connection threads for the `threads` setting; 0 means automatic.
@@ -51,7 +75,7 @@ fn connection_threads(setting: u64) -> usize {
     }
 }
 
-fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<(), Failure> {
+fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<Ending, Failure> {
     let options = loaded.settings.options;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(connection_threads(options.threads))
@@ -83,12 +107,16 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
     // Remaining tasks may be blocked forever, and their results no longer matter.
     runtime.shutdown_timeout(EXIT_TIMEOUT);
     let result = result?;
-    result.map_err(|error| {
+    if let Err(ServeError::Restart(_)) = result {
+        return Ok(Ending::Restart);
+    }
+    result.map(|()| Ending::Exit).map_err(|error| {
         let code = match &error {
             ServeError::Options(_) | ServeError::SecretFile { .. } | ServeError::Tls(..) => Code::Usage,
             ServeError::Bind { .. }
             | ServeError::DataDirectory(_)
             | ServeError::Corrupt { .. }
+            | ServeError::Restart(_)
             | ServeError::Fault(_) => Code::Failed,
         };
         let remedy = remedy(&error);

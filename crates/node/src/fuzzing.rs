@@ -8,6 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::cluster::directory_check::{HistoryQuery, NodeHistory};
 use crate::log::batch::{self, BatchBuilder, EntryData};
 use crate::membership::admin::{Call, Done, NodeReport, Refusal};
+use crate::membership::introductions::Introduction;
 use crate::replication::peers::{self, ClockReport, Discover, Discovered, Form, Join, Joined, Pong};
 use crate::replication::read_index::ReadIndex;
 use crate::state::machine;
@@ -68,6 +69,7 @@ pub fn message(bytes: &[u8]) -> bool {
         round_trips::<NodeReport>,
         round_trips::<HistoryQuery>,
         round_trips::<NodeHistory>,
+        round_trips::<Introduction>,
     ];
     let is_cold = cold.iter().filter(|same| same(bytes)).count() > 0;
     pong.is_some() || word.is_some() || barrier.is_some() || lease.is_some() || is_cold

@@ -69,6 +69,8 @@ pub use {
     self::membership::level,
     self::node::binding::{BindAddress, Unbound, listen_at},
     self::node::formats::FORMATS,
+    self::node::managed::ManagedMembership,
+    self::node::options::Extensions,
     self::node::{LogStats, LogStats as LogFigures},
     self::requests::{batcher::Gauges, group},
     quorate_raft::{CriticalTasks, CriticalTasks as Essential, Ended, ExitReason, ExitReason as How},

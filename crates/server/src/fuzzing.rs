@@ -1,7 +1,7 @@
 //! Fuzz targets for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
 //! accepted input violates an invariant. The admin API is fuzzed from its OpenAPI document instead.
 
-use crate::{Binds, HostPort};
+use crate::{Binds, HostPort, PeerPattern};
 
 /// Checks that an address round-trips through formatting and parsing.
 pub fn address(text: &[u8]) -> bool {
@@ -22,6 +22,16 @@ pub fn binds(text: &[u8]) -> bool {
     })
 }
 
+/// Checks that a pattern gives different nodes different, valid addresses.
+pub fn pattern(text: &[u8]) -> bool {
+    let Some(pattern) = std::str::from_utf8(text).ok().and_then(|text| PeerPattern::parse(text).ok()) else {
+        return false;
+    };
+    assert!(HostPort::parse(&pattern.address(1)).is_ok());
+    assert_ne!(pattern.address(1), pattern.address(2));
+    true
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_fuzzing::{Allocator, Parser};
@@ -37,6 +47,14 @@ mod tests {
     fn any_address() {
         let valid = ["a.example:1", "[::1]:6379", "0.0.0.0:0", "localhost:65535"];
         Parser::new("server-address", address, valid.map(|text| text.as_bytes().to_vec()).into())
+            .words(WORDS)
+            .fuzz(4000);
+    }
+
+    #[test]
+    fn any_pattern() {
+        let valid = ["db-{0}.peers.svc:16379", "10.0.0.{1}:1", "[fd00::{1}]:1"];
+        Parser::new("server-pattern", pattern, valid.map(|text| text.as_bytes().to_vec()).into())
             .words(WORDS)
             .fuzz(4000);
     }

@@ -7,6 +7,7 @@ pub mod doctor;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod inspect;
+mod managed;
 mod metrics;
 mod multi_listener;
 mod node_admin;
@@ -19,11 +20,12 @@ mod sentinel;
 mod serve;
 mod targets;
 
+pub use managed::Restart;
 pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;
 pub use options::{
-    Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerTls, ReadMode, Roles,
-    ServeOptions, TlsAuthClients,
+    Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerPattern, PeerTls, ReadMode,
+    Roles, ServeOptions, TlsAuthClients,
 };
 pub use quorate::session::Log;
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};

@@ -17,9 +17,11 @@ pub use quorate_settings::{DebugAccess, HostPort, LogEngine, PeerTls, ReadMode, 
 use serde::{Deserialize, Serialize};
 
 mod binds;
+mod pattern;
 mod tls;
 
 pub use self::binds::Binds;
+pub use self::pattern::PeerPattern;
 
 /// Everything that a node needs to start.
 ///
@@ -60,11 +62,19 @@ pub struct ServeOptions {
     pub announce_sentinel: Option<String>,
     /// The advertised peer address; overrides `announce_host` and the peer port.
     pub announce_peer: Option<String>,
+    /// The IP address that the advertised peer address stands for; peers prefer it to DNS.
+    pub announce_peer_ip: Option<IpAddr>,
 
     /// Peer address by node number, the same on every node that forms the cluster, this node included.
     pub peers: BTreeMap<u32, String>,
     /// Peer addresses of live nodes to join through, tried in order; excludes `peers`.
     pub join: Vec<String>,
+    /// The peer addresses of all nodes as a [`PeerPattern`]; excludes `peers` and `join`.
+    pub peer_pattern: Option<String>,
+    /// A peer address that leads to any one of the nodes.
+    pub peer_seed: Option<String>,
+    /// A file with the wanted number of voters; the cluster then manages its membership.
+    pub voters_file: Option<PathBuf>,
 
     /// A file with the secret that all nodes share; peers without it are rejected.
     pub secret_file: Option<PathBuf>,
@@ -193,8 +203,12 @@ impl Default for ServeOptions {
             announce_admin: None,
             announce_sentinel: None,
             announce_peer: None,
+            announce_peer_ip: None,
             peers: BTreeMap::new(),
             join: Vec::new(),
+            peer_pattern: None,
+            peer_seed: None,
+            voters_file: None,
             secret_file: None,
             requirepass_file: None,
             admin_token_file: None,
@@ -266,6 +280,7 @@ impl ServeOptions {
     /// The first problem found.
     pub fn check(&self) -> Result<(), OptionsError> {
         self.check_addresses()?;
+        self.check_managed()?;
         self.check_membership()?;
         self.check_security()?;
         self.check_tls()?;
@@ -280,7 +295,7 @@ impl ServeOptions {
     pub fn check_cluster(&self) -> Result<(), OptionsError> {
         // Startup reports an unreadable directory.
         let is_known = || quorate::belongs_to_cluster(&self.data_dir).unwrap_or(true);
-        if !self.peers.is_empty() || !self.join.is_empty() || is_known() {
+        if !self.peers.is_empty() || !self.join.is_empty() || self.peer_pattern.is_some() || is_known() {
             return Ok(());
         }
         Err(OptionsError(format!(
@@ -298,7 +313,8 @@ impl ServeOptions {
     /// None of these gives a host.
     pub fn announced(&self) -> Result<Addresses, OptionsError> {
         let own_peer = self.node.and_then(|number| self.peers.get(&number));
-        let peer = match (&self.announce_peer, own_peer) {
+        let by_pattern = self.pattern().zip(self.node).map(|(pattern, number)| pattern.address(number));
+        let peer = match (by_pattern.as_ref().or(self.announce_peer.as_ref()), own_peer) {
             (Some(announced), _) => announced.clone(),
             (None, Some(own)) if self.announce_host.is_none() => own.clone(),
             (None, _) => self.announced_at("peer", &self.peer_bind, None)?,

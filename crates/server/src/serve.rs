@@ -12,7 +12,8 @@ use futures_util::future::BoxFuture;
 use quorate::admin::{Addresses, Call};
 use quorate::session::Backend as _;
 use quorate::{
-    Components, CriticalTasks, FirstPassword, Limits, Membership, Node, NodeOptions, Phase, session,
+    Components, CriticalTasks, Extensions, FirstPassword, Limits, Membership, Node, NodeOptions, Phase,
+    session,
 };
 use quorate_commands::Settings;
 use quorate_settings::Choice as _;
@@ -25,6 +26,7 @@ use crate::admin::{self, AdminOptions};
 use crate::cluster::{Emulation, TlsPort};
 use crate::descriptors::ConnectionLimit;
 use crate::doctor::Observer;
+use crate::managed::{self, Restart, VotersFile};
 use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
 use crate::secret::{is_world_readable, password};
@@ -86,6 +88,9 @@ pub enum ServeError {
     /// The node stopped to protect a guarantee, or because a critical task ended: restart it.
     #[error("the node stopped")]
     Fault(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// A node with managed membership has stopped gracefully: start it again.
+    #[error(transparent)]
+    Restart(Restart),
 }
 
 /// Callbacks and signals from the surrounding process.
@@ -150,6 +155,7 @@ fn boxed(
 async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -> Result<(), ServeError> {
     options.check_cluster()?;
     options.check()?;
+    let voters_file = VotersFile::open(&options)?;
     let tls = Tls::load(&options)?;
     let connection_limit = ConnectionLimit::of_process(&options);
     let ports = Ports::bind(&options, tls.clients.as_ref(), &connection_limit).await?;
@@ -170,7 +176,14 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let mut node_options = node_options(&options, announce, shared, &ports);
     node_options.first_password = first_password.map(FirstPassword::new);
     let components = Components { tls: tls.peers.clone(), ..Components::real() };
-    let node = Node::start(node_options, components).await.map_err(|error| start_error(&options, error))?;
+    let mut extensions = Extensions::default();
+    if let Some(file) = &voters_file {
+        node_options.membership = file.membership(&options).unwrap_or(node_options.membership);
+        extensions.managed = Some(file.node_extension(&options));
+    }
+    let node = Node::start_with(node_options, components, extensions)
+        .await
+        .map_err(|error| start_error(&options, error))?;
     let memory = hooks.memory.clone();
     node.measure_memory_by(move || memory().map(|memory| memory.allocated_bytes));
     node.front().set_memory_release(hooks.release_memory);
@@ -212,7 +225,10 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         admin.tasks.spawn("admin port", serving);
     }
 
-    let outcome = wait_for_stop(&node, &shutdown).await.map_err(|error| start_error(&options, error));
+    let (outcome, restart) = tokio::select! {
+        outcome = wait_for_stop(&node, &shutdown) => (outcome.map_err(|error| start_error(&options, error)), None),
+        restart = managed::until_restart(voters_file.as_ref(), &node) => (Ok(()), Some(restart)),
+    };
     let has_failed = outcome.is_err();
     let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
     let stop_all = async {
@@ -235,6 +251,11 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         stop_all.await;
     } else if tokio::time::timeout(FAILED_SHUTDOWN_TIMEOUT, stop_all).await.is_err() {
         tracing::warn!("graceful shutdown timed out");
+    }
+    if let Some(restart) = restart.filter(|_| !shutdown.is_cancelled()) {
+        tracing::warn!("{restart}");
+        managed::prepare_restart(restart, node).await.map_err(|error| start_error(&options, error))?;
+        return if shutdown.is_cancelled() { Ok(()) } else { Err(ServeError::Restart(restart)) };
     }
     outcome
 }

@@ -44,6 +44,17 @@ settings! {
         PEERS: Unset = "peers", ();
         /// Peer addresses of running nodes of an existing cluster. This node joins that cluster as a learner.
         JOIN: Unset = "join", ();
+        /// Peer addresses of all nodes as one pattern, instead of peers and join: store-{0}.example.com:16379.
+        /// {0} is the node's ordinal counted from 0, and {1} the one counted from 1. node defaults to the number
+        /// that matches the host name. Requires voters-file.
+        PEER_PATTERN: Unset = "peer-pattern", ();
+        /// File with the wanted number of voters, an odd number from 1 to 9. The cluster follows it: the nodes
+        /// numbered from 1 to that number vote, and higher ones are removed once they stop. A removed node
+        /// deletes its data and rejoins.
+        VOTERS_FILE: Unset = "voters-file", ();
+        /// Address of a load balancer in front of the peer ports of all nodes, including those that are not
+        /// ready. Nodes find each other through it while DNS is out of date. Requires voters-file.
+        PEER_SEED: Unset = "peer-seed", ();
         /// File with the secret shared by all nodes, at least 16 characters long. It has two lines during
         /// rotation. Required unless peer-bind is a loopback address or peer-tls is yes.
         SECRET_FILE: Unset = "secret-file", ();
@@ -79,6 +90,9 @@ settings! {
         ANNOUNCE_SENTINEL: Unset = "announce-sentinel", ();
         /// Address advertised to other nodes. Defaults to announce-host and the port of peer-bind.
         ANNOUNCE_PEER: Unset = "announce-peer", ();
+        /// This node's current IP address. Other nodes prefer it to the DNS record of its peer address, which
+        /// a cache may hold for some time after the address has changed. Requires voters-file.
+        ANNOUNCE_PEER_IP: Unset = "announce-peer-ip", ();
     }
     "Access" {
         /// File with the initial password of a new cluster: its first line, after any comment lines that

@@ -5,7 +5,7 @@
 //! marker file exists until the move is complete: a partly moved log cannot be opened, so the next start must finish
 //! the move first. The data directory must not be open.
 
-use std::{io, io::IoSlice};
+use std::{fs, io, io::IoSlice};
 
 use crate::{DataDir, Error, LedgerCheck, disk::Disk, identity::IDENTITY_PATH, log::SLED_FOLDER};
 
@@ -61,9 +61,7 @@ impl DataDir {
     /// A file cannot be moved. [`DataDir::finish_quarantine`] resumes the move.
     pub fn quarantine(disk: &dyn Disk, reason: &str) -> Result<(), Error> {
         if unfinished(disk).is_none() {
-            let aside =
-                (1..QUARANTINES_MAX).find(|n| !quarantine_exists(disk, *n)).unwrap_or(QUARANTINES_MAX);
-            let aside = format!("aside-{aside}");
+            let aside = next_quarantine(disk);
             let note = format!("{aside}/{MOVING}");
             // The marker must be durable first: after a crash, nothing else shows that files are missing on purpose.
             disk.create(&note)
@@ -76,6 +74,25 @@ impl DataDir {
                 .map_err(failed(&note))?;
         }
         Self::finish_quarantine(disk)
+    }
+
+    /// Like [`DataDir::quarantine`], but then deletes the data and keeps only the reason. The node still forms no new
+    /// cluster. A simulated disk keeps the data.
+    ///
+    /// # Errors
+    /// A file cannot be moved or deleted.
+    pub fn discard(disk: &dyn Disk, reason: &str) -> Result<(), Error> {
+        let aside = unfinished(disk).unwrap_or_else(|| next_quarantine(disk));
+        Self::quarantine(disk, reason)?;
+        let Some(root) = disk.folder() else { return Ok(()) };
+        let delete = |entry: io::Result<fs::DirEntry>| match entry? {
+            entry if entry.file_name() == REASON => Ok(()),
+            entry if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path()),
+            entry => fs::remove_file(entry.path()),
+        };
+        fs::read_dir(root.join(&aside))
+            .and_then(|mut entries| entries.try_for_each(delete))
+            .map_err(failed(&aside))
     }
 
     /// Completes a [`DataDir::quarantine`] that a crash interrupted, if any. Call it first at startup.
@@ -120,6 +137,11 @@ fn unfinished(disk: &dyn Disk) -> Option<String> {
         .find(|aside| disk.open(&format!("{aside}/{MOVING}")).is_ok())
 }
 
+fn next_quarantine(disk: &dyn Disk) -> String {
+    let free = (1..QUARANTINES_MAX).find(|n| !quarantine_exists(disk, *n));
+    format!("aside-{}", free.unwrap_or(QUARANTINES_MAX))
+}
+
 fn quarantine_exists(disk: &dyn Disk, n: u32) -> bool {
     disk.open(&format!("aside-{n}/{REASON}")).is_ok()
 }
@@ -155,6 +177,19 @@ mod tests {
         let new = DataDir::open(disk.clone(), DataDirOptions::new(NodeId(1003))).unwrap();
         assert_eq!((new.data_loss(), new.recovered.is_new, new.identity.cluster_id), (None, true, None));
         assert!(DataDir::has_quarantine(disk.as_ref()));
+    }
+
+    #[test]
+    fn discarding_deletes_the_data_and_no_earlier_quarantine() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()).unwrap());
+        for retire in [DataDir::quarantine, DataDir::discard] {
+            drop(DataDir::open(disk.clone(), DataDirOptions::new(NodeId(3))).unwrap());
+            retire(disk.as_ref(), "for the test").unwrap();
+        }
+        let files = |aside| fs::read_dir(root.path().join(aside)).unwrap().count();
+        assert!(files("aside-1") > 1 && files("aside-2") == 1);
+        assert!(quarantine_exists(disk.as_ref(), 2) && Identity::load(disk.as_ref()).unwrap().is_none());
     }
 
     #[test]

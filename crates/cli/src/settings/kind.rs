@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_server::{Binds, HostPort};
+use quorate_server::{Binds, HostPort, PeerPattern};
 use quorate_settings::{Bounds, Choice, Number, Setting};
 
 use super::error::{ValueError, invalid};
@@ -116,6 +116,26 @@ impl Kind for Announced {
             return Ok(None);
         }
         HostPort::parse(text)?;
+        Ok(Some(text.to_owned()))
+    }
+    fn show(&self, value: &Option<String>) -> Option<String> {
+        value.clone()
+    }
+}
+
+/// A pattern of peer addresses, if it is set.
+pub(crate) struct Pattern;
+
+impl Kind for Pattern {
+    type Value = Option<String>;
+    fn placeholder(&self) -> &'static str {
+        "PATTERN"
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
+        if text.is_empty() {
+            return Ok(None);
+        }
+        PeerPattern::parse(text)?;
         Ok(Some(text.to_owned()))
     }
     fn show(&self, value: &Option<String>) -> Option<String> {

@@ -46,6 +46,10 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
         let options = &mut loaded.settings.options;
         options.roles = options.default_roles();
     }
+    if loaded.settings.options.node.is_none() {
+        loaded.settings.options.derive_node();
+        loaded.origins.insert("node", "the host name".to_owned());
+    }
     Ok(loaded)
 }
 
@@ -262,6 +266,10 @@ mod tests {
             announce_resp: Some("h:1".into()),
             announce_admin: Some("h:1".into()),
             announce_peer: Some("h:1".into()),
+            announce_peer_ip: Some(std::net::Ipv4Addr::LOCALHOST.into()),
+            peer_pattern: Some("h{0}:1".into()),
+            peer_seed: Some("h:1".into()),
+            voters_file: Some("f".into()),
             announce_sentinel: Some("h:1".into()),
             secret_file: Some("f".into()),
             rdb_file: Some("f".into()),

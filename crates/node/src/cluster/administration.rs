@@ -8,6 +8,7 @@
 
 mod reconciler;
 mod snapshots;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,7 +5,9 @@
 //! member that finds a blank node also sends it an invitation with its own address, through which the node rejoins.
 //! Version 0.2.0 connects, but sends no invitation.
 //!
-//! Invariant: only a peer that has passed the handshake (secret, certificate) and looks for this node's number counts.
+//! With managed membership, the node also searches for members itself ([`crate::membership::introductions`]).
+//!
+//! Invariant: only a peer that has passed the handshake (secret, certificate) counts.
 //!
 //! Called by: formation, the peer service, and the task that pings members.
 
@@ -13,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_raft::NodeId;
+use tokio::time::Instant;
 
 use crate::cluster::addresses;
 use crate::membership::rules;
@@ -26,20 +29,22 @@ const INVITE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) fn is_listening(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -> bool {
     // No peer can know a port that the system has just chosen.
     let is_known = all.get(&number).is_none_or(|own| !own.ends_with(":0"));
-    is_known && peers.age() < LISTEN_TIMEOUT
+    (is_known && peers.age() < LISTEN_TIMEOUT) || peers.introductions.lock().is_searching
 }
 
-/// Returns the members of a former cluster that have dialled this node.
+/// Returns the members of a former cluster that have dialled this node for its number, or have introduced themselves.
 ///
 /// A member that `all` lists counts only while it keeps connecting, because formation queries it anyway, and it may
 /// have lost its disk since. Any other counts until this node restarts: it may only be restarting or partitioned.
 pub(crate) fn members(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -> BTreeSet<NodeId> {
     let visits = peers.transport().visits().into_iter();
     let is_listed = |node| all.contains_key(&rules::number_of(node));
+    let introduced = peers.introductions.lock().with_data(Instant::now());
     visits
         .filter(|visit| rules::number_of(visit.wanted) == number)
         .filter(|visit| !is_listed(visit.from) || visit.at.elapsed() < LISTEN_TIMEOUT)
         .map(|visit| visit.from)
+        .chain(introduced.into_iter().filter(|node| !is_listed(*node)))
         .collect()
 }
 

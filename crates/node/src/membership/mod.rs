@@ -3,6 +3,8 @@
 //! `cluster` carries the changes out. This is the lowest layer, and uses nothing else in this crate.
 
 pub mod admin;
+pub(crate) mod introductions;
 pub mod level;
 pub(crate) mod rules;
 pub(crate) mod validation;
+pub(crate) mod voters;

@@ -41,7 +41,7 @@ pub(crate) struct LeaderView {
 }
 
 impl LeaderView {
-    fn alive(&self, id: NodeId) -> bool {
+    pub(crate) fn alive(&self, id: NodeId) -> bool {
         self.lag.contains_key(&id)
     }
 
@@ -64,7 +64,7 @@ pub(crate) fn others_in_quorum(members: &Members) -> usize {
     members.voters.iter().map(|set| set.len() / 2).max().unwrap_or(0)
 }
 
-fn check_not_joint(members: &Members) -> Result<(), Refusal> {
+pub(crate) fn check_not_joint(members: &Members) -> Result<(), Refusal> {
     if members.voters.len() > 1 {
         return Err(reject(RefusalKind::Busy, "another membership change is in progress; try again later"));
     }
@@ -83,7 +83,7 @@ fn check_member(members: &Members, id: NodeId) -> Result<(), Refusal> {
 }
 
 /// Rejects a voter set that is even or has no live majority.
-fn check_voters(target: &BTreeSet<NodeId>, view: &LeaderView) -> Result<(), Refusal> {
+pub(crate) fn check_voters(target: &BTreeSet<NodeId>, view: &LeaderView) -> Result<(), Refusal> {
     if target.is_empty() {
         return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
     }
@@ -136,7 +136,7 @@ pub(crate) fn promote(
     Ok(Some(target))
 }
 
-fn check_caught_up(id: NodeId, view: &LeaderView) -> Result<(), Refusal> {
+pub(crate) fn check_caught_up(id: NodeId, view: &LeaderView) -> Result<(), Refusal> {
     let detail = || format!("node {} has not caught up with the log yet; try again later", id.0);
     if view.caught_up(id) { Ok(()) } else { Err(reject(RefusalKind::Busy, detail())) }
 }
@@ -284,14 +284,14 @@ pub(crate) fn obsolete_ids(members: &Members) -> BTreeSet<NodeId> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
+    pub(crate) fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().map(|id| NodeId(*id)).collect()
     }
 
-    fn members(voting: &[u64], learning: &[u64]) -> Members {
+    pub(crate) fn members(voting: &[u64], learning: &[u64]) -> Members {
         let nodes = voting.iter().chain(learning).map(|id| {
             let number = number_of(NodeId(*id));
             let info = NodeInfo { number, peer: format!("host{number}:1"), ..NodeInfo::default() };
@@ -300,7 +300,7 @@ mod tests {
         Members { voters: vec![ids(voting)], learners: ids(learning), nodes: nodes.collect() }
     }
 
-    fn view(alive: &[(u64, u64)]) -> LeaderView {
+    pub(crate) fn view(alive: &[(u64, u64)]) -> LeaderView {
         LeaderView {
             lag: alive.iter().map(|(id, lag)| (NodeId(*id), *lag)).collect(),
             ..LeaderView::default()

@@ -26,6 +26,10 @@ pub struct NodeMetrics {
     pub voters: u64,
     /// Voters that respond, including this node.
     pub voters_reachable: u64,
+    /// The number in `voters-file`, or 0 without one.
+    pub voters_wanted: u64,
+    /// Why the voters cannot be changed to that number, as far as the node knows; otherwise empty.
+    pub voters_obstacle: String,
     /// Voters that can still fail or stop before the cluster loses its quorum. A voter that lags or is not ready counts
     /// as failed.
     pub failures_tolerated: u64,

@@ -35,7 +35,7 @@ use crate::membership::admin::{Addresses, Call, ClusterStatus, Done, NodeReport,
 use crate::membership::validation::with_valid_addresses;
 use crate::node::binding::{self, Unbound};
 use crate::node::error::Error;
-use crate::node::options::{Components, NodeOptions};
+use crate::node::options::{Components, Extensions, NodeOptions};
 use crate::node::runtime::RaftRuntime;
 use crate::node::service::Service;
 use crate::node::start::Startup;
@@ -105,6 +105,7 @@ pub struct Node {
 
 pub(crate) struct Inner {
     pub(crate) options: NodeOptions,
+    pub(crate) extensions: Extensions,
     pub(crate) clock: Arc<SharedClock>,
     pub(crate) peers: Peers,
     pub(crate) context: Arc<ServerContext>,
@@ -162,16 +163,25 @@ impl Node {
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        Node::start_boxed(options, components).await
+        Node::start_with(options, components, Extensions::default()).await
     }
 
-    /// Boxed, so that the whole node, Raft included, is compiled in this crate. The body of an `async fn` is compiled
-    /// again by every crate that awaits it.
-    fn start_boxed(options: NodeOptions, components: Components) -> BoxFuture<'static, Result<Node, Error>> {
-        Box::pin(Node::start_unboxed(options, components))
+    /// [`Node::start`] with extensions. Boxed, so that the whole node, Raft included, is compiled in this crate. The
+    /// body of an `async fn` is compiled again by every crate that awaits it.
+    #[doc(hidden)]
+    pub fn start_with(
+        options: NodeOptions,
+        components: Components,
+        extensions: Extensions,
+    ) -> BoxFuture<'static, Result<Node, Error>> {
+        Box::pin(Node::start_unboxed(options, components, extensions))
     }
 
-    async fn start_unboxed(options: NodeOptions, components: Components) -> Result<Node, Error> {
+    async fn start_unboxed(
+        options: NodeOptions,
+        components: Components,
+        extensions: Extensions,
+    ) -> Result<Node, Error> {
         let own_runtime = match components.executor {
             Executor::Thread => Some(RaftRuntime::new()?),
             Executor::Inline | Executor::Later(_) => None,
@@ -236,6 +246,7 @@ impl Node {
             critical_tasks,
             _runtime: own_runtime,
             options,
+            extensions,
         });
         transport.set_service(Arc::new(Service { node: Arc::downgrade(&inner) }));
         let startup = Startup {

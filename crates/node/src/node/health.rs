@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
+use tokio::time::Instant;
 
 use crate::cluster::formation::Membership;
 use crate::membership::rules;
@@ -61,6 +62,10 @@ impl Inner {
         if metrics.disk_full {
             return Err(NotReady::DiskFull);
         }
+        if let Some(number) = self.peers.introductions.lock().rival(running.identity.cluster, Instant::now())
+        {
+            return Err(NotReady::OtherCluster { number });
+        }
         if let Some(starting) = starting {
             return Err(starting);
         }
@@ -91,11 +96,11 @@ impl Inner {
         }
     }
 
-    /// Members that `peers` lists and that do not vote under any id.
+    /// Members that `peers` lists and that do not vote under any id, and wait for an operator to promote them.
     fn listed_learners(&self, running: &Running) -> BTreeSet<NodeId> {
         let Membership::Static { peers, .. } = &self.options.membership else { return BTreeSet::new() };
         let mut learners = rules::unpromoted(&running.raft.members());
-        learners.retain(|id| peers.contains_key(&rules::number_of(*id)));
+        learners.retain(|id| self.extensions.managed.is_none() && peers.contains_key(&rules::number_of(*id)));
         learners
     }
 }

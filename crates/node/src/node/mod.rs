@@ -12,6 +12,7 @@ mod error;
 pub(crate) mod formats;
 mod handle;
 mod health;
+pub(crate) mod managed;
 mod memory_limit;
 pub(crate) mod options;
 mod readiness;

@@ -17,6 +17,7 @@ use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
 use crate::membership::level;
 use crate::node::binding::BindAddress;
+use crate::node::managed::ManagedMembership;
 use crate::requests::batcher::Limits;
 use crate::session::ReadMode;
 
@@ -147,6 +148,14 @@ impl NodeOptions {
             config_file: String::new(),
         }
     }
+}
+
+/// Optional features that the server adds to a node. [`NodeOptions`] is exhaustive, so it can get no new field.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// Makes the cluster follow a wanted number of voters.
+    pub managed: Option<Arc<ManagedMembership>>,
 }
 
 /// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.

@@ -19,12 +19,13 @@ use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::rules;
+use crate::node::managed::discovery;
 use crate::node::{Inner, Node, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
-    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY, INVITE,
-    JOIN, Join, Joined, LEASE, PING, PROGRESS, PROGRESS_TIMEOUT, Pong, READ_INDEX, REPORT, SECTION, TIME,
-    cluster_id, decode_u64, encode_lease, json, parse,
+    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
+    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, PING, PROGRESS, PROGRESS_TIMEOUT, Pong, READ_INDEX, REPORT,
+    SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
 };
 use crate::session::remote_clients;
 
@@ -83,6 +84,10 @@ impl PeerService for Service {
                         );
                     }
                     Ok(json(&()))
+                }
+                INTRODUCE => {
+                    let theirs = read(&body)?;
+                    Ok(json(&discovery::respond(&node, &theirs).await.ok_or("voters-file is not set")?))
                 }
                 JOIN => Ok(json(&join(&node, &body).await?)),
                 CALL => {

@@ -29,6 +29,7 @@ use crate::cluster::directory_check::{self, CheckResult};
 use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
 use crate::log::batch::Origin;
 use crate::membership::rules;
+use crate::node::managed;
 use crate::node::memory_limit;
 use crate::node::options::NodeOptions;
 use crate::node::relay;
@@ -130,6 +131,7 @@ impl Startup {
                 Arc::new(disk.map_err(system("cannot create the data directory"))?)
             }
         };
+        managed::discovery::start(&self.inner).await;
         let (directory, remembered) = self.open_data_dir(&disk).await?;
         let reclaimer = match self.executor {
             Executor::Thread => Reclaimer::threaded().map_err(system("cannot start a thread"))?,
@@ -316,6 +318,7 @@ impl Startup {
         tasks.spawn("leader", leading);
         tasks.spawn("batches", driver.run(stop.clone()));
         tasks.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
+        managed::follow_voters(&inner, &cluster);
         if self.disk.is_none() {
             let keeping = ledger::run(directory.ledger.clone(), raft.clone(), stop.clone());
             tasks.spawn("ledger", keeping);

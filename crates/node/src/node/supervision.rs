@@ -239,7 +239,8 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
                 None => {}
             }
         }
-        if let Some(index) = results.removed(inner.shared.membership_of(me)) {
+        let reported = inner.extensions.managed.as_ref().and_then(|managed| managed.removed_at());
+        if let Some(index) = results.removed(inner.shared.membership_of(me)).or(reported) {
             return stop_as_removed(&inner, index).await;
         }
         let others: Vec<_> = voters.iter().copied().filter(|node| *node != me).collect();
@@ -351,7 +352,10 @@ impl ClockSkew {
 
 /// Stops all participation in the cluster. The process keeps running, to report the removal.
 async fn stop_as_removed(inner: &Inner, index: u64) {
-    tracing::error!(index, "{REMOVED}");
+    // With managed membership, the server restarts the node and logs that.
+    if inner.extensions.managed.is_none() {
+        tracing::error!(index, "{REMOVED}");
+    }
     inner.set_phase(Phase::Removed { index });
     let Some(running) = inner.running.get() else { return };
     running.batcher.close();

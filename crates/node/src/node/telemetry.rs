@@ -99,6 +99,10 @@ impl Inner {
         metrics.voter = voters.contains(&me);
         metrics.voters = voters.len() as u64;
         metrics.voters_reachable = voters.iter().filter(is_reachable).count() as u64;
+        if let Some(managed) = &self.extensions.managed {
+            (metrics.voters_wanted, metrics.voters_obstacle) =
+                (managed.wanted_voters().into(), managed.obstacle());
+        }
         metrics.failures_tolerated = healthy.saturating_sub(voters.len() / 2 + 1) as u64;
         metrics.peers = self.telemetry.peers.lock().metrics(Instant::now());
         for (node, peer) in &mut metrics.peers {

@@ -85,6 +85,15 @@ pub enum NotReady {
         /// The id under which it voted before.
         former: u64,
     },
+    /// A node of another cluster is ready at one of this cluster's addresses, so clients could reach both.
+    #[error(
+        "node {number} serves another cluster, and clients must not reach both; stop the nodes of the cluster \
+         that you do not want, and empty their data directories"
+    )]
+    OtherCluster {
+        /// That node's number.
+        number: u32,
+    },
 }
 
 /// The step that makes a node lag.

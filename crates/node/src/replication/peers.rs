@@ -22,6 +22,7 @@
 //! Admin    87 client ops   requests for remote clients       i64 each
 //! Admin    88 invite       JSON Invitation                   JSON null
 //! Admin    89 section      JSON: a report's name             JSON: that report (`node::telemetry`)
+//! Admin    95 introduce    JSON Introduction                 JSON Introduction
 //! ```
 //!
 //! Infrequent messages are JSON, so that nodes of neighbouring versions can form a cluster and be administered: unknown
@@ -44,6 +45,7 @@ use tokio::time::Instant;
 use crate::apply::divergence::Check;
 use crate::host::memory::ClusterMemory;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
+use crate::membership::introductions::Introductions;
 use crate::replication::read_index::ReadIndex;
 
 pub(crate) const PING: u8 = USER_KIND_MIN;
@@ -61,6 +63,7 @@ pub(crate) const CLIENTS: u8 = USER_KIND_MIN + 22;
 pub(crate) const CLIENT_OPS: u8 = USER_KIND_MIN + 23;
 pub(crate) const INVITE: u8 = USER_KIND_MIN + 24;
 pub(crate) const SECTION: u8 = USER_KIND_MIN + 25;
+pub(crate) const INTRODUCE: u8 = USER_KIND_MIN + 31;
 /// The responses to a forwarded batch. Only version 0.1.0 confirms acceptance; with later versions the origin just sees
 /// the batch applied.
 pub(crate) const BATCH_ACCEPTED: &[u8] = &[0];
@@ -226,6 +229,8 @@ pub(crate) struct Peers {
     leader_log: Arc<Mutex<Option<(NodeId, u64, u64)>>>,
     /// Peer addresses, by node number, of members that have invited this node (`cluster::former_cluster`).
     pub(crate) invitations: Arc<Mutex<BTreeMap<u32, String>>>,
+    /// Empty unless the membership is managed.
+    pub(crate) introductions: Arc<Mutex<Introductions>>,
     created: Instant,
     /// The memory pressure that nodes report in their pings.
     pub(crate) memory: Arc<ClusterMemory>,
@@ -243,6 +248,7 @@ impl Peers {
             paces: Arc::default(),
             leader_log: Arc::default(),
             invitations: Arc::default(),
+            introductions: Arc::default(),
             created: Instant::now(),
             memory: Arc::default(),
             own_address: own_address.to_owned(),

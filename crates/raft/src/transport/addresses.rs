@@ -10,7 +10,7 @@
 //!
 //! Invariant: a new address outranks the one at which the node was last reached.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use quorate_storage::NodeId;
 
@@ -96,6 +96,22 @@ impl Transport {
     pub fn set_advertised_address(&self, node: NodeId, address: &str) {
         let moved = self.inner.state.write().addresses.advertised(node, address);
         self.reconnect_if_moved(node, moved);
+    }
+
+    /// Records what the node at `host_port` says that this name resolves to. For `lifetime`, that outranks DNS.
+    pub fn set_resolved_address(&self, host_port: &str, resolved: SocketAddr, lifetime: Duration) {
+        if !self.inner.dialer.report(host_port, resolved, lifetime) {
+            return;
+        }
+        let nodes: Vec<NodeId> = {
+            let addresses = &self.inner.state.read().addresses;
+            let has_name = |node: &NodeId| addresses.of(*node).iter().any(|address| address == host_port);
+            addresses.nodes.keys().copied().filter(has_name).collect()
+        };
+        // An attempt at the old address would run into its timeout first.
+        self.inner.links.lock().retain(|(to, _), slot| {
+            !nodes.contains(to) || slot.state.lock().link.as_ref().is_some_and(|link| !link.is_broken())
+        });
     }
 
     /// Records a node's address from the membership.

@@ -4,6 +4,8 @@
 //! been resolved before, the attempt waits only [`REFRESH_TIMEOUT`] for the result and then uses the last known addresses.
 //! A failed lookup keeps them. The addresses of a name are tried concurrently, as in RFC 8305 (Happy Eyeballs).
 //!
+//! An address that the node itself has reported comes first, because a DNS cache may hold an old one or none.
+//!
 //! A stale address is safe: the handshake proves which node answers (`link`).
 //!
 //! Invariants: at most [`NAMES_MAX`] names are cached; no caller waits for a lookup longer than its own timeout.
@@ -49,6 +51,8 @@ type Names = Arc<Mutex<BTreeMap<String, Name>>>;
 struct Name {
     /// The last known addresses, the one that last accepted a connection first.
     addresses: Vec<String>,
+    /// The address that the node of this name has reported, and when it expires.
+    reported: Option<(String, Instant)>,
     lookup: Option<Lookup>,
     /// The last lookup was slow or failed, and that has been logged.
     is_degraded: bool,
@@ -78,6 +82,27 @@ impl Dialer {
     /// The addresses of `host_port`: fresh ones if the lookup is fast, otherwise the last known ones. Waits up to `limit` if
     /// none is known.
     pub(super) async fn resolve(&self, host_port: &str, limit: Duration) -> Result<Vec<String>, LookupError> {
+        let Some(reported) = self.reported(host_port) else { return self.look_up(host_port, limit).await };
+        let mut addresses = self.look_up(host_port, Duration::ZERO).await.unwrap_or_default();
+        addresses.retain(|address| *address != reported);
+        addresses.insert(0, reported);
+        Ok(addresses)
+    }
+
+    /// Prefers `address` to the result of a lookup, for `lifetime`. Returns whether that is a change.
+    pub(super) fn report(&self, host_port: &str, address: SocketAddr, lifetime: Duration) -> bool {
+        let address = address.to_string();
+        let is_new = self.reported(host_port).as_ref() != Some(&address);
+        entry(&mut self.names.lock(), host_port).reported = Some((address, Instant::now() + lifetime));
+        is_new
+    }
+
+    fn reported(&self, host_port: &str) -> Option<String> {
+        let (address, expiry) = self.names.lock().get(host_port)?.reported.clone()?;
+        (Instant::now() < expiry).then_some(address)
+    }
+
+    async fn look_up(&self, host_port: &str, limit: Duration) -> Result<Vec<String>, LookupError> {
         if host_port.parse::<SocketAddr>().is_ok() {
             return Ok(vec![host_port.to_owned()]);
         }
@@ -152,12 +177,7 @@ impl Dialer {
     /// The running lookup of this name, started if there is none.
     fn lookup(&self, host_port: &str) -> Lookup {
         let mut names = self.names.lock();
-        if names.len() >= NAMES_MAX && !names.contains_key(host_port) {
-            let unresolved = names.iter().find(|(_, name)| name.addresses.is_empty());
-            let evicted = unresolved.or(names.first_key_value()).map(|(host_port, _)| host_port.clone());
-            evicted.and_then(|host_port| names.remove(&host_port));
-        }
-        let name = names.entry(host_port.to_owned()).or_default();
+        let name = entry(&mut names, host_port);
         if let Some(running) = &name.lookup {
             return running.clone();
         }
@@ -214,6 +234,16 @@ impl Name {
             }
         }
     }
+}
+
+/// Returns a name's entry. If the cache is full, a new one evicts another.
+fn entry<'a>(names: &'a mut BTreeMap<String, Name>, host_port: &str) -> &'a mut Name {
+    if names.len() >= NAMES_MAX && !names.contains_key(host_port) {
+        let unresolved = names.iter().find(|(_, name)| name.addresses.is_empty());
+        let evicted = unresolved.or(names.first_key_value()).map(|(host_port, _)| host_port.clone());
+        evicted.and_then(|host_port| names.remove(&host_port));
+    }
+    names.entry(host_port.to_owned()).or_default()
 }
 
 fn no_address() -> io::Error {
@@ -315,6 +345,21 @@ mod tests {
         assert_eq!(dial(&dialer).await.0, "127.0.0.3:7");
         dialer.assume(NAME, "127.0.0.9".parse().unwrap());
         assert_eq!(dialer.known(NAME), ["127.0.0.3:7"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reported_address_outranks_the_name_server_until_it_expires() {
+        let (net, dialer) = dialer(Duration::ZERO, None);
+        let report = |address: &str| dialer.report(NAME, address.parse().unwrap(), SLOW);
+        assert!(report("127.0.0.9:7") && !report("127.0.0.9:7"));
+        assert_eq!(dial(&dialer).await, ("127.0.0.9:7".to_owned(), Duration::ZERO));
+        *net.dns.lock() = (Duration::ZERO, Some(vec!["127.0.0.3:7"]));
+        assert_eq!(dial(&dialer).await.0, "127.0.0.9:7");
+        assert!(report("127.0.0.2:7"));
+        assert_eq!(dial(&dialer).await.0, "127.0.0.3:7", "the reported address refuses");
+        report("127.0.0.9:7");
+        sleep(SLOW).await;
+        assert_eq!(dial(&dialer).await.0, "127.0.0.3:7");
     }
 
     #[tokio::test(start_paused = true)]

@@ -425,14 +425,34 @@ impl Transport {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
-        let addr = addr.to_owned();
+        self.call_addr_as(self.inner.identity(), addr.to_owned(), kind, body, timeout)
+    }
+
+    /// Like [`Self::call_addr`], but presents no identity, so that a node of another cluster responds too.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub fn call_anonymously(
+        &self,
+        addr: &str,
+        kind: u8,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        self.call_addr_as(PeerIdentity::default(), addr.to_owned(), kind, body, timeout)
+    }
+
+    fn call_addr_as(
+        &self,
+        from: PeerIdentity,
+        addr: String,
+        kind: u8,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(async move {
-            let target = Target {
-                addresses: vec![addr.clone()],
-                node: NodeId(0),
-                channel: Channel::Admin,
-                from: self.inner.identity(),
-            };
+            let target =
+                Target { addresses: vec![addr.clone()], node: NodeId(0), channel: Channel::Admin, from };
             let exchange = async {
                 let link = Link::calls(&self.inner, target).await?;
                 link.call(kind, vec![body], timeout).await

@@ -69,6 +69,10 @@ pub(super) struct NodeFacts {
     pub(super) listed: BTreeSet<u32>,
     /// For how many seconds it has seen each learner as one, by node id.
     pub(super) learners: BTreeMap<u64, u64>,
+    /// The number in its `voters-file`, or 0.
+    pub(super) voters_wanted: u64,
+    /// Why the voters cannot be changed to that number, if it knows a reason.
+    pub(super) voters_obstacle: String,
     /// By the peer's node id.
     pub(super) round_trips: BTreeMap<u64, Latency>,
     /// Peers with which only small packets pass.

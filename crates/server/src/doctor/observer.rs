@@ -118,6 +118,8 @@ impl Observer {
             open_ports: open_ports.unwrap_or_default(),
             listed: self.options.peers.keys().copied().collect(),
             learners: state.learners.iter().map(|(id, since)| (*id, since.elapsed().as_secs())).collect(),
+            voters_wanted: metrics.voters_wanted,
+            voters_obstacle: metrics.voters_obstacle.clone(),
             round_trips: metrics
                 .recent
                 .round_trip

@@ -72,6 +72,9 @@ impl Writer<'_> {
             None,
             metrics.voters_reachable,
         )?;
+        if metrics.voters_wanted > 0 {
+            self.gauge("voters_wanted", "The number in voters-file", None, metrics.voters_wanted)?;
+        }
         self.seconds("election_timeout", "The setting election", metrics.election_ms)?;
         self.counter("leader_changes", "New leaders that this node has seen", metrics.leader_changes)?;
         let help = "Elections that this node has won, by their cause";

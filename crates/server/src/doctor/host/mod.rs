@@ -19,9 +19,10 @@ use crate::{Secret, ServeError, ServeOptions, password};
 
 /// Checks whether a node with these options can start on this host, as the current user.
 pub async fn check_host(options: &ServeOptions) -> Report {
-    if let Err(error) = options.check() {
-        return invalid_config(&error.to_string());
-    }
+    let options = &match options.check().and_then(|()| options.clone().with_derived_peers()) {
+        Ok(options) => options,
+        Err(error) => return invalid_config(&error.to_string()),
+    };
     let mut facts = NodeFacts { election_ms: options.election_ms, ..NodeFacts::default() };
     let mut findings = secret_files(options);
     match Tls::load(options) {

@@ -58,6 +58,8 @@ pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
     let outage = outage(facts);
     let mut findings =
         Vec::from_iter(outage.map(|outage| unavailable(facts, outage)).or_else(|| no_fault_tolerance(facts)));
+    findings.extend(voter_change_blocked(facts));
+    let is_managed = facts.checked().any(|(_, node)| node.voters_wanted > 0);
     let causes = || causes.iter().filter(|cause| CAUSES.contains(&cause.id.as_str()));
     for (&id, member) in &facts.members {
         if !member.is_reachable {
@@ -73,7 +75,7 @@ pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
         if member.is_draining {
             findings.push(draining(id));
         }
-        if member.is_unpromoted {
+        if member.is_unpromoted && !is_managed {
             findings.push(learner(facts, id, member));
         }
     }
@@ -178,6 +180,16 @@ fn draining(id: u64) -> Finding {
     Finding::new("node-draining", Severity::Info, Some(id), format!("Node {id} is draining."))
         .evidence("The node refuses new connections, and still replicates")
         .remedy(format!("Stop the node, or return it to service: quorate cluster undrain {id}"))
+}
+
+fn voter_change_blocked(facts: &Facts) -> Option<Finding> {
+    let (id, node) = facts.checked().find(|(_, node)| !node.voters_obstacle.is_empty())?;
+    let summary = format!("The number of voters cannot be changed to {} yet.", node.voters_wanted);
+    Some(
+        Finding::new("voter-change-blocked", Severity::Warning, None, summary)
+            .evidence(format!("Node {id} reports: {}", node.voters_obstacle))
+            .remedy("Start the missing nodes, and give `voters-file` the same number on all nodes."),
+    )
 }
 
 fn learner(facts: &Facts, id: u64, member: &Member) -> Finding {

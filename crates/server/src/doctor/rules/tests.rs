@@ -136,6 +136,26 @@ fn availability() {
 }
 
 #[test]
+fn managed_membership() {
+    check(
+        3,
+        &[
+            (
+                |f| node(f, 1).voters_obstacle = "node 5 has not joined yet".into(),
+                "warning voter-change-blocked",
+            ),
+            (
+                |f| {
+                    add_learner(f, 600, true);
+                    node(f, 1).voters_wanted = 3;
+                },
+                "",
+            ),
+        ],
+    );
+}
+
+#[test]
 fn learners() {
     check(
         3,
