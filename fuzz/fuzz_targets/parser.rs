@@ -11,6 +11,12 @@ type Accepts = fn(&[u8]) -> bool;
 
 /// The entry points, by the names that their tests use.
 const PARSERS: &[(&str, Accepts)] = &[
+    ("archive-body", quorate_archive::fuzzing::body),
+    ("archive-credentials", quorate_archive::fuzzing::credentials),
+    ("archive-file", quorate_archive::fuzzing::file),
+    ("archive-listing", quorate_archive::fuzzing::listing),
+    ("archive-location", quorate_archive::fuzzing::location),
+    ("archive-sealed-file", quorate_archive::fuzzing::sealed_file),
     ("commands-pattern", quorate_commands::fuzzing::pattern),
     ("commands-payload", quorate_commands::fuzzing::payload),
     ("commands-requests", quorate_commands::fuzzing::requests),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, ConfigBuilder, StreamOwned, WantsVerifier};
+use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore, StreamOwned, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
@@ -102,6 +102,22 @@ impl Client {
     pub fn pinned(options: &ClientOptions, pin: Pin) -> Result<Client, Error> {
         let verifier = Arc::new(PinVerifier::new(pin));
         Client::finish(builder()?.dangerous().with_custom_certificate_verifier(verifier), options)
+    }
+
+    /// Returns a connector that trusts no server, for an HTTP client that needs one but is used without TLS.
+    ///
+    /// # Errors
+    /// The crypto provider supports no protocol version.
+    #[doc(hidden)]
+    pub fn without_roots() -> Result<Client, Error> {
+        Client::finish(builder()?.with_root_certificates(RootCertStore::empty()), &ClientOptions::default())
+    }
+
+    /// Returns the configuration, for an HTTP client that makes its own connections.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.config)
     }
 
     fn finish(

@@ -1,0 +1,120 @@
+//! Object storage: whole files that are written atomically, listed and deleted.
+//!
+//! A key is a path relative to the archive's root. A missing directory or bucket is an error, never an empty listing.
+
+pub(crate) mod credentials;
+mod directory;
+mod s3;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+pub(crate) use self::directory::is_temporary;
+use crate::location::Kind;
+use crate::{Error, Location, Options, blocking};
+
+/// A file in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Object {
+    pub key: String,
+    pub bytes: u64,
+    /// By the store's clock, in milliseconds since the Unix epoch.
+    pub modified_ms: i64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Store {
+    pub location: Location,
+    backend: Backend,
+}
+
+#[derive(Debug)]
+enum Backend {
+    Directory(PathBuf),
+    S3(s3::Client),
+}
+
+impl Store {
+    pub(crate) fn open(location: &Location, options: &Options) -> Result<Store, Error> {
+        let backend = match &location.0 {
+            Kind::Directory(root) => Backend::Directory(root.clone()),
+            Kind::Bucket(bucket) => {
+                let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+                Backend::S3(s3::Client::new(bucket, options, &variable)?)
+            }
+        };
+        Ok(Store { location: location.clone(), backend })
+    }
+
+    /// Creates the archive's root and a directory in it. A bucket needs neither.
+    pub(crate) async fn create_directory(&self, key: &str) -> Result<(), Error> {
+        let Backend::Directory(root) = &self.backend else { return Ok(()) };
+        in_directory(root, key, directory::create).await.map_err(self.failed("create", key))
+    }
+
+    /// Writes a file durably.
+    pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
+        let result = match &self.backend {
+            Backend::Directory(root) => {
+                in_directory(root, key, move |root, key| directory::put(root, key, &bytes)).await
+            }
+            Backend::S3(client) => client.put(key, bytes).await,
+        };
+        result.map_err(self.failed("write", key))
+    }
+
+    /// Reads a file, or returns `None` if it does not exist.
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
+        let result = match &self.backend {
+            Backend::Directory(root) => in_directory(root, key, directory::get).await,
+            Backend::S3(client) => client.get(key).await,
+        };
+        result.map_err(self.failed("read", key))
+    }
+
+    /// Lists the files below a directory whose keys sort after `after`, in no particular order.
+    pub(crate) async fn list(&self, key: &str, after: Option<String>) -> Result<Vec<Object>, Error> {
+        let result = match &self.backend {
+            Backend::Directory(root) => {
+                in_directory(root, key, move |root, key| directory::list(root, key, after.as_deref())).await
+            }
+            Backend::S3(client) => client.list(key, after).await,
+        };
+        result.map_err(self.failed("list", key))
+    }
+
+    /// Lists the names of the directories in the root.
+    pub(crate) async fn list_root(&self) -> Result<Vec<String>, Error> {
+        let result = match &self.backend {
+            Backend::Directory(root) => in_directory(root, "", |root, _| directory::list_root(root)).await,
+            Backend::S3(client) => client.list_root().await,
+        };
+        result.map_err(self.failed("list", ""))
+    }
+
+    /// Deletes files below the directory `key`. A file that does not exist is no error.
+    pub(crate) async fn delete(&self, key: &str, files: Vec<String>) -> Result<(), Error> {
+        let result = match &self.backend {
+            Backend::Directory(root) => {
+                in_directory(root, key, move |root, _| directory::delete(root, &files)).await
+            }
+            Backend::S3(client) => client.delete(files).await,
+        };
+        result.map_err(self.failed("delete files in", key))
+    }
+
+    fn failed(&self, action: &'static str, key: &str) -> impl FnOnce(io::Error) -> Error {
+        move |error| Error::Store { action, path: self.location.describe(key), reason: error.to_string() }
+    }
+}
+
+async fn in_directory<T: Send + 'static>(
+    root: &Path,
+    key: &str,
+    work: impl FnOnce(&Path, &str) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let (root, key) = (root.to_owned(), key.to_owned());
+    blocking(move || work(&root, &key)).await
+}

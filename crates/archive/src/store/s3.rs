@@ -1,0 +1,197 @@
+//! An S3-compatible bucket as object storage.
+//!
+//! Only `PutObject`, `GetObject`, `ListObjectsV2` and `DeleteObject` are used, which every such server implements.
+
+use std::error::Error as _;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::{HttpClient, HttpConnector};
+use object_store::path::Path;
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use tracing::instrument::WithSubscriber;
+
+use super::Object;
+use super::credentials::{self, Variables};
+use crate::location::{Bucket, parse_endpoint, parse_region};
+use crate::{Error, Options};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait for a response, or for more of its body.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// An upload may take one second longer than [`RESPONSE_TIMEOUT`] for each of this many bytes.
+const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 128 << 10;
+const RETRIES_MAX: usize = 3;
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// No retry starts later than this after the first attempt.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(8);
+const CONCURRENT_DELETES_MAX: usize = 16;
+
+pub(super) struct Client {
+    s3: AmazonS3,
+    prefix: String,
+}
+
+// The client's own `Debug` output includes the access key id.
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Client(…)")
+    }
+}
+
+/// Provides our HTTP client, since the library's would need a process-wide crypto provider.
+#[derive(Debug)]
+struct Connector(reqwest::Client);
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
+
+impl Client {
+    pub(super) fn new(bucket: &Bucket, options: &Options, variable: Variables<'_>) -> Result<Client, Error> {
+        let choose = |option: &Option<String>, own: &Option<String>, names: [&str; 2]| {
+            option.clone().or_else(|| own.clone()).or_else(|| names.into_iter().find_map(variable))
+        };
+        let endpoint =
+            choose(&options.endpoint, &bucket.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
+        let endpoint = endpoint.as_deref().map(parse_endpoint).transpose()?;
+        let region = choose(&options.region, &bucket.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
+        let region = parse_region(region.as_deref().unwrap_or("us-east-1"))?;
+        let is_plaintext = endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
+
+        let backoff = BackoffConfig { init_backoff: RETRY_BACKOFF, ..BackoffConfig::default() };
+        let mut builder = credentials::configure(AmazonS3Builder::new(), &options.credentials, variable)?
+            .with_bucket_name(&bucket.name)
+            .with_region(region)
+            .with_disable_bulk_delete(true)
+            .with_retry(RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT })
+            // TLS already protects the body, and hashing it would occupy a runtime thread.
+            .with_unsigned_payload(!is_plaintext)
+            .with_http_connector(Connector(http_client(endpoint.as_deref(), is_plaintext, options)?));
+        if let Some(endpoint) = endpoint {
+            builder = builder.with_endpoint(endpoint);
+        }
+        let s3 = builder.build().map_err(|error| Error::Location { reason: error.to_string() })?;
+        Ok(Client { s3, prefix: bucket.prefix.clone() })
+    }
+
+    fn path(&self, key: &str) -> io::Result<Path> {
+        Path::parse(format!("{}/{key}", self.prefix)).map_err(io::Error::other)
+    }
+
+    pub(super) async fn put(&self, key: &str, bytes: Bytes) -> io::Result<()> {
+        let timeout =
+            RESPONSE_TIMEOUT + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
+        within(timeout, self.s3.put(&self.path(key)?, bytes.into())).await?.map(drop).map_err(explain)
+    }
+
+    pub(super) async fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
+        let mut chunks = match within(RESPONSE_TIMEOUT, self.s3.get(&self.path(key)?)).await? {
+            Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            response => response.map_err(explain)?.into_stream(),
+        };
+        let mut file = Vec::new();
+        while let Some(chunk) = within(RESPONSE_TIMEOUT, chunks.next()).await? {
+            file.extend_from_slice(&chunk.map_err(explain)?);
+        }
+        Ok(Some(file))
+    }
+
+    pub(super) async fn list(&self, key: &str, after: Option<String>) -> io::Result<Vec<Object>> {
+        let directory = self.path(key)?;
+        let mut listing = match after {
+            Some(after) => self.s3.list_with_offset(Some(&directory), &self.path(&after)?),
+            None => self.s3.list(Some(&directory)),
+        };
+        let mut objects = Vec::new();
+        while let Some(object) = within(RESPONSE_TIMEOUT, listing.next()).await? {
+            let object = object.map_err(explain)?;
+            if let Some(key) = object.location.as_ref().strip_prefix(self.prefix.as_str()) {
+                objects.push(Object {
+                    key: key.trim_start_matches('/').to_owned(),
+                    bytes: object.size,
+                    modified_ms: object.last_modified.timestamp_millis(),
+                });
+            }
+        }
+        Ok(objects)
+    }
+
+    pub(super) async fn list_root(&self) -> io::Result<Vec<String>> {
+        let root = self.path("")?;
+        let listing =
+            within(RESPONSE_TIMEOUT, self.s3.list_with_delimiter(Some(&root))).await?.map_err(explain)?;
+        Ok(listing.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
+    pub(super) async fn delete(&self, keys: Vec<String>) -> io::Result<()> {
+        let deletions = stream::iter(keys).map(|key| async move {
+            match within(RESPONSE_TIMEOUT, self.s3.delete(&self.path(&key)?)).await? {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                result => result.map_err(explain),
+            }
+        });
+        deletions.buffer_unordered(CONCURRENT_DELETES_MAX).try_collect().await
+    }
+}
+
+fn http_client(
+    endpoint: Option<&str>,
+    is_plaintext: bool,
+    options: &Options,
+) -> Result<reqwest::Client, Error> {
+    let trusted = quorate_tls::ClientOptions { ca: options.ca_file.clone(), certificate: None };
+    let tls = match quorate_tls::Client::load(&trusted) {
+        // A minimal container has no CA bundle, and plain HTTP needs none.
+        Err(_) if is_plaintext && options.ca_file.is_none() => quorate_tls::Client::without_roots(),
+        loaded => loaded,
+    };
+    let mut builder = reqwest::Client::builder()
+        .tls_backend_preconfigured(tls.map_err(Error::Tls)?.config())
+        .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .redirect(reqwest::redirect::Policy::none());
+    if endpoint.is_some_and(is_loopback) {
+        builder = builder.no_proxy();
+    }
+    builder.build().map_err(|error| Error::Location { reason: error.to_string() })
+}
+
+fn is_loopback(endpoint: &str) -> bool {
+    let Ok(url) = reqwest::Url::parse(endpoint) else { return false };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Awaits a request with a timeout. The library's log line for each retry is dropped: callers report outages.
+async fn within<T>(timeout: Duration, request: impl Future<Output = T>) -> io::Result<T> {
+    let request = request.with_subscriber(tracing::Dispatch::none());
+    tokio::time::timeout(timeout, request).await.map_err(|_| {
+        io::Error::new(io::ErrorKind::TimedOut, format!("no response within {} s", timeout.as_secs()))
+    })
+}
+
+/// Reduces an error to its root cause.
+fn explain(error: object_store::Error) -> io::Error {
+    let mut cause = error.to_string();
+    let mut source = error.source();
+    while let Some(error) = source {
+        (cause, source) = (error.to_string(), error.source());
+    }
+    io::Error::other(without_response_body(&cause))
+}
+
+/// Keeps only the code and message of an XML error response. The rest can echo the access key id and session token.
+fn without_response_body(text: &str) -> String {
+    let Some((status, body)) = text.split_once('<') else {
+        return text.trim_end_matches([':', ' ']).to_owned();
+    };
+    let element = |name: &str| Some(body.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    let parts = [Some(status.trim_end_matches([':', ' ', '\n'])), element("Code"), element("Message")];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(": ")
+}

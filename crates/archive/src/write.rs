@@ -1,0 +1,182 @@
+//! Uploads, and the position at which a new leader continues them.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+use crate::format::body::{self, ClusterRecord};
+use crate::format::{GAPS, LOG, Name, PART_BYTES, PARTS, SNAPSHOTS, Upload, crc};
+use crate::store::Object;
+use crate::{
+    Archive, ClusterId, Defect, Digest, Entry, Error, Gap, Moment, Parent, SegmentFile, SnapshotFile,
+    Timeline, blocking,
+};
+
+/// The payload size at which a writer should start another segment. Readers hold several segments in memory.
+pub const SEGMENT_BYTES_TARGET: usize = 8 << 20;
+
+/// The newest files of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct End {
+    /// The last archived entry.
+    pub log: Option<Moment>,
+    /// The newest snapshot, unless a part of it is missing.
+    pub snapshot: Option<SnapshotFile>,
+    /// The newest gap.
+    pub gap: Option<Gap>,
+}
+
+impl End {
+    /// Returns the entry with which the log continues, or `None` if nothing is archived.
+    #[must_use]
+    pub fn next_index(&self) -> Option<u64> {
+        let last = self.log.map(|log| log.index).max(self.gap.map(|gap| gap.last));
+        last.or(self.snapshot.map(|snapshot| snapshot.at.index)).map(|index| index + 1)
+    }
+}
+
+impl Archive {
+    /// Creates a cluster's directory and record. Call it before any upload. An existing record is kept, and only gains
+    /// a parent that it lacks.
+    ///
+    /// # Errors
+    /// The store is unreachable, or a newer format version is in use.
+    pub async fn register(
+        &self,
+        cluster: ClusterId,
+        created_ms: i64,
+        parent: Option<Parent>,
+    ) -> Result<(), Error> {
+        self.store.create_directory(&cluster.to_string()).await?;
+        let record = match self.get(cluster, Name::Cluster, |_, body| body::decode_cluster(body)).await? {
+            Ok(record) if record.parent.is_some() || parent.is_none() => return Ok(()),
+            Ok(record) => ClusterRecord { parent, ..record },
+            Err(defect @ Defect::Version(_)) => {
+                return Err(self.timeline(cluster).await?.file_error(Name::Cluster, defect));
+            }
+            Err(_) => ClusterRecord { created_ms, parent },
+        };
+        self.put(cluster, Name::Cluster, body::encode_cluster(record)).await.map(drop)
+    }
+
+    /// Finds a cluster's newest files. Unlike [`Archive::timeline`], it lists only the end of the log.
+    ///
+    /// # Errors
+    /// The store is unreachable.
+    pub async fn end(&self, cluster: ClusterId) -> Result<End, Error> {
+        let timeline =
+            move |objects: &[Object]| Timeline::new(cluster, String::new(), Err(Defect::Missing), objects);
+        let mut objects = self.list(cluster, SNAPSHOTS, None).await?;
+        let snapshots = timeline(&objects);
+        let mut newest = snapshots.snapshots().iter().rev().map(|snapshot| snapshot.at.index);
+        let (last, previous) = (newest.next(), newest.next());
+        objects.extend(self.list(cluster, PARTS, last).await?);
+        objects.extend(self.list(cluster, GAPS, None).await?);
+        // The log may lag behind the newest snapshots.
+        for from in [last, previous, None] {
+            let log = self.list(cluster, LOG, from).await?;
+            let is_found = log.iter().any(|object| Name::parse(&object.key).is_some());
+            objects.extend(log);
+            if is_found || from.is_none() {
+                break;
+            }
+        }
+        let tail = blocking(move || timeline(&objects)).await;
+        Ok(End {
+            log: tail.log_end(),
+            snapshot: tail.snapshots().last().filter(|snapshot| tail.is_complete(snapshot)).copied(),
+            gap: tail.gaps().iter().max_by_key(|gap| gap.last).copied(),
+        })
+    }
+
+    /// Uploads consecutive committed entries, with the state digests that have become known since the last segment.
+    ///
+    /// # Errors
+    /// The store is unreachable, or the entries are none or not consecutive.
+    pub async fn put_segment(
+        &self,
+        cluster: ClusterId,
+        entries: Vec<Entry>,
+        digests: Vec<Digest>,
+    ) -> Result<SegmentFile, Error> {
+        let encoded = blocking(move || {
+            let is_consecutive =
+                entries.windows(2).all(|pair| pair[0].index.checked_add(1) == Some(pair[1].index));
+            body::segment_bounds(&entries)
+                .filter(|_| is_consecutive)
+                .zip(body::encode_segment(&entries, &digests))
+        });
+        let ((first, last), body) = encoded.await.ok_or_else(|| Error::Input {
+            reason: "invalid segment: expected one or more consecutive entries, each below 4 GiB".to_owned(),
+        })?;
+        let stored_bytes = self.put(cluster, Name::Segment { first, last }, body).await?;
+        Ok(SegmentFile { first, last, stored_bytes })
+    }
+
+    /// Uploads a snapshot file of `bytes` bytes, one part at a time. The same `id` must always mean the same bytes: a
+    /// repeated call skips the parts that have already arrived.
+    ///
+    /// # Errors
+    /// The store is unreachable, or the file cannot be read.
+    pub async fn put_snapshot(
+        &self,
+        cluster: ClusterId,
+        at: Moment,
+        id: &str,
+        bytes: u64,
+        mut file: impl Read + Send + 'static,
+    ) -> Result<SnapshotFile, Error> {
+        let mut snapshot =
+            SnapshotFile { at, id: crc_fast::crc64_nvme(id.as_bytes()), bytes, stored_bytes: 0 };
+        let upload = Upload::from(&snapshot);
+        let uploaded = self.parts(cluster, upload).await?;
+        let mut checksums = Vec::new();
+        for number in 0..bytes.div_ceil(PART_BYTES) {
+            let read = blocking(move || {
+                let mut part = vec![0; body::part_bytes(bytes, number)];
+                file.read_exact(&mut part)?;
+                io::Result::Ok((file, crc(&part), part))
+            });
+            let (rest, checksum, part) = read.await.map_err(|error| Error::Local {
+                action: "read the snapshot",
+                path: id.into(),
+                error,
+            })?;
+            file = rest;
+            checksums.push(checksum);
+            if !uploaded.contains_key(&number) {
+                self.put(cluster, Name::Part(upload, number), part).await?;
+            }
+        }
+        // Retention may have taken the parts of an earlier attempt for abandoned.
+        let uploaded = self.parts(cluster, upload).await?;
+        for number in 0..checksums.len() as u64 {
+            snapshot.stored_bytes += uploaded.get(&number).ok_or_else(|| Error::Store {
+                action: "find",
+                path: self.location().describe(&format!("{cluster}/{}", Name::Part(upload, number))),
+                reason: "it was deleted during the upload".to_owned(),
+            })?;
+        }
+        snapshot.stored_bytes +=
+            self.put(cluster, Name::from(&snapshot), body::encode_manifest(&checksums)).await?;
+        Ok(snapshot)
+    }
+
+    /// Records that entries were purged before they were archived, so that readers do not report them as missing.
+    ///
+    /// # Errors
+    /// The store is unreachable, or the gap is empty.
+    pub async fn put_gap(&self, cluster: ClusterId, gap: Gap) -> Result<(), Error> {
+        self.put(cluster, Name::Gap(gap), Vec::new()).await.map(drop)
+    }
+
+    /// Returns the sizes of an upload's parts, by number.
+    async fn parts(&self, cluster: ClusterId, upload: Upload) -> Result<BTreeMap<u64, u64>, Error> {
+        let objects = self.list(cluster, PARTS, Some(upload.index)).await?;
+        let parts = objects.iter().filter_map(|object| match Name::parse(&object.key) {
+            Some(Name::Part(owner, number)) if owner == upload => Some((number, object.bytes)),
+            _ => None,
+        });
+        Ok(parts.collect())
+    }
+}
