@@ -22,6 +22,8 @@ pub(crate) struct ChangedKeys {
     tracked: Changes,
     is_feeding: bool,
     feed: Changes,
+    /// See [`crate::Keyspace::flushed_keys`].
+    pub(crate) flushed_keys: u64,
 }
 
 /// The records of a [`ChangedKeys`] from before a journal began.
@@ -29,6 +31,7 @@ pub(crate) struct ChangedKeys {
 pub(crate) struct SavedChanges {
     tracked: Changes,
     feed: Changes,
+    flushed_keys: u64,
 }
 
 impl Changes {
@@ -88,18 +91,18 @@ impl ChangedKeys {
 
     /// Takes all records out, so that later ones can be discarded separately.
     pub(crate) fn save(&mut self) -> SavedChanges {
-        SavedChanges { tracked: self.take_tracked(), feed: self.take_feed() }
+        SavedChanges { tracked: self.take_tracked(), feed: self.take_feed(), flushed_keys: self.flushed_keys }
     }
 
     /// Replaces the current records with earlier ones.
     pub(crate) fn restore(&mut self, earlier: SavedChanges) {
-        (self.tracked, self.feed) = (earlier.tracked, earlier.feed);
+        (self.tracked, self.feed, self.flushed_keys) = (earlier.tracked, earlier.feed, earlier.flushed_keys);
     }
 
     /// Puts earlier records in front of the current ones.
     pub(crate) fn prepend(&mut self, earlier: SavedChanges) {
-        let SavedChanges { tracked, mut feed } = self.save();
-        self.restore(earlier);
+        let SavedChanges { tracked, mut feed, flushed_keys } = self.save();
+        self.restore(SavedChanges { flushed_keys, ..earlier });
         self.tracked.merge(tracked);
         if self.feed.all || feed.all {
             self.feed = Changes { all: true, keys: Vec::new() };
@@ -139,6 +142,24 @@ mod tests {
         keyspace.feed_changes(false);
         keyspace.flush_all(now, version);
         assert!(keyspace.take_feed_changes().is_empty());
+    }
+
+    #[test]
+    fn flushed_keys_are_counted_unless_rolled_back() {
+        let mut keyspace = Keyspace::new(Seed([1; 16]));
+        let (db, now, version) = (DbIndex::ZERO, Millis(10), Version(1));
+        keyspace.db_mut(db).set(b"a", Value::integer(1), None, version);
+        for (is_kept, expected) in [(false, 0), (true, 1)] {
+            keyspace.begin_journal();
+            keyspace.flush_all(now, version);
+            keyspace.swap(db, DbIndex::new(1).expect("a valid index"), now, version);
+            if is_kept {
+                keyspace.commit()
+            } else {
+                keyspace.roll_back()
+            }
+            assert_eq!(keyspace.flushed_keys(), expected);
+        }
     }
 
     #[test]

@@ -341,6 +341,7 @@ impl Db {
         let len = self.map.len();
         self.save_all(self.accounted_bytes);
         self.changed_keys.record_all();
+        self.changed_keys.flushed_keys += len as u64;
         self.awaited_keys.mark_all_changed();
         record_removals(&self.map, &mut self.removals, now, version);
         let empty = Keys::new(self.map.seed());

@@ -173,6 +173,12 @@ impl Keyspace {
         self.indexes_to_flush().into_iter().map(|db| self.db_mut(db).flush(now, version)).sum()
     }
 
+    /// Counts the keys that flushes have removed, except flushes that were rolled back. The count restarts when a
+    /// snapshot is loaded, so no result may depend on it.
+    pub fn flushed_keys(&self) -> u64 {
+        self.dbs.iter().map(|db| db.changed_keys.flushed_keys).sum()
+    }
+
     /// The default databases, and those further ones that have keys. Flushes are passed on to Redis replicas, which may
     /// have only the default databases.
     pub fn indexes_to_flush(&self) -> Vec<DbIndex> {

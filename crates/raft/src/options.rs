@@ -34,6 +34,10 @@ pub struct RaftOptions {
     pub snapshot_replay_max: Duration,
     /// Bytes of log that are kept for lagging followers although a snapshot covers them.
     pub keep_log_bytes: u64,
+    /// Whether entries are kept until [`crate::Raft::set_unarchived`] releases them.
+    pub is_archived: bool,
+    /// The most bytes of unarchived entries, and of entries after a flush, for which a hold lasts.
+    pub log_hold_bytes_max: u64,
     /// How often to check whether a snapshot or purge is due.
     pub policy_interval: Duration,
     /// Snapshots kept on disk.
@@ -66,6 +70,8 @@ impl Default for RaftOptions {
             snapshot_log_percent: 100,
             snapshot_replay_max: Duration::from_secs(2),
             keep_log_bytes: settings::LOG_KEPT_BYTES_MAX.default,
+            is_archived: false,
+            log_hold_bytes_max: settings::LOG_HOLD_BYTES_MAX.default,
             policy_interval: Duration::from_secs(1),
             snapshots_kept: 2,
             snapshot_chunk_bytes: 1 << 20,

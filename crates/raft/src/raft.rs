@@ -362,6 +362,17 @@ impl Raft {
         })
     }
 
+    /// Lets purges remove the entries before `index`, which are archived ([`RaftOptions::is_archived`]).
+    pub fn set_unarchived(&self, index: u64) {
+        self.raft.storage.unarchived.store(index, Relaxed);
+    }
+
+    /// Returns whether disk space is so short that older snapshots are deleted, and must not be kept open.
+    #[must_use]
+    pub fn is_space_short(&self) -> bool {
+        self.raft.storage.space.is_short.load(Relaxed)
+    }
+
     /// Stops consensus on this node. The caller closes the log.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {

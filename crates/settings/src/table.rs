@@ -221,6 +221,39 @@ settings! {
         /// Bandwidth limit for sending a snapshot to one node, in bytes per second. 0 means unlimited.
         SNAPSHOT_SEND_BYTES_PER_SECOND: Number = "snapshot-send-bytes-per-second", 0, Bytes.from(0);
     }
+    "Backup" {
+        /// Directory or S3 bucket for continuous backup: /path, or s3://BUCKET/PREFIX. The leader uploads
+        /// snapshots and the log to it. Use the same location on all nodes; a directory must be shared between
+        /// them. If unset, nothing is archived.
+        ARCHIVE: Unset = "archive", ();
+        /// URL of an S3-compatible service, such as https://minio.example:9000. Defaults to AWS_ENDPOINT_URL,
+        /// or else to Amazon S3.
+        ARCHIVE_ENDPOINT: Unset = "archive-endpoint", ();
+        /// Region of the bucket. Defaults to AWS_REGION, or else to us-east-1.
+        ARCHIVE_REGION: Unset = "archive-region", ();
+        /// File with the lines aws_access_key_id = ID and aws_secret_access_key = KEY. It is read again for
+        /// credential rotation. Defaults to the AWS_* environment variables.
+        ARCHIVE_CREDENTIALS_FILE: Unset = "archive-credentials-file", ();
+        /// Fetch the S3 credentials from the cloud's instance metadata service.
+        ARCHIVE_INSTANCE_CREDENTIALS: Switch = "archive-instance-credentials", false;
+        /// PEM file with the CA certificates used to verify the S3 service.
+        ARCHIVE_CA_CERT_FILE: Unset = "archive-ca-cert-file", ();
+        /// How often new log entries are uploaded. If all nodes are lost, the writes since the last upload are
+        /// lost too.
+        ARCHIVE_INTERVAL: Number = "archive-interval", 2_000, Millis.from(10).to(3_600_000);
+        /// How often a snapshot is uploaded. One is also uploaded when the log since the last one exceeds both
+        /// its size and snapshot-log-bytes.
+        ARCHIVE_SNAPSHOT_INTERVAL: Number = "archive-snapshot-interval", 6 * 3_600_000, Millis.from(1_000);
+        /// How far back the archive stays restorable. Files that only older moments need are deleted. 0 keeps
+        /// all files.
+        ARCHIVE_RETENTION: Number = "archive-retention", 7 * 24 * 3_600_000, Millis.from(0);
+        /// How long a node keeps the snapshot and the log that are needed to undo a FLUSHALL or FLUSHDB, while
+        /// disk space allows. It needs no archive. 0 disables it.
+        FLUSH_HOLD: Number = "flush-hold", 6 * 3_600_000, Millis.from(0);
+        /// Maximum amount of log that a node keeps because it is not archived yet, or because it follows a
+        /// flush. A node keeps less when disk space is short.
+        LOG_HOLD_BYTES_MAX: Number = "log-hold-bytes-max", 8 << 30, Bytes.from(0);
+    }
     "Logging" {
         /// error, warn, info or debug (production builds omit debug), a Redis log level, or a filter such as
         /// info,quorate_raft=warn. Logs go to standard error. Lines are dropped if its reader does not keep

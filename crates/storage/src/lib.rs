@@ -53,7 +53,7 @@ pub use log::{
 };
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{
-    BLOCK_BYTES_MAX, Manifest, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotReceiver, SnapshotStore,
-    SnapshotWriter,
+    BLOCK_BYTES_MAX, Hold, Manifest, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotReceiver,
+    SnapshotStore, SnapshotWriter,
 };
 pub use stopped_dir::StoppedDir;

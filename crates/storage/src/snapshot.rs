@@ -10,6 +10,7 @@
 //!   is resumed after its last complete block.
 //! - The name contains the log position and checksums, so equal names mean equal bytes on every node.
 //! - A deleted snapshot stays readable while it is open.
+//! - A snapshot that a [`Hold`] keeps is not deleted.
 //!
 //! Every call blocks. See [`format`] for the bytes.
 
@@ -28,13 +29,14 @@ use quorate_mutations::Mutation;
 use crate::{disk::Disk, error::Error, id::LogId};
 
 mod format;
+mod holds;
 mod reader;
 mod receiver;
 mod writer;
 
 pub use self::{
-    format::BLOCK_BYTES_MAX, format::FORMAT_VERSION, reader::SnapshotReader, receiver::SnapshotReceiver,
-    writer::SnapshotWriter,
+    format::BLOCK_BYTES_MAX, format::FORMAT_VERSION, holds::Hold, reader::SnapshotReader,
+    receiver::SnapshotReceiver, writer::SnapshotWriter,
 };
 
 #[cfg(any(test, fuzzing))]
@@ -123,6 +125,10 @@ struct Shared {
     disk: Arc<dyn Disk>,
     /// Newest first.
     finished: Mutex<Vec<SnapshotInfo>>,
+    /// Oldest first.
+    holds: Mutex<Vec<Hold>>,
+    /// The holds on disk. Locked while they are written.
+    saved_holds: Mutex<Vec<Hold>>,
     next_temporary: AtomicU64,
     /// Bytes of the snapshots that are being written.
     unfinished_bytes: AtomicU64,
@@ -140,11 +146,13 @@ impl SnapshotStore {
     /// Opens `snapshots/`, and removes temporary files. A corrupt snapshot is quarantined as `*.bad`; the caller
     /// compares with the log to find out whether it was needed.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, Error> {
-        let mut finished = Vec::new();
+        let (mut finished, mut holds) = (Vec::new(), Vec::new());
         for name in disk.list(DIR).map_err(|error| Error::io("list", DIR, error))? {
             let path = format!("{DIR}/{name}");
             if name.ends_with(".tmp") {
                 disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
+            } else if name == holds::NAME {
+                holds = holds::load(disk.as_ref());
             } else if let Some(id) = name.strip_suffix(".snap") {
                 match SnapshotId::parse(id).and_then(|id| reader::load_info(disk.as_ref(), &id)) {
                     Ok(info) => finished.push(info),
@@ -165,6 +173,8 @@ impl SnapshotStore {
         let shared = Shared {
             disk,
             finished: Mutex::new(finished),
+            saved_holds: Mutex::new(holds.clone()),
+            holds: Mutex::new(holds),
             next_temporary: AtomicU64::new(0),
             unfinished_bytes: AtomicU64::new(0),
         };
@@ -206,16 +216,19 @@ impl SnapshotStore {
         SnapshotReader::open(self.shared.disk.as_ref(), info)
     }
 
-    /// Removes all but the newest `keep`; returns the names removed.
+    /// Whether [`SnapshotStore::delete_older`] would remove a snapshot. Does no I/O.
+    #[must_use]
+    pub fn has_older(&self, keep: usize) -> bool {
+        self.oldest_unneeded(&self.shared.finished.lock(), keep).is_some()
+    }
+
+    /// Removes all but the newest `keep` and the held ones; returns the names removed.
     pub fn delete_older(&self, keep: usize) -> Result<Vec<SnapshotId>, Error> {
         let mut removed = Vec::new();
         loop {
             let id = {
                 let mut finished = self.shared.finished.lock();
-                if finished.len() <= keep {
-                    break;
-                }
-                finished.pop().map(|info| info.id)
+                self.oldest_unneeded(&finished, keep).map(|position| finished.remove(position).id)
             };
             let Some(id) = id else { break };
             self.shared.disk.remove(&id.path()).map_err(|error| Error::io("remove", id.path(), error))?;
@@ -255,6 +268,12 @@ impl SnapshotStore {
         Ok(())
     }
 
+    fn oldest_unneeded(&self, finished: &[SnapshotInfo], keep: usize) -> Option<usize> {
+        let holds = self.shared.holds.lock();
+        let is_unheld = |info: &SnapshotInfo| holds.iter().all(|hold| hold.base(finished) != Some(info));
+        finished.iter().rposition(is_unheld).filter(|position| *position >= keep)
+    }
+
     fn find(&self, id: &SnapshotId) -> Option<SnapshotInfo> {
         self.shared.finished.lock().iter().find(|info| info.id == *id).cloned()
     }
@@ -265,6 +284,7 @@ impl SnapshotStore {
 
     /// Durably renames a complete, fsynced file to its final name, and lists it.
     fn publish(&self, temporary: &str, info: SnapshotInfo) -> Result<SnapshotInfo, Error> {
+        self.save_holds();
         let path = info.id.path();
         self.shared.disk.rename(temporary, &path).map_err(|error| Error::io("rename", path, error))?;
         self.sync_dir()?;

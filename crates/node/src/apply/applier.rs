@@ -11,6 +11,7 @@ use quorate_keyspace::Millis;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, Payload, StateMachine};
 
 use super::divergence::Divergence;
+use super::flush_holds::FlushHolds;
 use super::frontend::ClientFrontend;
 use super::long_commands::run_each;
 use super::reclaim::Reclaimer;
@@ -48,6 +49,8 @@ pub(crate) struct Applier {
     pub(crate) blocked: Arc<BlockedClients>,
     pub(crate) reclaimer: Reclaimer,
     pub(crate) divergence: Arc<Divergence>,
+    /// `None` without a data directory.
+    pub(crate) flush_holds: Option<FlushHolds>,
     /// The highest feature level that this node can apply.
     pub(crate) own_level: u32,
 }
@@ -67,6 +70,7 @@ impl Applier {
             blocked,
             reclaimer: Reclaimer::inline(),
             divergence,
+            flush_holds: None,
             own_level: LEVEL,
         }
     }
@@ -93,7 +97,13 @@ impl Applier {
                 }
                 let mut replicated = self.shared.write();
                 let mut frontend = ClientFrontend::new(self, id.index);
+                let flushed_keys = replicated.state.keyspace.flushed_keys();
                 replicated.apply(id.index, data, &mut frontend).map_err(malformed)?;
+                if replicated.state.keyspace.flushed_keys() > flushed_keys
+                    && let Some(holds) = &self.flush_holds
+                {
+                    holds.hold(id.index, replicated.state.clock);
+                }
                 self.context.memory.publish(&replicated.state);
                 self.shared.publish(&replicated);
                 drop(replicated);
@@ -128,7 +138,11 @@ impl StateMachine for Applier {
             Payload::Blank | Payload::Members(_) => false,
         };
         let apply = || run_each(&mut (), entries.into_iter(), is_large, |(), entry| self.apply_entry(entry));
-        self.shared.applying(apply).map_err(Fault::new)
+        self.shared.applying(apply).map_err(Fault::new)?;
+        if let Some(holds) = &self.flush_holds {
+            holds.expire(self.shared.clock());
+        }
+        Ok(())
     }
 
     fn capture(&mut self) -> Box<dyn Capture> {

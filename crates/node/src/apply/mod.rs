@@ -4,6 +4,7 @@
 pub(crate) mod applier;
 pub(crate) mod divergence;
 pub(crate) mod first_password;
+pub(crate) mod flush_holds;
 mod frontend;
 pub(crate) mod long_commands;
 pub(crate) mod reading;

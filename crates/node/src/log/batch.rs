@@ -106,13 +106,21 @@ pub(crate) fn level(level: u32) -> BytesMut {
     data
 }
 
+/// Encodes a state check outside the leader's schedule, without its timestamp.
+pub(crate) fn requested_check() -> BytesMut {
+    let mut data = BytesMut::zeroed(STAMPED_BYTES);
+    data[0] = FORMAT_VERSION;
+    data[1] = KIND_CHECK;
+    data
+}
+
 /// Returns the new level, if the entry raises the feature level.
 pub(crate) fn raises_to(data: &[u8]) -> Option<u32> {
     let level = data.get(4..8).filter(|_| data[1] == KIND_LEVEL)?;
     Some(u32::from_le_bytes(level.try_into().ok()?))
 }
 
-/// Writes the leader's timestamp into a sealed batch, a node timeout or a feature level entry.
+/// Writes the leader's timestamp into a sealed batch, a node timeout, a feature level or a state check.
 ///
 /// # Errors
 /// The bytes are none of these, or have an unknown format version.
@@ -122,10 +130,10 @@ pub(crate) fn set_timestamp(data: &mut [u8], stamp: Timestamp) -> Result<(), Dec
         return Err(DecodeError::Version(head[0]));
     }
     let kind = head[1];
-    if !matches!(kind, KIND_BATCH | KIND_NODE_TIMEOUT | KIND_LEVEL) {
+    if !matches!(kind, KIND_BATCH | KIND_NODE_TIMEOUT | KIND_LEVEL | KIND_CHECK) {
         return Err(DecodeError::Kind(kind));
     }
-    if kind != KIND_LEVEL && data.len() < HEADER_BYTES {
+    if matches!(kind, KIND_BATCH | KIND_NODE_TIMEOUT) && data.len() < HEADER_BYTES {
         return Err(DecodeError::Malformed(STAMPED_BYTES));
     }
     let head = &mut data[..STAMPED_BYTES];

@@ -18,6 +18,7 @@ use crate::membership::admin::Addresses;
 use crate::membership::level;
 use crate::node::binding::BindAddress;
 use crate::node::managed::ManagedMembership;
+use crate::node::retained::Holds;
 use crate::requests::batcher::Limits;
 use crate::session::ReadMode;
 
@@ -156,6 +157,8 @@ impl NodeOptions {
 pub struct Extensions {
     /// Makes the cluster follow a wanted number of voters.
     pub managed: Option<Arc<ManagedMembership>>,
+    /// The entries and snapshots to keep for the archive and for undo.
+    pub holds: Holds,
 }
 
 /// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.

@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::apply::applier::Applier;
 use crate::apply::first_password;
+use crate::apply::flush_holds::FlushHolds;
 use crate::apply::reclaim::Reclaimer;
 use crate::apply::shared::SharedState;
 use crate::apply::traced::{Traced, Tracer};
@@ -259,6 +260,10 @@ impl Startup {
             blocked: inner.blocked_clients.clone(),
             reclaimer,
             divergence: inner.divergence.clone(),
+            flush_holds: Some(FlushHolds {
+                snapshots: directory.snapshots.clone(),
+                period: inner.extensions.holds.flush,
+            }),
             own_level: inner.options.feature_level,
         };
         let machine = Traced::new(machine, self.tracer(&disk, &directory.log).await);
@@ -275,7 +280,7 @@ impl Startup {
         let progress = log_progress(inner.clone(), shared.clone(), directory.log.clone());
         let started = tokio::select! {
             biased;
-            started = Raft::start(me, raft_options(&inner.options), components) => started,
+            started = Raft::start(me, raft_options(&inner), components) => started,
             never = progress => match never {},
         };
         // No `.await` until `running` is set: a stop would cancel this task, and nothing would shut Raft down.
@@ -459,7 +464,7 @@ async fn log_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> 
     }
 }
 
-fn raft_options(options: &NodeOptions) -> RaftOptions {
+fn raft_options(Inner { options, extensions, .. }: &Inner) -> RaftOptions {
     RaftOptions {
         heartbeat: options.heartbeat,
         // openraft first waits out the leader lease (`election_max`), then a random time between the two.
@@ -467,6 +472,8 @@ fn raft_options(options: &NodeOptions) -> RaftOptions {
         election_max: options.election,
         snapshot_log_bytes: options.snapshot_log_bytes,
         keep_log_bytes: options.log_kept_bytes_max,
+        is_archived: extensions.holds.is_archived,
+        log_hold_bytes_max: extensions.holds.log_bytes_max,
         snapshot_bytes_per_second: options.snapshot_send_bytes_per_second,
         ..RaftOptions::default()
     }

@@ -141,7 +141,7 @@ impl Inner {
     }
 
     /// Returns cluster time, or the wall clock until that is known.
-    fn time_ms(&self) -> i64 {
+    pub(super) fn time_ms(&self) -> i64 {
         let known = self.running.get().and_then(|running| running.leader.time.now());
         known.unwrap_or_else(|| self.clock.wall()).0
     }

@@ -19,6 +19,8 @@ use super::snapshot_transfer::Inbound;
 #[derive(Default)]
 pub(crate) struct Space {
     is_full: AtomicBool,
+    /// Whether everything that is not needed is being deleted.
+    pub(crate) is_short: AtomicBool,
     /// Whether proposals wait until the log has space again.
     is_paused: watch::Sender<bool>,
     /// Bytes that may be appended before the policy task must measure again.

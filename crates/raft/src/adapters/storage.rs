@@ -1,6 +1,10 @@
 //! The log and the snapshots of this node, with their free space, statistics and first fault.
 
-use std::{fmt::Display, io, sync::Arc};
+use std::{
+    fmt::Display,
+    io,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use parking_lot::Mutex;
 use quorate_storage::{Executor, Log, LogId, SnapshotStore};
@@ -16,6 +20,8 @@ pub(crate) struct Storage {
     pub(crate) executor: Executor,
     pub(crate) space: Space,
     pub(crate) instruments: Arc<Instruments>,
+    /// The first entry that is not known to be archived.
+    pub(crate) unarchived: AtomicU64,
     /// Notified when entries or a vote have become durable.
     pub(crate) written: Notify,
     /// The number of snapshots that found no disk space, and the last error.
@@ -38,6 +44,7 @@ impl Storage {
             executor,
             space: Space::default(),
             instruments: Arc::default(),
+            unarchived: AtomicU64::new(0),
             written: Notify::new(),
             snapshot_failed: watch::Sender::default(),
             snapshot_stats: Mutex::default(),

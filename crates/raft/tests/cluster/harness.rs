@@ -108,6 +108,7 @@ pub(crate) struct Node {
     pub(crate) raft: Raft,
     pub(crate) transport: Transport,
     pub(crate) log: Log,
+    pub(crate) snapshots: SnapshotStore,
     pub(crate) counter: Counter,
 }
 
@@ -269,7 +270,7 @@ impl Cluster {
         counter.ballast_bytes.store(self.ballast_bytes, Ordering::Relaxed);
         let components = Components {
             log: log.clone(),
-            snapshots,
+            snapshots: snapshots.clone(),
             machine: counter.clone(),
             transport: transport.clone(),
             executor: Executor::Thread,
@@ -277,7 +278,7 @@ impl Cluster {
             missing: None,
         };
         let raft = Raft::start(NodeId(id), self.options.clone(), components).await.expect("Raft starts");
-        self.nodes[at] = Some(Node { id: NodeId(id), raft, transport, log, counter });
+        self.nodes[at] = Some(Node { id: NodeId(id), raft, transport, log, snapshots, counter });
     }
 
     /// Cuts the power of a node: what was not synced may be gone.

@@ -2,6 +2,7 @@
 
 mod disks;
 mod harness;
+mod holds;
 mod members;
 mod replication;
 mod slow;

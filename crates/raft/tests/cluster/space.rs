@@ -1,7 +1,7 @@
 //! Snapshots and purges by free space, and elections on full disks.
 
 use bytes::Bytes;
-use quorate_raft::{Metrics, NodeId};
+use quorate_raft::{Metrics, NodeId, RaftOptions};
 
 use crate::harness::{Cluster, Node, test_options};
 
@@ -47,6 +47,19 @@ async fn a_follower_that_is_down_does_not_fill_the_volumes() {
     overrun(cluster.leader().await).await;
     cluster.boot(follower).await;
     cluster.agree(3 * VOLUME_ENTRIES).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn holds_do_not_fill_the_volumes() {
+    let cluster = Cluster::formed(3, RaftOptions { is_archived: true, ..test_options() }).await;
+    for (node, disk) in cluster.running().zip(&cluster.disks) {
+        disk.set_capacity(Some(VOLUME_BYTES));
+        node.snapshots.hold(1, 0);
+    }
+    overrun(cluster.leader().await).await;
+    cluster.agree(3 * VOLUME_ENTRIES).await;
+    assert!(cluster.running().all(|node| node.snapshots.holds().is_empty()));
     cluster.shutdown().await;
 }
 

@@ -102,6 +102,9 @@ fn the_first_format_stays_readable() {
 fn the_leaders_own_entries_round_trip() {
     assert!(matches!(EntryData::decode(&tick(STAMP)), Ok(EntryData::Tick(read)) if read == STAMP));
     assert!(matches!(EntryData::decode(&check(STAMP)), Ok(EntryData::Check(read)) if read == STAMP));
+    let mut requested = requested_check();
+    set_timestamp(&mut requested, STAMP).unwrap();
+    assert_eq!(requested.freeze(), check(STAMP));
     let mut raise = level(7);
     set_timestamp(&mut raise, STAMP).unwrap();
     assert!(matches!(EntryData::decode(&raise), Ok(EntryData::Level(read, 7)) if read == STAMP));

@@ -2,9 +2,10 @@
 //!
 //! A snapshot is due when the log since the last one exceeds both a fixed size and a share of that snapshot, which
 //! bounds write amplification; or when replaying that log would make a restart slow. Some covered entries are kept for
-//! lagging followers; one that lags further gets the snapshot.
+//! lagging followers; one that lags further gets the snapshot. More are kept for the archive and after a flush
+//! ([`holds`]).
 //!
-//! Free space overrides both rules ([`reclaim`], [`followers`]). The task reserves space for the next snapshot, which
+//! Free space overrides these rules ([`reclaim`], [`followers`]). The task reserves space for the next snapshot, which
 //! the log cannot use. It runs on a timer, and whenever a share of the remaining space has been appended.
 //!
 //! A leader that is no longer a voter, or whose disk is full, transfers leadership.
@@ -31,6 +32,7 @@ use crate::{
 };
 
 mod followers;
+mod holds;
 mod reclaim;
 
 /// Between two measurements while space is being freed.
@@ -103,14 +105,16 @@ impl Policy {
         let is_full = self.reclaimer.is_full() || Mutation::FreeSpaceIgnored.is_on() && log.disk_full;
         let unmeasured_max = self.publish(&usage, &log, is_full, now);
 
-        if usage.is_short() {
+        // After `covered` was read: the hold on a flush precedes every snapshot that includes the flush.
+        let held = holds::first_held(&storage, &usage, &log);
+        if is_tick || usage.is_short() {
             delete_unneeded_snapshots(&storage, &usage, applied).await;
         }
         if snapshots {
             self.raft.trigger().snapshot().await?;
         }
         if let Some(covered) = covered.filter(|_| is_tick || usage.is_short()) {
-            self.purge(&usage, &log, covered, now).await?;
+            self.purge(&usage, &log, covered, held, now).await?;
         }
         match self.full {
             // Transfer only to a node that has written what this one could not, and only after peers have had time to
@@ -125,7 +129,9 @@ impl Policy {
             }
             _ => {}
         }
-        let is_reclaiming = snapshots || usage.is_snapshot_running || usage.is_freeing;
+        // The space that a hold keeps is not about to be freed.
+        let is_holding = held.zip(covered).is_some_and(|(held, covered)| held <= covered);
+        let is_reclaiming = snapshots || usage.is_snapshot_running || usage.is_freeing && !is_holding;
         let is_busy =
             usage.is_exhausted() || usage.is_short() && is_reclaiming || log.unsynced_bytes > unmeasured_max;
         Ok(if is_full { Some(FULL_INTERVAL) } else { is_busy.then_some(RECLAIM_INTERVAL) })
@@ -165,6 +171,7 @@ impl Policy {
             .storage
             .space
             .set_paused(usage.is_waiting && !is_full && log.unsynced_bytes > WAITING_BYTES_MAX);
+        self.raft.storage.space.is_short.store(usage.is_short(), Relaxed);
         let Usage { free_bytes, reserved_bytes, log_bytes, .. } = *usage;
         if is_full && self.full.is_none() {
             tracing::warn!(
@@ -181,15 +188,17 @@ impl Policy {
         unmeasured_max
     }
 
-    /// Purges the entries up to `covered`, except those kept for followers.
+    /// Purges the entries up to `covered`, except those kept for followers and those from `held` on.
     async fn purge(
         &mut self,
         usage: &Usage,
         log: &LogState,
         covered: u64,
+        held: Option<u64>,
         now: Instant,
     ) -> Result<(), Fatal<TypeConfig>> {
         let storage = &self.raft.storage;
+        let Some(covered) = held.unwrap_or(u64::MAX).min(covered + 1).checked_sub(1) else { return Ok(()) };
         let mut upto =
             storage.log.index_before(storage.options.keep_log_bytes).map(|index| index.min(covered));
         let mut abandoned = Vec::new();
@@ -267,11 +276,14 @@ fn is_snapshot_due(storage: &Storage, usage: &Usage) -> bool {
         || usage.uncovered_bytes > options.snapshot_log_bytes.max(share)
 }
 
-/// Deletes all snapshots but the newest, and what an abandoned transfer left behind.
+/// Deletes the snapshots whose holds have ended. While space is short, also deletes all others but the newest, and what
+/// an abandoned transfer left behind.
 async fn delete_unneeded_snapshots(storage: &Storage, usage: &Usage, applied: Option<u64>) {
+    let kept = if usage.is_short() { 1 } else { storage.options.snapshots_kept };
     // A running one opens its file after it has published it, and may be older than a received one.
-    let has_older = usage.older_snapshot_bytes > 0 && !usage.is_snapshot_running;
-    let has_partial = storage.space.inbound.abandon(applied);
+    let has_older =
+        usage.older_snapshot_bytes > 0 && !usage.is_snapshot_running && storage.snapshots.has_older(kept);
+    let has_partial = usage.is_short() && storage.space.inbound.abandon(applied);
     if !has_older && !has_partial {
         return;
     }
@@ -280,7 +292,7 @@ async fn delete_unneeded_snapshots(storage: &Storage, usage: &Usage, applied: Op
         if has_partial {
             store.delete_partial(None)?;
         }
-        if has_older { store.delete_older(1).map(drop) } else { Ok(()) }
+        if has_older { store.delete_older(kept).map(drop) } else { Ok(()) }
     };
     if let Err(error) = blocking(storage.executor, delete).await {
         tracing::warn!(%error, "cannot remove old snapshots");
