@@ -6,6 +6,7 @@
 //! Several independent clusters run at once, so no test depends on tight timing, and every wait is for a condition. A
 //! failed test leaves nothing running. Clients of an undisturbed node must see no error at all.
 
+mod archiver;
 mod backup;
 mod bench;
 mod blocking;

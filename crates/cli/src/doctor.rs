@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use quorate_archive::format_time;
 use quorate_server::admin::ProblemKind;
 use quorate_server::doctor::{self, Report, Status};
 use quorate_settings::printable;
@@ -122,6 +123,17 @@ fn check_host(config: &Path) -> Result<Report, Failure> {
 
 fn format(report: &Report) -> String {
     let mut text = format!("{}\n", report.verdict);
+    if let Some(archive) = &report.archive {
+        text += &format!("\nArchive: {}\n", archive.location.as_deref().unwrap_or_default());
+        for range in &archive.restorable {
+            let [first, last] = [range.first, range.last].map(|moment| format_time(moment.time_ms));
+            text += &format!("  Restorable: {first} to {last}\n");
+        }
+        if archive.restorable.is_empty() {
+            let state = if archive.stored_bytes.is_some() { "nothing yet" } else { "unknown" };
+            text += &format!("  Restorable: {state}\n");
+        }
+    }
     for finding in &report.findings {
         text += &format!(
             "\n{} {}: {}\n  Evidence: {}\n  Remedy:   {}\n  See:      docs/{}\n",
@@ -157,5 +169,16 @@ mod tests {
                         See:      docs/runbook.md#slow-fsync\n\nNode 2 was only partly checked: it runs an older \
                         version, or replied too late.\n";
         assert_eq!((format(&report).as_str(), exit_status(report.status)), (expected, 1));
+    }
+
+    #[test]
+    fn the_restorable_ranges_follow_the_verdict() {
+        let range = json!({"first": {"index": 0, "time_ms": 0}, "last": {"index": 9, "time_ms": 61_500}});
+        let archive = json!({"enabled": true, "location": "/backup", "restorable": [range]});
+        let report = json!({"status": "ok", "verdict": "Healthy.", "findings": [], "archive": archive});
+        assert_eq!(
+            format(&serde_json::from_value(report).expect("a report")),
+            "Healthy.\n\nArchive: /backup\n  Restorable: 1970-01-01T00:00:00.000Z to 1970-01-01T00:01:01.500Z\n"
+        );
     }
 }

@@ -68,7 +68,8 @@ impl ConnectionLimit {
 
 fn left_to_clients(open_files_max: u64, options: &ServeOptions) -> usize {
     // Log segments stay open, and the log grows while a snapshot is written.
-    let log_bytes = options.log_kept_bytes_max.saturating_add(options.snapshot_log_bytes.saturating_mul(2));
+    let kept_bytes = options.log_kept_bytes_max.max(options.log_hold_bytes_max);
+    let log_bytes = kept_bytes.saturating_add(options.snapshot_log_bytes.saturating_mul(2));
     let own = RESERVED_DESCRIPTORS.saturating_add(log_bytes / options.segment_bytes.max(1));
     usize::try_from(open_files_max - own.min(open_files_max / 2)).unwrap_or(usize::MAX)
 }
@@ -98,7 +99,7 @@ mod tests {
     #[test]
     fn the_node_keeps_descriptors_for_itself() {
         let options = ServeOptions::default();
-        for (open_files_max, clients) in [(64, 32), (1024, 544), (65_536, 65_056)] {
+        for (open_files_max, clients) in [(64, 32), (1024, 512), (65_536, 64_992)] {
             assert_eq!(left_to_clients(open_files_max, &options), clients);
         }
     }

@@ -1,6 +1,7 @@
 //! Quorate's network frontends (RESP, Sentinel, the admin HTTP API), and [`serve`], which runs them around a node.
 
 pub mod admin;
+mod archiver;
 mod cluster;
 mod descriptors;
 pub mod doctor;
@@ -20,6 +21,7 @@ mod sentinel;
 mod serve;
 mod targets;
 
+pub use archiver::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
 pub use managed::Restart;
 pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;

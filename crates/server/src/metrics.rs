@@ -2,6 +2,7 @@
 //!
 //! Each scrape reads the node's existing counters and histograms. `admin::exposition` derives the classic format.
 
+mod archive;
 mod health;
 
 use std::collections::BTreeMap;
@@ -21,17 +22,24 @@ use quorate::session::Backend;
 use quorate_tls::Reload;
 
 use crate::Hooks;
+use crate::archiver::Archiver;
 
 /// Log lines that the process could not write, counted by its `tracing` subscriber. Global, like the subscriber.
 pub static LOG_LINES_DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// The text of one scrape.
-pub(crate) fn text(node: &Node, hooks: &Hooks, tls: &[Arc<dyn Reload>]) -> String {
+pub(crate) fn text(
+    node: &Node,
+    hooks: &Hooks,
+    tls: &[Arc<dyn Reload>],
+    archiver: Option<Arc<Archiver>>,
+) -> String {
     let mut registry = Registry::with_prefix("quorate");
     registry.register_collector(Box::new(Scrape {
         node: node.clone(),
         hooks: hooks.clone(),
         tls: tls.to_vec(),
+        archiver,
     }));
     let mut out = String::new();
     // Encoding fails only for a malformed metric name, which the tests would catch.
@@ -45,6 +53,7 @@ struct Scrape {
     node: Node,
     hooks: Hooks,
     tls: Vec<Arc<dyn Reload>>,
+    archiver: Option<Arc<Archiver>>,
 }
 
 impl fmt::Debug for Scrape {
@@ -160,6 +169,9 @@ impl Collector for Scrape {
             metrics.unsupported_commands.values().sum(),
         )?;
         w.health(&metrics, &facts.cluster)?;
+        if let Some(archiver) = &self.archiver {
+            w.archive(&archiver.status(), archiver.totals(), self.node.cluster_time_ms())?;
+        }
         self.encode_tls(&mut w)
     }
 }

@@ -18,6 +18,7 @@ use quorate_tls::Reload;
 
 use crate::Hooks;
 use crate::admin::{AdminBackend, BackupPart, is_open};
+use crate::archiver::{ArchiveStatus, Archiver};
 use crate::inspect::clients::{self, ClientFilter, ClientList};
 use crate::inspect::keys::KeyBrowser;
 use crate::inspect::stats::ClusterStats;
@@ -45,16 +46,23 @@ pub(crate) struct NodeAdmin {
     key_browser: KeyBrowser,
     hooks: Hooks,
     tls: Vec<Arc<dyn Reload>>,
+    archiver: Option<Arc<Archiver>>,
 }
 
 impl NodeAdmin {
-    pub(crate) fn new(node: Node, hooks: Hooks, tls: Vec<Arc<dyn Reload>>) -> NodeAdmin {
+    pub(crate) fn new(
+        node: Node,
+        hooks: Hooks,
+        tls: Vec<Arc<dyn Reload>>,
+        archiver: Option<Arc<Archiver>>,
+    ) -> NodeAdmin {
         NodeAdmin {
             client: node.client(),
             key_browser: KeyBrowser::new(Arc::new(node.clone())),
             node,
             hooks,
             tls,
+            archiver,
         }
     }
 }
@@ -99,8 +107,15 @@ impl AdminBackend for NodeAdmin {
         self.node.slow_requests().boxed()
     }
 
+    fn archive(&self) -> BoxFuture<'_, ArchiveStatus> {
+        match &self.archiver {
+            Some(archiver) => archiver.current_status().boxed(),
+            None => std::future::ready(ArchiveStatus::default()).boxed(),
+        }
+    }
+
     fn metrics_text(&self) -> String {
-        metrics::text(&self.node, &self.hooks, &self.tls)
+        metrics::text(&self.node, &self.hooks, &self.tls, self.archiver.clone())
     }
 
     fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {

@@ -16,6 +16,7 @@ use quorate_settings as settings;
 pub use quorate_settings::{DebugAccess, HostPort, LogEngine, PeerTls, ReadMode, Roles, TlsAuthClients};
 use serde::{Deserialize, Serialize};
 
+mod archive;
 mod binds;
 mod pattern;
 mod tls;
@@ -164,6 +165,29 @@ pub struct ServeOptions {
     /// Bytes per second of a snapshot sent to one node; 0 is no limit.
     pub snapshot_send_bytes_per_second: u64,
 
+    /// The directory or bucket for continuous backup; `None` disables it.
+    pub archive: Option<String>,
+    /// The URL of the S3 service.
+    pub archive_endpoint: Option<String>,
+    /// The region of the bucket.
+    pub archive_region: Option<String>,
+    /// A file with the S3 credentials; `None` takes them from the environment.
+    pub archive_credentials_file: Option<PathBuf>,
+    /// Whether the S3 credentials come from the instance metadata service.
+    pub archive_instance_credentials: bool,
+    /// The CAs that sign the certificate of the S3 service; `None` uses the system's.
+    pub archive_ca_cert_file: Option<PathBuf>,
+    /// The interval between uploads of the log, in milliseconds.
+    pub archive_interval_ms: u64,
+    /// The interval between uploads of a snapshot, in milliseconds.
+    pub archive_snapshot_interval_ms: u64,
+    /// How far back the archive stays restorable, in milliseconds; 0 keeps all files.
+    pub archive_retention_ms: u64,
+    /// How long the state before a flush is kept, in milliseconds.
+    pub flush_hold_ms: u64,
+    /// Log bytes kept for the archive or after a flush, at most.
+    pub log_hold_bytes_max: u64,
+
     /// Worker threads for connections. 0 means one per core, minus one for consensus, and at least one.
     pub threads: u64,
 }
@@ -250,6 +274,17 @@ impl Default for ServeOptions {
             snapshot_log_bytes: settings::SNAPSHOT_LOG_BYTES.default,
             log_kept_bytes_max: settings::LOG_KEPT_BYTES_MAX.default,
             snapshot_send_bytes_per_second: settings::SNAPSHOT_SEND_BYTES_PER_SECOND.default,
+            archive: None,
+            archive_endpoint: None,
+            archive_region: None,
+            archive_credentials_file: None,
+            archive_instance_credentials: settings::ARCHIVE_INSTANCE_CREDENTIALS.default,
+            archive_ca_cert_file: None,
+            archive_interval_ms: settings::ARCHIVE_INTERVAL.default,
+            archive_snapshot_interval_ms: settings::ARCHIVE_SNAPSHOT_INTERVAL.default,
+            archive_retention_ms: settings::ARCHIVE_RETENTION.default,
+            flush_hold_ms: settings::FLUSH_HOLD.default,
+            log_hold_bytes_max: settings::LOG_HOLD_BYTES_MAX.default,
             threads: settings::THREADS.default,
         }
     }
@@ -284,6 +319,7 @@ impl ServeOptions {
         self.check_membership()?;
         self.check_security()?;
         self.check_tls()?;
+        self.check_archive()?;
         self.check_bounds()?;
         self.announced().map(drop)
     }
@@ -506,6 +542,8 @@ impl ServeOptions {
             (settings::SNAPSHOT_LOG_BYTES, self.snapshot_log_bytes),
             (settings::LOG_KEPT_BYTES_MAX, self.log_kept_bytes_max),
             (settings::SNAPSHOT_SEND_BYTES_PER_SECOND, self.snapshot_send_bytes_per_second),
+            (settings::ARCHIVE_INTERVAL, self.archive_interval_ms),
+            (settings::ARCHIVE_SNAPSHOT_INTERVAL, self.archive_snapshot_interval_ms),
         ];
         for (setting, value) in numbers {
             setting.check(value).map_err(|error| OptionsError(error.to_string()))?;

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admin::{self, AdminOptions};
+use crate::archiver::Archiver;
 use crate::cluster::{Emulation, TlsPort};
 use crate::descriptors::ConnectionLimit;
 use crate::doctor::Observer;
@@ -157,6 +158,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     options.check()?;
     let voters_file = VotersFile::open(&options)?;
     let tls = Tls::load(&options)?;
+    let archive = options.open_archive()?;
     let connection_limit = ConnectionLimit::of_process(&options);
     let ports = Ports::bind(&options, tls.clients.as_ref(), &connection_limit).await?;
     let announce = ports.announce(&options)?;
@@ -177,6 +179,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     node_options.first_password = first_password.map(FirstPassword::new);
     let components = Components { tls: tls.peers.clone(), ..Components::real() };
     let mut extensions = Extensions::default();
+    extensions.holds = options.holds();
     if let Some(file) = &voters_file {
         node_options.membership = file.membership(&options).unwrap_or(node_options.membership);
         extensions.managed = Some(file.node_extension(&options));
@@ -184,6 +187,8 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let node = Node::start_with(node_options, components, extensions)
         .await
         .map_err(|error| start_error(&options, error))?;
+    let started = archive.map(|archive| Archiver::start(&node, archive, &options)).transpose();
+    let (archiver, archiver_thread) = started.map_err(|error| ServeError::Fault(Box::new(error)))?.unzip();
     let memory = hooks.memory.clone();
     node.measure_memory_by(move || memory().map(|memory| memory.allocated_bytes));
     node.front().set_memory_release(hooks.release_memory);
@@ -216,10 +221,11 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !all.is_empty() {
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
     }
-    others.run("doctor", Observer::register(&node, &options, all.clone()).run(node.clone()));
+    others
+        .run("doctor", Observer::register(&node, &options, all.clone(), archiver.as_ref()).run(node.clone()));
     crate::inspect::clients::register(&node);
     if let Some(listener) = ports.admin {
-        let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all));
+        let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, archiver));
         let router = admin::router(backend, &admin_options);
         let serving = admin::run_port(listener, tls.admin, router, admin_options.limits, admin.stop.clone());
         admin.tasks.spawn("admin port", serving);
@@ -238,6 +244,9 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         }
         clients.shutdown().await;
         others.shutdown().await;
+        if let Some(thread) = archiver_thread.filter(|_| !has_failed && !is_starting) {
+            thread.finish().await;
+        }
         // Stopped late, so that it keeps redirecting clients to other nodes.
         sentinel.shutdown().await;
         node.stop().await;
@@ -388,6 +397,7 @@ pub(crate) fn secret_paths(options: &ServeOptions) -> Vec<(&'static str, &Path)>
         ("requirepass-file", &options.requirepass_file),
         ("admin-token-file", &options.admin_token_file),
         ("admin-read-token-file", &options.admin_read_token_file),
+        ("archive-credentials-file", &options.archive_credentials_file),
         ("tls-key-file", &options.tls_key_file),
         ("peer-tls-key-file", &options.peer_tls_key_file),
     ];

@@ -14,6 +14,8 @@ pub(crate) enum ValueError {
     EmptyPath,
     #[error("node {0} is listed twice")]
     DuplicatePeer(u32),
+    #[error("{0}")]
+    Archive(String),
     #[error(transparent)]
     Number(#[from] InvalidNumber),
     #[error(transparent)]

@@ -217,6 +217,64 @@ impl Kind for File {
     }
 }
 
+/// Returns a part of an archive's location, if it is set and `location` is valid. The error does not repeat the text,
+/// which may hold credentials.
+fn location_part(text: &str, location: &str) -> Result<Option<String>, ValueError> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    location.parse::<quorate_archive::Location>().map_err(|error| ValueError::Archive(error.to_string()))?;
+    Ok(Some(text.to_owned()))
+}
+
+/// A directory or a bucket, if it is set.
+pub(crate) struct Archive;
+
+impl Kind for Archive {
+    type Value = Option<String>;
+    fn placeholder(&self) -> &'static str {
+        "LOCATION"
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
+        location_part(text, text)
+    }
+    fn show(&self, value: &Option<String>) -> Option<String> {
+        value.clone()
+    }
+}
+
+/// The URL of an S3 service, if it is set.
+pub(crate) struct Endpoint;
+
+impl Kind for Endpoint {
+    type Value = Option<String>;
+    fn placeholder(&self) -> &'static str {
+        "URL"
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
+        location_part(text, &format!("s3://bucket?endpoint={text}"))
+    }
+    fn show(&self, value: &Option<String>) -> Option<String> {
+        value.clone()
+    }
+}
+
+/// The region of a bucket, if it is set.
+pub(crate) struct Region;
+
+impl Kind for Region {
+    type Value = Option<String>;
+    fn placeholder(&self) -> &'static str {
+        "NAME"
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
+        location_part(text, &format!("s3://bucket?region={text}"))
+    }
+    fn show(&self, value: &Option<String>) -> Option<String> {
+        value.clone()
+    }
+}
+
 /// The permission bits of a file, in octal.
 pub(crate) struct FileMode;
 

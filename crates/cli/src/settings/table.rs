@@ -95,6 +95,17 @@ pub(crate) const SETTINGS: &[Field] = fields! {
     SNAPSHOT_LOG_BYTES => options.snapshot_log_bytes;
     LOG_KEPT_BYTES_MAX => options.log_kept_bytes_max;
     SNAPSHOT_SEND_BYTES_PER_SECOND => options.snapshot_send_bytes_per_second;
+    ARCHIVE as Archive => options.archive;
+    ARCHIVE_ENDPOINT as Endpoint => options.archive_endpoint;
+    ARCHIVE_REGION as Region => options.archive_region;
+    ARCHIVE_CREDENTIALS_FILE as File => options.archive_credentials_file;
+    ARCHIVE_INSTANCE_CREDENTIALS => options.archive_instance_credentials;
+    ARCHIVE_CA_CERT_FILE as File => options.archive_ca_cert_file;
+    ARCHIVE_INTERVAL => options.archive_interval_ms;
+    ARCHIVE_SNAPSHOT_INTERVAL => options.archive_snapshot_interval_ms;
+    ARCHIVE_RETENTION => options.archive_retention_ms;
+    FLUSH_HOLD => options.flush_hold_ms;
+    LOG_HOLD_BYTES_MAX => options.log_hold_bytes_max;
     LOG_LEVEL as Filter => log_level;
     LOG_FORMAT => log_format;
 };

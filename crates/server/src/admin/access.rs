@@ -64,9 +64,8 @@ pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) ->
         _ if !is_read(method) => Level::Admin,
         "/" | "/console/{file}" | "/livez" | "/readyz" => Level::Public,
         "/metrics" if metrics_open => Level::Public,
-        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/doctor" | "/v1/node" | "/v1/stats" => {
-            Level::Status
-        }
+        "/metrics" | "/openapi.json" | "/v1/archive" | "/v1/cluster" | "/v1/doctor" | "/v1/node"
+        | "/v1/stats" => Level::Status,
         "/v1/clients" | "/v1/settings" | "/v1/slow" => Level::Read,
         _ => Level::Admin,
     }

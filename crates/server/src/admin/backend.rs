@@ -19,6 +19,7 @@ use crate::inspect::clients::{ClientFilter, ClientList};
 use crate::inspect::keys::KeyBrowser;
 use crate::inspect::stats::ClusterStats;
 
+use crate::archiver::ArchiveStatus;
 use crate::doctor::{self, Report};
 
 /// The node operations that the admin API calls.
@@ -54,6 +55,11 @@ pub trait AdminBackend: Send + Sync + 'static {
 
     /// Returns the recent slow requests of the nodes that respond in time.
     fn slow_requests(&self) -> BoxFuture<'_, SlowRequests>;
+
+    /// Returns the status of continuous backup. The default reports that it is off.
+    fn archive(&self) -> BoxFuture<'_, ArchiveStatus> {
+        Box::pin(async { ArchiveStatus::default() })
+    }
 
     /// The metrics of this node in the OpenMetrics text format.
     fn metrics_text(&self) -> String;

@@ -18,6 +18,7 @@ use super::schema::{
     AddNode, Force, NewAddresses, Nodes, Object, Offset, RemoveMany, Replacement, SettingChanges,
     TakeSnapshot, Transfer, change_texts, doc,
 };
+use crate::ArchiveStatus;
 
 type JsonResult<T> = Result<Json<T>, Problem>;
 
@@ -44,6 +45,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(make_learners))
         .routes(routes!(transfer))
         .routes(routes!(take_snapshot))
+        .routes(routes!(archive))
         .routes(routes!(make_backup))
         .routes(routes!(read_backup))
         .routes(routes!(settings, set_settings))
@@ -221,6 +223,14 @@ async fn take_snapshot(
 ) -> JsonResult<Done> {
     let TakeSnapshot { node } = body_or_default(body);
     change(&backend, Call::Snapshot { node }).await
+}
+
+/// Get the status of continuous backup, with the restorable time ranges. It comes from the leader, or else from this
+/// node's last contact with one.
+#[utoipa::path(get, path = "/v1/archive", tag = "cluster",
+    responses((status = 200, description = "The status.", body = ArchiveStatus)))]
+async fn archive(State(backend): State<SharedBackend>) -> Json<ArchiveStatus> {
+    Json(backend.archive().await)
 }
 
 /// Create a backup: a snapshot that includes every write acknowledged before the request. Download it from

@@ -442,6 +442,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /metrics",
         "get /openapi.json",
         "get /readyz",
+        "get /v1/archive",
         "get /v1/cluster",
         "get /v1/doctor",
         "post /v1/backups",

@@ -11,7 +11,7 @@ use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
 use serde::{Deserialize, Serialize};
 
-use crate::{Binds, ServeOptions, TlsAuthClients};
+use crate::{ArchiveStatus, Binds, ServeOptions, TlsAuthClients};
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, Default)]
@@ -81,6 +81,10 @@ pub(super) struct NodeFacts {
     pub(super) lookups: BTreeMap<u64, String>,
     /// Unsupported commands that clients have sent recently, with their calls since the node started.
     pub(super) unsupported: BTreeMap<String, u64>,
+    /// `None` unless it has the setting `archive`.
+    pub(super) archive: Option<ArchiveStatus>,
+    /// Cluster time, in milliseconds since the Unix epoch.
+    pub(super) time_ms: i64,
     /// The findings that it has logged as raised, and not yet as cleared.
     pub(super) logged: BTreeSet<FindingKey>,
 }
@@ -144,7 +148,7 @@ const fn compared(
     ComparedSetting { name, must_match, value }
 }
 
-/// Paths, addresses and sizes differ between hosts by design, and secrets never leave their node.
+/// Local paths, addresses and sizes differ between hosts by design, and secrets never leave their node.
 pub(super) const COMPARED_SETTINGS: &[ComparedSetting] = &[
     compared(settings::HEARTBEAT.name, true, |options| Unit::Millis.format(options.heartbeat_ms)),
     compared(settings::ELECTION.name, true, |options| Unit::Millis.format(options.election_ms)),
@@ -152,6 +156,12 @@ pub(super) const COMPARED_SETTINGS: &[ComparedSetting] = &[
     compared(settings::CLUSTER_ENABLED.name, true, |options| options.cluster_enabled.name().into()),
     compared(settings::SENTINEL_NAMES.name, true, |options| {
         Vec::from_iter(options.sentinel_names.iter().map(String::as_str).collect::<BTreeSet<_>>()).join(",")
+    }),
+    compared(settings::ARCHIVE.name, true, |options| {
+        options.archive.clone().unwrap_or_else(|| "unset".into())
+    }),
+    compared(settings::ARCHIVE_RETENTION.name, true, |options| {
+        Unit::Millis.format(options.archive_retention_ms)
     }),
     compared(settings::READ_MODE.name, false, |options| options.read_mode.name().into()),
     compared(settings::STALENESS_MAX.name, false, |options| Unit::Millis.format(options.staleness_ms_max)),

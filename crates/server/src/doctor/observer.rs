@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -18,6 +18,7 @@ use super::facts::{self, Disk, Latency, Memory, NodeFacts};
 use super::log::{Change, FindingLog};
 use super::rules::{self, LOOKUP_TIMEOUT};
 use crate::ServeOptions;
+use crate::archiver::Archiver;
 
 /// The pause between two diagnoses for the log.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,6 +33,8 @@ const UNSUPPORTED_TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) struct Observer {
     options: ServeOptions,
     tls: Vec<Arc<dyn Reload>>,
+    /// Weak, because the node owns the observer and the archiver owns the node.
+    archiver: Weak<Archiver>,
     state: Mutex<State>,
 }
 
@@ -66,8 +69,15 @@ impl<T> Failures<T> {
 
 impl Observer {
     /// Makes `node` send its facts to the members that request them.
-    pub(crate) fn register(node: &Node, options: &ServeOptions, tls: Vec<Arc<dyn Reload>>) -> Arc<Observer> {
-        let observer = Arc::new(Observer { options: options.clone(), tls, state: Mutex::default() });
+    pub(crate) fn register(
+        node: &Node,
+        options: &ServeOptions,
+        tls: Vec<Arc<dyn Reload>>,
+        archiver: Option<&Arc<Archiver>>,
+    ) -> Arc<Observer> {
+        let archiver = archiver.map(Arc::downgrade).unwrap_or_default();
+        let observer =
+            Arc::new(Observer { options: options.clone(), tls, archiver, state: Mutex::default() });
         let shared = Arc::clone(&observer);
         node.add_report_section(super::SECTION, move |node, _| {
             std::future::ready(serde_json::to_value(shared.facts(&node)).unwrap_or_default()).boxed()
@@ -129,6 +139,8 @@ impl Observer {
             lossy: state.lossy.repeated().map(|(peer, ())| peer).collect(),
             lookups: state.lookups.repeated().map(|(peer, problem)| (peer, problem.clone())).collect(),
             unsupported: unsupported.map(|(name, (calls, _))| (name.clone(), *calls)).collect(),
+            archive: self.archiver.upgrade().map(|archiver| archiver.status()),
+            time_ms: node.cluster_time_ms(),
             logged: state.log.raised(),
         }
     }

@@ -5,6 +5,8 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::ArchiveStatus;
+
 /// A verdict on a cluster or a host, and the findings behind it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = DoctorReport)]
@@ -26,6 +28,9 @@ pub struct Report {
     /// version or did not reply in time.
     #[serde(default)]
     pub unchecked: Vec<u64>,
+    /// The status of continuous backup. Absent if no node has the setting `archive`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveStatus>,
 }
 
 /// One problem.
@@ -102,6 +107,7 @@ impl Report {
             answered_by: None,
             findings,
             unchecked: Vec::new(),
+            archive: None,
         }
     }
 }

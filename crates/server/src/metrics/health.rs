@@ -146,7 +146,7 @@ impl Writer<'_> {
         ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)
     }
 
-    fn seconds(&mut self, name: &str, help: &str, millis: u64) -> fmt::Result {
+    pub(super) fn seconds(&mut self, name: &str, help: &str, millis: u64) -> fmt::Result {
         ConstGauge::new(seconds(millis)).encode(self.0.encode_descriptor(
             name,
             help,

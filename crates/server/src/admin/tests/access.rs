@@ -31,6 +31,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /readyz", "", Kind::Health),
     ("GET /metrics", "", Kind::Status),
     ("GET /openapi.json", "", Kind::Status),
+    ("GET /v1/archive", "", Kind::Status),
     ("GET /v1/cluster", "", Kind::Status),
     ("GET /v1/doctor", "", Kind::Status),
     ("GET /v1/node", "", Kind::Status),

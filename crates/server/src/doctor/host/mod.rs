@@ -31,6 +31,9 @@ pub async fn check_host(options: &ServeOptions) -> Report {
         }
         Err(error) => findings.push(unusable_file(&error)),
     }
+    if let Err(error) = options.open_archive() {
+        findings.extend(invalid_config(&error.to_string()).findings);
+    }
     findings.extend(directory::check(&options.data_dir, &mut facts).await);
     if facts.fsync_pending_ms > 0 {
         // The volume hangs, and so would the remaining checks that read it.
@@ -91,8 +94,8 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
     for (name, path) in secret_paths(options) {
         let error = match name {
             "requirepass-file" => password(name, path).err(),
-            // Loading the TLS configuration checks these.
-            "tls-key-file" | "peer-tls-key-file" => None,
+            // Loading the TLS configuration and opening the archive check these.
+            "archive-credentials-file" | "tls-key-file" | "peer-tls-key-file" => None,
             _ => Secret::read(name, path).err(),
         };
         findings.extend(error.as_ref().map(unusable_file));

@@ -3,6 +3,7 @@
 //! A cause hides its consequences: an unreachable member has no other finding, and a node that is not ready is reported
 //! as such only if no disk or link explains it. The alert rules in `packaging/` use the same thresholds.
 
+mod archive;
 mod availability;
 mod configuration;
 mod network;
@@ -27,6 +28,7 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
     causes.extend(resources::findings(facts));
     let mut findings = availability::findings(facts, &causes);
     findings.extend(causes);
+    findings.extend(archive::findings(facts));
     findings.extend(configuration::findings(facts));
 
     let tolerated = availability::failures_tolerated(facts);
@@ -35,6 +37,7 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
         failures_tolerated: Some(tolerated),
         answered_by: Some(facts.answered_by),
         unchecked: unchecked.map(|(id, _)| id).collect(),
+        archive: archive::status(facts).map(|(status, _)| status.clone()),
         ..Report::new(findings, |status| verdict(facts, status, tolerated))
     }
 }

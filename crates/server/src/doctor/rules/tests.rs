@@ -1,9 +1,9 @@
 //! Each row changes the facts of a healthy cluster, and lists all findings that result.
 
 use super::diagnose;
-use crate::ServeOptions;
 use crate::doctor::facts::{Certificate, Disk, Facts, Latency, Member, Memory, NodeFacts, compared_settings};
 use crate::doctor::report::Status;
+use crate::{ArchiveGap, ArchiveStatus, ServeOptions};
 
 const GIB: u64 = 1 << 30;
 const DAY: i64 = 86_400;
@@ -298,6 +298,32 @@ fn configuration() {
             (|f| set(f, "read-mode", "lease"), "info settings-differ"),
             (|f| node(f, 2).open_ports = vec!["resp-bind a:1".into()], "warning open-port 2"),
             (|f| node(f, 2).unsupported = [("JSON.SET".into(), 2)].into(), "info unsupported-commands"),
+        ],
+    );
+}
+
+#[test]
+fn archives() {
+    fn archive(facts: &mut Facts, id: u64) -> &mut ArchiveStatus {
+        node(facts, id).archive.get_or_insert_default()
+    }
+    fn gap(facts: &mut Facts, age_ms: i64) {
+        archive(facts, 1).gaps = vec![ArchiveGap { first: 5, last: 9, time_ms: -age_ms }];
+    }
+    check(
+        3,
+        &[
+            (|f| archive(f, 1).lag_ms = 60_000, ""),
+            (|f| archive(f, 1).lag_ms = 60_001, "warning archive-behind"),
+            (|f| (archive(f, 1).lag_ms, archive(f, 2).lag_ms) = (0, 99_000), ""),
+            (|f| archive(f, 2).lag_ms = 99_000, "warning archive-behind"),
+            (
+                |f| (archive(f, 1).lag_ms, archive(f, 1).error) = (99_000, Some("denied".into())),
+                "warning archive-failing",
+            ),
+            (|f| gap(f, 3_599_999), "warning archive-gap"),
+            (|f| gap(f, 3_600_000), "info archive-gap"),
+            (|f| set(f, "archive", "/backup"), "warning settings-differ"),
         ],
     );
 }

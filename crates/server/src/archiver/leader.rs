@@ -1,0 +1,390 @@
+//! The leader's part of archiving, for one term.
+//!
+//! The log and snapshots are uploaded side by side, so that a large snapshot does not delay the log. After any failure
+//! of the log, the leader asks the store again where the archive ends. Listing all files is slow, so it runs separately,
+//! and uploads keep its result current.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate::metrics::MissingReport;
+use quorate_archive::{ClusterId, End, Gap, Moment, SegmentFile, SnapshotFile, Timeline};
+use tokio::sync::Notify;
+use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
+
+use super::schedule::Schedule;
+use super::status::{Activity, ArchiveGap};
+use super::upload::Cursor;
+use super::{Archiver, Error, POLL_INTERVAL};
+
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(100);
+const LOG_RETRY_BACKOFF_MAX: Duration = Duration::from_secs(2);
+const SNAPSHOT_RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
+const RETENTION_RETRY_BACKOFF_MAX: Duration = Duration::from_secs(600);
+/// Retention runs this many times in its period, but at least once in [`RETENTION_INTERVAL_MAX`].
+const RETENTION_RUNS: u32 = 20;
+const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// How long the leader waits for another node to upload the entries that it lacks, before it records a gap.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest interval between the state checks that accompany snapshots. Each one scans all data on every node.
+const STATE_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(600);
+
+/// Archives until it is dropped.
+pub(super) async fn lead(archiver: &Archiver, cluster: ClusterId, term: u64) -> Infallible {
+    archiver.state.lock().lead(archiver.node.id().map(|id| id.0), term);
+    let progress = Progress { schedule: Schedule::new(&archiver.options), ..Progress::default() };
+    let leader = Leader { archiver, cluster, progress: Mutex::new(progress), list: Notify::new() };
+    tokio::select! {
+        never = leader.upload() => never,
+        never = leader.maintain() => never,
+    }
+}
+
+struct Leader<'a> {
+    archiver: &'a Archiver,
+    cluster: ClusterId,
+    progress: Mutex<Progress>,
+    /// Signals that the store is reachable, and that its files need to be listed.
+    list: Notify,
+}
+
+#[derive(Default)]
+struct Progress {
+    schedule: Schedule,
+    /// The entry after the last one that this leader has uploaded or found.
+    next: Option<u64>,
+    timeline: Option<Timeline>,
+    /// The uploads since the running listing began.
+    unlisted: Option<Vec<Upload>>,
+    has_listing_failed: bool,
+    state_checked: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+enum Upload {
+    Segment(SegmentFile),
+    Snapshot(SnapshotFile),
+    Gap(Gap),
+}
+
+impl Upload {
+    fn add_to(self, timeline: &mut Timeline) {
+        match self {
+            Upload::Segment(segment) => timeline.add_segment(segment),
+            Upload::Snapshot(snapshot) => timeline.add_snapshot(snapshot),
+            Upload::Gap(gap) => timeline.add_gap(gap),
+        }
+    }
+}
+
+impl Leader<'_> {
+    async fn upload(&self) -> Infallible {
+        let mut backoff = RETRY_BACKOFF_MIN;
+        loop {
+            let before = self.progress.lock().next;
+            let error = match self.resume().await {
+                Ok(next) => tokio::select! {
+                    failed = self.upload_log(next) => match failed {
+                        Err(error) => error,
+                    },
+                    never = self.upload_snapshots() => match never {},
+                },
+                Err(error) => error,
+            };
+            // `resume` deals with purged entries. Without a quorum, the lag and other findings show the problem.
+            if !error.is_purged() && self.archiver.node.sync_applied().await.is_ok() {
+                self.record(Activity::Log, Some(&error));
+            }
+            if self.progress.lock().next != before {
+                backoff = RETRY_BACKOFF_MIN;
+            }
+            back_off(&mut backoff, LOG_RETRY_BACKOFF_MAX).await;
+        }
+    }
+
+    /// Finds the entry with which the archive's log continues. Where no node has that entry, uploads a snapshot to
+    /// continue from.
+    async fn resume(&self) -> Result<u64, Error> {
+        let Archiver { node, archive, .. } = self.archiver;
+        let mut end = self.find_end().await?;
+        let mut deadline = Instant::now() + HELPER_TIMEOUT;
+        let next = loop {
+            let first = node.retained()?.entries.start;
+            let Some(next) = end.next_index() else {
+                break if first == 0 { 0 } else { self.restart_from_snapshot(&end, 0).await? };
+            };
+            if self.archiver.has_other_history(&end).await {
+                break self.restart_from_snapshot(&end, node.applied().max(next)).await?;
+            } else if next >= first {
+                break next;
+            } else if Instant::now() >= deadline || !self.select_helper(next).await {
+                break self.restart_from_snapshot(&end, next).await?;
+            }
+            self.progress.lock().timeline = None;
+            sleep(2 * POLL_INTERVAL).await;
+            end = archive.end(self.cluster).await?;
+            if end.next_index() != Some(next) {
+                deadline = Instant::now() + HELPER_TIMEOUT;
+            }
+        };
+        self.archiver.state.lock().helper = None;
+        self.set_next(next);
+        self.list_if_needed();
+        Ok(next)
+    }
+
+    fn list_if_needed(&self) {
+        let progress = self.progress.lock();
+        if progress.timeline.is_none() || progress.has_listing_failed {
+            self.list.notify_one();
+        }
+    }
+
+    async fn find_end(&self) -> Result<End, Error> {
+        let Archiver { node, archive, state, .. } = self.archiver;
+        // Nothing is written under a cluster's id before the cluster has committed an entry.
+        node.sync_applied().await?;
+        // Registering creates a missing directory. If the archive has existed, that would hide a lost mount.
+        let has_existed = state.lock().unarchived.is_some();
+        if !has_existed {
+            self.register().await?;
+        }
+        let end = archive.end(self.cluster).await?;
+        if has_existed {
+            self.register().await?;
+        }
+
+        // Another leader may have uploaded since the first read index.
+        node.sync_applied().await?;
+        let snapshot = end.snapshot.map(|snapshot| snapshot.at);
+        let archived = end.next_index().map_or(0, |next| next - 1).max(snapshot.map_or(0, |at| at.index));
+        if archived > node.applied() {
+            return Err(Error::Ahead { archived, applied: node.applied() });
+        }
+        let (mut progress, mut state) = (self.progress.lock(), state.lock());
+        progress.schedule.set_newest(end.snapshot.map(|snapshot| (snapshot.at, snapshot.bytes)));
+        if progress.next != end.next_index() {
+            // Another node has written to the archive, or files are gone.
+            progress.timeline = None;
+        }
+        state.status.snapshot = snapshot.map(Into::into);
+        match end.log.max(snapshot.filter(|at| end.next_index() == Some(at.index + 1))) {
+            Some(last) => state.status.advance(last),
+            None => state.status.archived = None,
+        }
+        Ok(end)
+    }
+
+    /// Selects a node that still has the entry at `index` to upload it. Returns whether it is worth waiting: a node has
+    /// it, or may have it and is unreachable.
+    async fn select_helper(&self, index: u64) -> bool {
+        let reports = self.archiver.reports().await;
+        let helper = reports
+            .iter()
+            .find(|(_, report)| report.as_ref().is_ok_and(|report| report.first_entry <= index));
+        self.archiver.state.lock().helper = helper.map(|(id, _)| *id);
+        helper.is_some()
+            || reports.values().any(|report| matches!(report, Err(MissingReport::Unreachable(_))))
+    }
+
+    /// Uploads a snapshot that includes the entry at `index`, and records any gap before it. Returns the next entry.
+    async fn restart_from_snapshot(&self, end: &End, index: u64) -> Result<u64, Error> {
+        let at = self.upload_snapshot(index).await?;
+        if let Some(first) = end.next_index().filter(|first| *first <= at.index) {
+            let gap = Gap { first, last: at.index };
+            self.archiver.archive.put_gap(self.cluster, gap).await?;
+            tracing::error!(
+                first,
+                last = gap.last,
+                "the archive has a gap: these entries were lost before they were archived; it continues from a new \
+                 snapshot"
+            );
+            let time_ms = self.archiver.node.cluster_time_ms();
+            self.archiver.state.lock().status.add_gap(ArchiveGap { first, last: gap.last, time_ms });
+            self.add(Upload::Gap(gap));
+        }
+        self.archiver.state.lock().status.advance(at);
+        Ok(at.index + 1)
+    }
+
+    async fn upload_log(&self, next: u64) -> Result<Infallible, Error> {
+        let Archiver { node, options, .. } = self.archiver;
+        let mut cursor = Cursor::at(next);
+        let mut ticks = tokio::time::interval(Duration::from_millis(options.archive_interval_ms));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let end = node.retained()?.entries.end;
+            while let Some((segment, bytes)) =
+                self.archiver.upload_segment(self.cluster, &mut cursor, end).await?
+            {
+                self.archiver.state.lock().status.advance(segment.last);
+                self.progress.lock().schedule.add_log(bytes);
+                self.set_next(cursor.next);
+                self.add(Upload::Segment(segment));
+                self.record(Activity::Log, None);
+            }
+            self.record(Activity::Log, None);
+        }
+    }
+
+    async fn upload_snapshots(&self) -> Infallible {
+        let mut backoff = RETRY_BACKOFF_MIN;
+        loop {
+            let node = &self.archiver.node;
+            let applied =
+                Moment { index: node.applied(), time_ms: node.retained().map_or(0, |now| now.time_ms) };
+            let due = self.progress.lock().schedule.due(applied);
+            let failure = match due {
+                Some(index) => self.upload_snapshot(index).await.err(),
+                None => None,
+            };
+            self.record(Activity::Snapshot, failure.as_ref());
+            if failure.is_some() {
+                back_off(&mut backoff, SNAPSHOT_RETRY_BACKOFF_MAX).await;
+            } else {
+                backoff = RETRY_BACKOFF_MIN;
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Uploads a snapshot that includes the entry at `index`, and returns its position.
+    async fn upload_snapshot(&self, index: u64) -> Result<Moment, Error> {
+        let snapshot = self.archiver.snapshot_including(index).await?;
+        self.request_state_check();
+        let file = self.archiver.upload_snapshot(self.cluster, &snapshot).await?;
+        self.progress.lock().schedule.uploaded(file.at, file.bytes);
+        self.archiver.state.lock().status.snapshot = Some(file.at.into());
+        self.add(Upload::Snapshot(file));
+        Ok(file.at)
+    }
+
+    /// Gives `quorate verify` a digest soon after the snapshot.
+    fn request_state_check(&self) {
+        let Archiver { node, options, .. } = self.archiver;
+        let interval =
+            Duration::from_millis(options.archive_snapshot_interval_ms / 2).min(STATE_CHECK_INTERVAL_MAX);
+        let mut progress = self.progress.lock();
+        if progress.state_checked.is_none_or(|checked| checked.elapsed() >= interval) {
+            progress.state_checked = Some(Instant::now());
+            node.request_state_check();
+        }
+    }
+
+    /// Lists the archive and applies the retention period.
+    async fn maintain(&self) -> Infallible {
+        let retention = Duration::from_millis(self.archiver.options.archive_retention_ms);
+        let retention = if retention.is_zero() { Duration::MAX } else { retention };
+        let interval = (retention / RETENTION_RUNS).clamp(POLL_INTERVAL, RETENTION_INTERVAL_MAX);
+        let mut backoff = RETRY_BACKOFF_MIN;
+        self.list.notified().await;
+        loop {
+            let failure = self.prune(retention).await.err();
+            {
+                let mut progress = self.progress.lock();
+                (progress.unlisted, progress.has_listing_failed) = (None, failure.is_some());
+            }
+            self.record(Activity::Retention, failure.as_ref());
+            let pause = if failure.is_some() { backoff } else { interval };
+            backoff = if failure.is_some() {
+                (2 * backoff).min(RETENTION_RETRY_BACKOFF_MAX)
+            } else {
+                RETRY_BACKOFF_MIN
+            };
+            let _elapsed = timeout(pause, self.list.notified()).await;
+        }
+    }
+
+    async fn prune(&self, retention: Duration) -> Result<(), Error> {
+        let Archiver { node, archive, .. } = self.archiver;
+        // The ranges are known even if the store denies deletions.
+        if self.progress.lock().timeline.is_none() {
+            self.relist(archive.timeline(self.cluster)).await?;
+        }
+        let pruning = async {
+            let pruned = archive.prune(self.cluster, node.cluster_time_ms(), retention).await?;
+            if pruned.files > 0 {
+                tracing::info!(
+                    files = pruned.files,
+                    bytes = pruned.bytes,
+                    "expired files deleted from the archive"
+                );
+            }
+            Ok(pruned.timeline)
+        };
+        self.relist(pruning).await?;
+        // The bucket may have been emptied, which takes the cluster's record too.
+        if !self.progress.lock().schedule.has_snapshot() {
+            self.register().await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the timeline by a listing, plus the uploads that it may have missed.
+    async fn relist(
+        &self,
+        listing: impl Future<Output = Result<Timeline, quorate_archive::Error>>,
+    ) -> Result<(), Error> {
+        self.progress.lock().unlisted = Some(Vec::new());
+        let mut timeline = listing.await?;
+        let mut progress = self.progress.lock();
+        for upload in progress.unlisted.take().unwrap_or_default() {
+            upload.add_to(&mut timeline);
+        }
+        if timeline.snapshots().is_empty() {
+            progress.schedule.set_newest(None);
+        }
+        progress.timeline = Some(timeline);
+        self.publish(&progress);
+        // Files are missing, so the archive needs a new starting point.
+        let restorable = self.archiver.state.lock().status.restorable.last().map(|range| range.last.index);
+        if let Some(last) =
+            progress.next.and_then(|next| next.checked_sub(1)).filter(|last| restorable < Some(*last))
+        {
+            progress.schedule.require(last);
+        }
+        Ok(())
+    }
+
+    async fn register(&self) -> Result<(), Error> {
+        let Archiver { node, archive, .. } = self.archiver;
+        Ok(archive.register(self.cluster, node.cluster_time_ms(), None).await?)
+    }
+
+    fn add(&self, upload: Upload) {
+        let mut progress = self.progress.lock();
+        if let Some(unlisted) = &mut progress.unlisted {
+            unlisted.push(upload);
+        }
+        if let Some(timeline) = &mut progress.timeline {
+            upload.add_to(timeline);
+        }
+        self.publish(&progress);
+    }
+
+    fn publish(&self, progress: &Progress) {
+        let Some(timeline) = &progress.timeline else { return };
+        // Outside the lock, which the consensus thread takes for a report.
+        let mut status = self.archiver.state.lock().status.clone();
+        status.describe(timeline);
+        self.archiver.state.lock().status = status;
+    }
+
+    /// Releases the log before `next`, on this node at once and on the followers with their next poll.
+    fn set_next(&self, next: u64) {
+        self.progress.lock().next = Some(next);
+        self.archiver.state.lock().unarchived = Some(next);
+        self.archiver.node.set_unarchived(next);
+    }
+
+    fn record(&self, activity: Activity, failure: Option<&Error>) {
+        self.archiver.state.lock().record(activity, failure);
+    }
+}
+
+async fn back_off(backoff: &mut Duration, max: Duration) {
+    sleep(*backoff).await;
+    *backoff = (2 * *backoff).min(max);
+}

@@ -1,0 +1,243 @@
+//! Continuous backup: uploads the committed log and snapshots to the archive.
+//!
+//! ```text
+//! leader:     end of the archive ─► log segments, every interval ─► snapshots when due ─► retention
+//! follower:   the leader's status, every second ─► the log hold; the entries that the leader lacks
+//! every node: a last upload at graceful shutdown
+//! ```
+//!
+//! Invariants:
+//! - No write waits for the archiver. It reads applied entries from the log, on a thread of its own.
+//! - The store is the only record of progress, so a new leader needs nothing from the old one.
+//! - Every upload continues the archive's log, or follows a snapshot that is already in the archive. The archive's end
+//!   is therefore restorable after a crash at any point.
+
+mod leader;
+mod schedule;
+mod status;
+mod upload;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use quorate::Node;
+use quorate::admin::{Refusal, RefusalKind};
+use quorate::metrics::Reports;
+use quorate::retained::entry_time_ms;
+use quorate_archive::{Archive, ClusterId};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+pub(crate) use self::status::Totals;
+pub use self::status::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
+use self::status::{Report, State};
+use crate::ServeOptions;
+
+/// The name under which nodes exchange their reports.
+const SECTION: &str = "archive";
+/// How often a follower fetches the leader's report, and every node measures the lag.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the last upload may delay a graceful shutdown.
+const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The entries that are read to find a timestamp. Blank and membership entries have none.
+const LAG_PROBE_ENTRIES: u64 = 16;
+const LAG_PROBE_BYTES: usize = 64 << 10;
+
+/// Why an upload failed.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Archive(#[from] quorate_archive::Error),
+    #[error(transparent)]
+    Node(#[from] Refusal),
+    #[error(
+        "the archive has entry {archived} of this cluster, but the log ends at entry {applied}; if all data \
+         directories were rolled back, set archive to a new location"
+    )]
+    Ahead { archived: u64, applied: u64 },
+    #[error("the upload of snapshot {0} was too slow, and its disk space was needed")]
+    SnapshotDeleted(String),
+}
+
+impl Error {
+    fn is_purged(&self) -> bool {
+        matches!(self, Error::Node(refusal) if refusal.kind == RefusalKind::NotFound)
+    }
+}
+
+/// The archiver of one node.
+pub(crate) struct Archiver {
+    node: Node,
+    archive: Archive,
+    options: ServeOptions,
+    state: Arc<Mutex<State>>,
+}
+
+/// The archiver's thread. Dropping it stops the archiver without a last upload.
+pub(crate) struct ArchiverThread {
+    finish: oneshot::Sender<()>,
+    finished: oneshot::Receiver<()>,
+}
+
+impl ArchiverThread {
+    /// Uploads the remaining entries, and stops the archiver. The node must still be running.
+    pub(crate) async fn finish(self) {
+        if self.finish.send(()).is_ok() {
+            // The thread drops the sender when it ends.
+            let _ended = self.finished.await;
+        }
+    }
+}
+
+impl Archiver {
+    /// Starts archiving on a new thread, so that TLS and request signing never delay a client.
+    pub(crate) fn start(
+        node: &Node,
+        archive: Archive,
+        options: &ServeOptions,
+    ) -> std::io::Result<(Arc<Archiver>, ArchiverThread)> {
+        let state = Arc::new(Mutex::new(State::new(archive.location().to_string())));
+        let reported = Arc::clone(&state);
+        node.add_report_section(SECTION, move |node, _| {
+            let first_entry = node.retained().map_or(u64::MAX, |retained| retained.entries.start);
+            let report = reported.lock().report(first_entry);
+            std::future::ready(serde_json::to_value(report).unwrap_or_default()).boxed()
+        });
+        let archiver = Arc::new(Archiver { node: node.clone(), archive, options: options.clone(), state });
+
+        let (finish, finishing) = oneshot::channel();
+        let (ended, finished) = oneshot::channel::<()>();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .thread_name("quorate-archive")
+            .enable_all()
+            .build()?;
+        let running = Arc::clone(&archiver);
+        std::thread::Builder::new().name("quorate-archive".into()).spawn(move || {
+            runtime.block_on(running.run(finishing));
+            // A hung store may still block a thread.
+            runtime.shutdown_background();
+            drop((running, ended));
+        })?;
+        Ok((archiver, ArchiverThread { finish, finished }))
+    }
+
+    /// Returns the status as this node last knew it. Does no I/O.
+    pub(crate) fn status(&self) -> ArchiveStatus {
+        self.state.lock().status(self.node.applied(), self.node.cluster_time_ms())
+    }
+
+    /// Returns the status as the leader knows it, if the leader responds.
+    pub(crate) async fn current_status(&self) -> ArchiveStatus {
+        if !self.state.lock().is_leading() {
+            self.adopt_leader_report().await;
+        }
+        self.status()
+    }
+
+    /// Returns this node's own counters.
+    pub(crate) fn totals(&self) -> Totals {
+        self.state.lock().totals
+    }
+
+    async fn run(&self, finishing: oneshot::Receiver<()>) {
+        let finished = tokio::select! {
+            finished = finishing => finished,
+            never = self.follow_leadership() => match never {},
+            never = self.measure_lag() => match never {},
+        };
+        self.state.lock().step_down();
+        if finished.is_ok() {
+            self.upload_last_entries().await;
+        }
+    }
+
+    async fn follow_leadership(&self) -> Infallible {
+        let is_serving = self.node.serving().await.is_ok();
+        if let Some(mut leadership) = self.node.leadership().filter(|_| is_serving)
+            && let Ok(retained) = self.node.retained()
+        {
+            let cluster = ClusterId::from(retained.cluster);
+            loop {
+                let role = *leadership.borrow_and_update();
+                let is_running = tokio::select! {
+                    changed = leadership.wait_for(|now| *now != role) => changed.is_ok(),
+                    never = leader::lead(self, cluster, role.term), if role.leader_is_me => match never {},
+                    never = self.follow(cluster), if !role.leader_is_me => match never {},
+                };
+                self.state.lock().step_down();
+                if !is_running {
+                    break;
+                }
+            }
+        }
+        // The node is stopping.
+        std::future::pending().await
+    }
+
+    async fn follow(&self, cluster: ClusterId) -> Infallible {
+        loop {
+            let helper = self.adopt_leader_report().await;
+            if helper.is_some() && helper == self.node.id().map(|id| id.0) {
+                // The leader records a gap if this keeps failing.
+                if let Err(error) = self.upload_applied(cluster).await {
+                    self.state.lock().totals.errors += 1;
+                    tracing::warn!(%error, "cannot archive the entries that the leader lacks");
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Takes over the leader's status and log hold. Returns the node that the leader needs entries from, if any.
+    async fn adopt_leader_report(&self) -> Option<u64> {
+        let reports = self.reports().await.into_values().flatten();
+        let leading = reports.filter(|report| report.term.is_some()).max_by_key(|report| report.term);
+        let helper = leading.as_ref().and_then(|report| report.helper);
+        let mut state = self.state.lock();
+        state.adopt(leading);
+        self.node.set_unarchived(state.unarchived.unwrap_or(0));
+        helper
+    }
+
+    async fn reports(&self) -> Reports<Report> {
+        self.node.collect_reports(SECTION, serde_json::Value::Null, REPORT_TIMEOUT).await
+    }
+
+    /// Keeps the time of the oldest unarchived entry current.
+    async fn measure_lag(&self) -> Infallible {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let unarchived = self.state.lock().unarchived;
+            let node = self.node.clone();
+            let read = move |first: u64| {
+                node.read_log(first..first.saturating_add(LAG_PROBE_ENTRIES), LAG_PROBE_BYTES)
+            };
+            let entries = upload::blocking(move || unarchived.map(read).transpose()).await;
+            let mut state = self.state.lock();
+            state.unarchived_since_ms = match entries {
+                Ok(Some(entries)) => entries.iter().find_map(entry_time_ms),
+                // The entry was purged, or the store has not responded yet.
+                _ => state
+                    .unarchived_since_ms
+                    .or(state.status.archived.map(|archived| archived.time_ms))
+                    .or(self.node.id().map(|_| self.node.cluster_time_ms())),
+            };
+        }
+    }
+
+    /// Every node uploads what it has applied: when the whole cluster stops, no leader is left to do it.
+    async fn upload_last_entries(&self) {
+        let Ok(retained) = self.node.retained() else { return };
+        let limit = LAST_UPLOAD_TIMEOUT.min(Duration::from_millis(self.options.drain_ms_max));
+        let error = match timeout(limit, self.upload_applied(retained.cluster.into())).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("the upload did not finish within {limit:?}"),
+        };
+        tracing::warn!(%error, "cannot archive the last entries before the shutdown; the next leader uploads them");
+    }
+}

@@ -1,0 +1,70 @@
+//! Findings about continuous backup.
+
+use quorate_archive::format_time;
+
+use super::text::span;
+use crate::ArchiveStatus;
+use crate::doctor::facts::Facts;
+use crate::doctor::report::{Finding, Severity};
+
+const LAG_MS_MAX: u64 = 60_000;
+/// A gap cannot be repaired, so it is a warning only for this long.
+const GAP_WARNING_MS: i64 = 3_600_000;
+
+/// Returns the status as the leader knows it, or else as the least lagging member does, with that node's cluster time.
+pub(super) fn status(facts: &Facts) -> Option<(&ArchiveStatus, i64)> {
+    let known = facts.checked().filter_map(|(id, node)| Some((id, node.archive.as_ref()?, node.time_ms)));
+    let best = known.min_by_key(|(id, status, _)| (facts.leader != Some(*id), status.lag_ms));
+    best.map(|(_, status, time_ms)| (status, time_ms))
+}
+
+pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
+    let Some((status, now_ms)) = status(facts) else { return Vec::new() };
+    failing(status).or_else(|| behind(status)).into_iter().chain(gap(status, now_ms)).collect()
+}
+
+fn describe_lag(status: &ArchiveStatus) -> String {
+    format!("The oldest write that is not archived is {} old", span(status.lag_ms / 1000))
+}
+
+fn failing(status: &ArchiveStatus) -> Option<Finding> {
+    let mut evidence = format!("The last error: {}", status.error.as_ref()?.trim_end_matches('.'));
+    if status.lag_ms > LAG_MS_MAX {
+        evidence = format!("{evidence}. {}", describe_lag(status));
+    }
+    Some(
+        Finding::new("archive-failing", Severity::Warning, None, "The leader cannot update the archive.")
+            .evidence(evidence)
+            .remedy("Check the store, and the leader's credentials and permissions. Uploads resume by themselves."),
+    )
+}
+
+fn behind(status: &ArchiveStatus) -> Option<Finding> {
+    let remedy = if status.archived_by.is_some() {
+        "Check the latency and bandwidth of the store, and that `archive-interval` is below a minute."
+    } else {
+        "Only the leader uploads. Check that the cluster has one, and that `archive` is the same on all nodes."
+    };
+    (status.lag_ms > LAG_MS_MAX).then(|| {
+        Finding::new("archive-behind", Severity::Warning, None, "The archive lacks recent writes.")
+            .evidence(describe_lag(status))
+            .remedy(remedy)
+    })
+}
+
+fn gap(status: &ArchiveStatus, now_ms: i64) -> Option<Finding> {
+    let newest = status.gaps.last()?;
+    let is_recent = now_ms.saturating_sub(newest.time_ms) < GAP_WARNING_MS;
+    let severity = if is_recent { Severity::Warning } else { Severity::Info };
+    let evidence = format!(
+        "Entries {} to {} were lost before they were archived. The gap was recorded at {}",
+        newest.first,
+        newest.last,
+        format_time(newest.time_ms)
+    );
+    Some(
+        Finding::new("archive-gap", severity, None, "Some moments cannot be restored from the archive.")
+            .evidence(evidence)
+            .remedy("To survive a longer outage of the store, raise `log-hold-bytes-max` or grow the data volumes."),
+    )
+}

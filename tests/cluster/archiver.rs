@@ -1,0 +1,291 @@
+//! Continuous backup to a directory, and the log holds. Renaming the directory is an outage of the store.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_archive::{Archive, Options, Segment, Timeline};
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
+use serde_json::{Value, json};
+
+use crate::load::{Load, increments};
+use crate::{call_ok, prepare_cluster};
+
+/// Without a hold, a snapshot purges the whole log.
+const NO_LOG_KEPT: [&str; 2] = ["--log-kept-bytes-max", "0"];
+
+fn archive_dir(cluster: &Cluster) -> PathBuf {
+    cluster.dir().join("archive")
+}
+
+fn prepare_archiving(nodes: u32, interval: &'static str, more: &[&'static str]) -> Cluster {
+    let mut cluster =
+        prepare_cluster(nodes, &[&NO_LOG_KEPT[..], &["--archive-interval", interval], more].concat());
+    let dir = archive_dir(&cluster).display().to_string();
+    (0..cluster.nodes.len()).for_each(|node| cluster.add_args(node, &["--archive", &dir]));
+    cluster
+}
+
+fn start_archiving(nodes: u32, more: &[&'static str]) -> Cluster {
+    let mut cluster = prepare_archiving(nodes, "50ms", more);
+    cluster.start_all();
+    wait_archived(&cluster, 0);
+    cluster
+}
+
+fn set_store_reachable(cluster: &Cluster, is_reachable: bool) {
+    let (here, away) = (archive_dir(cluster), cluster.dir().join("unmounted"));
+    let renamed = if is_reachable { fs::rename(away, here) } else { fs::rename(here, away) };
+    renamed.expect("the directory can be renamed");
+}
+
+fn report(cluster: &Cluster, node: usize, field: &str) -> u64 {
+    cluster.nodes[node].get("/v1/node").expect("a report")[field].as_u64().expect("a number")
+}
+
+fn wait_status(cluster: &Cluster, node: usize, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
+    until(what, STARTUP_TIMEOUT, || cluster.nodes[node].get("/v1/archive").ok().filter(&condition))
+}
+
+/// Waits until every entry that a node has applied is restorable, and the archive has a snapshot.
+fn wait_archived(cluster: &Cluster, node: usize) -> Value {
+    let applied = report(cluster, node, "applied");
+    wait_status(cluster, node, "the archive has caught up", |status| {
+        let newest = status["restorable"].as_array().and_then(|ranges| ranges.last());
+        let is_current = newest.is_some_and(|range| range["last"]["index"].as_u64() >= Some(applied));
+        is_current && status["snapshot"].is_object() && status["error"].is_null()
+    })
+}
+
+/// Writes an entry of this size through a node, and has that node take a snapshot.
+fn write_and_snapshot(cluster: &Cluster, node: usize, bytes: usize) {
+    call_ok(&mut cluster.client(node), &["SET", "page", &"x".repeat(bytes)]);
+    cluster.nodes[node].request("POST", "/v1/backups", None).expect("a snapshot");
+}
+
+fn finding(cluster: &Cluster, node: usize, id: &str) -> Value {
+    until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
+        let report = cluster.nodes[node].get("/v1/doctor").ok()?;
+        report["findings"].as_array()?.iter().find(|finding| finding["id"] == id).cloned()
+    })
+}
+
+fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
+    let metrics = cluster.nodes[node].get("/metrics").ok()?;
+    metrics.as_str()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// Reads the only cluster in the archive, and the log of its newest restorable range.
+fn read_archive(cluster: &Cluster) -> (Timeline, Vec<Segment>) {
+    let location = archive_dir(cluster).display().to_string().parse().expect("a directory");
+    let archive = Archive::open(&location, &Options::default()).expect("it needs no credentials");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(async {
+        let catalog = archive.catalog().await.expect("a listing");
+        let [timeline] = catalog.timelines() else { panic!("not exactly one cluster") };
+        assert!(timeline.missing().is_empty(), "{:?}", timeline.missing());
+        let range = *timeline.ranges().last().expect("a restorable range");
+        let (mut log, mut segments) =
+            (archive.read_log(timeline, range.first.index + 1, range.last.index), Vec::new());
+        while let Some(segment) = log.next().await.expect("an intact segment") {
+            segments.push(segment);
+        }
+        (timeline.clone(), segments)
+    })
+}
+
+fn has_text(segments: &[Segment], text: &str) -> bool {
+    let mut entries = segments.iter().flat_map(|segment| &segment.entries);
+    entries.any(|entry| entry.data.windows(text.len()).any(|window| window == text.as_bytes()))
+}
+
+fn snapshot_files(cluster: &Cluster) -> Vec<PathBuf> {
+    let files = fs::read_dir(cluster.nodes[0].data.join("snapshots")).expect("a directory").flatten();
+    files.map(|file| file.path()).filter(|path| path.extension().is_some_and(|end| end == "snap")).collect()
+}
+
+#[test]
+fn the_archive_has_no_gap_after_leaders_are_killed_under_load() {
+    let mut cluster = start_archiving(3, &["--archive-snapshot-interval", "1s"]);
+    for _ in 0..2 {
+        let leader = cluster.leader();
+        let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
+        let load = Load::start(increments(&cluster, &others, "counter"));
+        load.wait(20);
+        write_and_snapshot(&cluster, others[0], 1);
+        cluster.kill(leader);
+        load.wait_more(20);
+        load.stop();
+        cluster.start_node(leader);
+    }
+    let follower = cluster.follower();
+    call_ok(&mut cluster.client(follower), &["SET", "key", "the last write"]);
+    let status = wait_archived(&cluster, follower);
+    assert_eq!((&status["gaps"], &status["restorable"][0]["first"]["index"]), (&json!([]), &json!(0)));
+    wait_until("a follower exports the age of the newest entry", || {
+        metric(&cluster, follower, "quorate_archive_newest_entry_age_seconds").is_some()
+    });
+    let url = cluster.nodes[follower].admin.to_string();
+    wait_until("the doctor shows the range", || {
+        let output = cluster.binary_command().args(["doctor", "--url", &url]).output().expect("it runs");
+        String::from_utf8_lossy(&output.stdout).contains("Restorable: 2")
+    });
+
+    (0..3).for_each(|node| cluster.stop(node));
+    let (timeline, segments) = read_archive(&cluster);
+    assert_eq!(timeline.ranges().len(), 1);
+    assert!(has_text(&segments, "the last write"));
+    assert!(segments.iter().any(|segment| !segment.digests.is_empty()));
+}
+
+#[test]
+fn the_log_outlasts_an_outage_of_the_store_and_a_restart() {
+    let mut cluster = start_archiving(1, &[]);
+    set_store_reachable(&cluster, false);
+    let before = report(&cluster, 0, "applied");
+    (0..3).for_each(|_| write_and_snapshot(&cluster, 0, 1000));
+    finding(&cluster, 0, "archive-failing");
+    wait_until("the lag grows", || metric(&cluster, 0, "quorate_archive_lag_seconds") > Some(1.5));
+    assert!(report(&cluster, 0, "first_log") <= before + 1);
+    assert!(!archive_dir(&cluster).exists(), "a lost mount is not replaced by a new directory");
+
+    cluster.kill(0);
+    set_store_reachable(&cluster, true);
+    cluster.start_node(0);
+    assert_eq!(wait_archived(&cluster, 0)["gaps"], json!([]));
+    wait_until("the archived log is purged", || report(&cluster, 0, "first_log") > before + 1);
+}
+
+#[test]
+fn entries_that_were_purged_during_an_outage_become_a_recorded_gap() {
+    let cluster = start_archiving(1, &["--log-hold-bytes-max", "16kb"]);
+    set_store_reachable(&cluster, false);
+    let before = report(&cluster, 0, "applied");
+    (0..5).for_each(|_| write_and_snapshot(&cluster, 0, 20_000));
+    wait_until("the hold has given way", || report(&cluster, 0, "first_log") > before + 3);
+    call_ok(&mut cluster.client(0), &["SET", "key", "after the gap"]);
+
+    set_store_reachable(&cluster, true);
+    let status = wait_archived(&cluster, 0);
+    assert_eq!(status["gaps"][0]["last"], status["restorable"][1]["first"]["index"], "{status}");
+    assert_eq!(finding(&cluster, 0, "archive-gap")["severity"], "warning");
+    assert_eq!(metric(&cluster, 0, "quorate_archive_gaps"), Some(1.0));
+    let (timeline, _) = read_archive(&cluster);
+    assert_eq!((timeline.gaps().len(), timeline.ranges().len()), (1, 2));
+}
+
+#[test]
+fn a_follower_uploads_the_entries_that_a_new_leader_lacks() {
+    let mut cluster = prepare_archiving(3, "50ms", &[]);
+    cluster.add_args(2, &["--log-hold-bytes-max", "0"]);
+    cluster.start_all();
+    wait_archived(&cluster, 0);
+    wait_until("all nodes know the archive", || {
+        (0..3).all(|node| metric(&cluster, node, "quorate_archive_index").is_some())
+    });
+
+    set_store_reachable(&cluster, false);
+    call_ok(&mut cluster.client(2), &["SET", "key", "during the outage"]);
+    let written = report(&cluster, 2, "applied");
+    write_and_snapshot(&cluster, 2, 1);
+    wait_until("node 3 has purged the write", || report(&cluster, 2, "first_log") > written);
+    wait_until("node 3 leads", || {
+        let _busy = cluster.nodes[2].request("POST", "/v1/leader/transfer", Some(json!({"to": 3})));
+        cluster.leader() == 2
+    });
+    set_store_reachable(&cluster, true);
+    let status = wait_archived(&cluster, 2);
+    assert_eq!(status["gaps"], json!([]), "{status}");
+    assert!(has_text(&read_archive(&cluster).1, "during the outage"));
+}
+
+#[test]
+fn retention_moves_the_start_of_the_range() {
+    let cluster = start_archiving(1, &["--archive-snapshot-interval", "1s", "--archive-retention", "1s"]);
+    let (mut client, first) = (cluster.client(0), report(&cluster, 0, "applied"));
+    let status = until("the first entries have expired", STARTUP_TIMEOUT, || {
+        call_ok(&mut client, &["SET", "key", "value"]);
+        let status = cluster.nodes[0].get("/v1/archive").ok()?;
+        (status["restorable"][0]["first"]["index"].as_u64() > Some(first)).then_some(status)
+    });
+    assert_eq!(status["gaps"], json!([]));
+    assert_eq!(status["restorable"].as_array().map(Vec::len), Some(1), "{status}");
+}
+
+#[test]
+fn a_graceful_shutdown_uploads_the_last_writes() {
+    let mut cluster = prepare_archiving(1, "1h", &[]);
+    cluster.start_all();
+    wait_status(&cluster, 0, "the first upload", |status| status["archived"].is_object());
+    call_ok(&mut cluster.client(0), &["SET", "key", "just before the end"]);
+    cluster.stop(0);
+    assert!(has_text(&read_archive(&cluster).1, "just before the end"));
+}
+
+#[test]
+fn a_cluster_that_was_rolled_back_does_not_continue_the_archived_log() {
+    let copy = |from: &Path, to: &Path| {
+        assert!(
+            std::process::Command::new("cp").arg("-a").args([from, to]).status().expect("it runs").success()
+        );
+    };
+    let mut cluster = start_archiving(1, &[]);
+    let (data, image) = (cluster.nodes[0].data.clone(), cluster.dir().join("image"));
+    cluster.stop(0);
+    copy(&data, &image);
+    cluster.start_node(0);
+    let mut client = cluster.client(0);
+    (0..20).for_each(|_| call_ok(&mut client, &["SET", "key", "rolled back"]));
+    cluster.stop(0);
+
+    cluster.lose_disk(0);
+    copy(&image, &data);
+    cluster.start_node(0);
+    assert!(finding(&cluster, 0, "archive-failing").to_string().contains("rolled back"));
+    let mut client = cluster.client(0);
+    (0..40).for_each(|_| call_ok(&mut client, &["SET", "key", "another history"]));
+    let status = wait_archived(&cluster, 0);
+    assert_eq!(status["restorable"].as_array().map(Vec::len), Some(2), "{status}");
+}
+
+#[test]
+fn a_bucket_without_credentials_is_rejected_at_startup() {
+    let mut cluster = prepare_cluster(1, &["--archive", "s3://bucket"]);
+    let closed = format!("http://{}", cluster.nodes[0].admin);
+    let missing = cluster.dir().join("missing").display().to_string();
+    cluster.add_args(0, &["--archive-endpoint", &closed, "--archive-credentials-file", &missing]);
+    cluster.spawn(0);
+    let status = until("the node exits", STARTUP_TIMEOUT, || cluster.exit_status(0));
+    assert_eq!(status.code(), Some(2));
+    assert!(cluster.has_logged(0, "archive: cannot load the S3 credentials"), "{}", cluster.log_tail(1));
+}
+
+#[test]
+fn the_state_before_a_flush_is_kept_across_restarts_until_the_hold_ends() {
+    let mut cluster = prepare_cluster(1, &NO_LOG_KEPT);
+    cluster.start_all();
+    let wait_purged = |cluster: &Cluster| {
+        wait_until("the log is purged", || report(cluster, 0, "first_log") > report(cluster, 0, "snapshot"));
+    };
+    // A flush that removes no key holds nothing.
+    call_ok(&mut cluster.client(0), &["FLUSHALL"]);
+    write_and_snapshot(&cluster, 0, 1);
+    wait_until("the first snapshot is reported", || report(&cluster, 0, "snapshot") > 0);
+    wait_purged(&cluster);
+    let (base, first) = (snapshot_files(&cluster).remove(0), report(&cluster, 0, "first_log"));
+
+    call_ok(&mut cluster.client(0), &["EVAL", "return redis.call('FLUSHDB')", "0"]);
+    for _ in 0..2 {
+        (0..3).for_each(|_| write_and_snapshot(&cluster, 0, 1));
+        cluster.kill(0);
+        cluster.start_node(0);
+    }
+    assert!(base.exists(), "{:?}", snapshot_files(&cluster));
+    assert_eq!(report(&cluster, 0, "first_log"), first);
+
+    cluster.kill(0);
+    cluster.add_args(0, &["--flush-hold", "1ms"]);
+    cluster.start_node(0);
+    call_ok(&mut cluster.client(0), &["SET", "key", "value"]);
+    wait_purged(&cluster);
+    wait_until("the snapshot is deleted", || !base.exists());
+}
