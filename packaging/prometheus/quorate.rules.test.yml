@@ -496,6 +496,44 @@ tests:
           - { labels: '{alertname="QuorateMixedVersions",severity="warning",cluster_id="a"}', value: 1 }
           - { labels: '{alertname="QuorateSettingsDiffer",severity="warning",cluster_id="a"}', value: 1 }
 
+  - name: an outage of the store hides the lag, then the archive catches up and records a gap
+    interval: 1m
+    input_series:
+      - *a1
+      - *a2
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x80 }
+      - { series: 'quorate_leader{job="q",instance="a2"}', values: 0x80 }
+      - { series: 'quorate_archive_failing{job="q",instance="a1"}', values: 0x1 1x4 0x73 }
+      - { series: 'quorate_archive_lag_seconds{job="q",instance="a1"}', values: 2x1 30+60x7 2x70 }
+      - { series: 'quorate_archive_last_gap_timestamp_seconds{job="q",instance="a1"}', values: 0x9 600x70 }
+      # A partitioned follower.
+      - { series: 'quorate_archive_failing{job="q",instance="a2"}', values: 0x1 1x78 }
+      - { series: 'quorate_archive_lag_seconds{job="q",instance="a2"}', values: 0+60x80 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m30s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples: [{ labels: '{alertname="QuorateArchiveFailing",severity="warning",cluster_id="a"}', value: 1 }]
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="QuorateArchiveBehind",severity="warning",cluster_id="a"}', value: 1 }]
+      - expr: *firing
+        eval_time: 69m
+        exp_samples: [{ labels: '{alertname="QuorateArchiveGap",severity="warning",cluster_id="a"}', value: 1 }]
+      - { expr: *firing, eval_time: 71m, exp_samples: [] }
+
+  - name: the archive falls behind because only the followers have the setting
+    interval: 1m
+    input_series:
+      - *a1
+      - *a2
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x5 }
+      - { series: 'quorate_archive_lag_seconds{job="q",instance="a2"}', values: 0+60x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: [{ labels: '{alertname="QuorateArchiveBehind",severity="warning",cluster_id="a"}', value: 1 }]
+
   - name: unsupported commands and dropped log lines
     interval: 15s
     input_series:

@@ -286,6 +286,43 @@ groups:
           summary: A certificate of node {{ $labels.node_id }} ({{ $labels.instance }}) expires within 7 days or has expired.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#certificate-expiring
 
+      # Followers repeat the leader's view of the archive, so a partitioned follower's series are out of date.
+      - alert: QuorateArchiveFailing
+        expr: |
+          max by (job, cluster_id) (
+            (quorate_archive_failing and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) == 1
+        for: 1m
+        labels: { severity: warning, finding: archive-failing }
+        annotations:
+          summary: The leader of cluster {{ $labels.cluster_id }} cannot update the archive.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-failing
+
+      - alert: QuorateArchiveBehind
+        expr: |
+          (
+            max by (job, cluster_id) (
+              (quorate_archive_lag_seconds and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
+            )
+            or min by (job, cluster_id) (quorate_archive_lag_seconds * on (job, instance) group_left (cluster_id) quorate:node:info)
+          ) > 60
+          unless on (job, cluster_id) ALERTS{alertname=~"Quorate(ArchiveFailing|NoQuorum|NoLeader)"}
+        for: 15s
+        labels: { severity: warning, finding: archive-behind }
+        annotations:
+          summary: The archive of cluster {{ $labels.cluster_id }} is {{ $value | humanizeDuration }} behind.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-behind
+
+      - alert: QuorateArchiveGap
+        expr: |
+          time() - max by (job, cluster_id) (
+            (quorate_archive_last_gap_timestamp_seconds > 0) * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) < 3600
+        labels: { severity: warning, finding: archive-gap }
+        annotations:
+          summary: Cluster {{ $labels.cluster_id }} has lost log entries before they were archived.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-gap
+
       - alert: QuorateNodeLagging
         expr: |
           max by (job, cluster_id, node_id) (label_replace(

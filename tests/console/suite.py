@@ -100,7 +100,7 @@ def workload():
 class Suite:
     def __init__(self, work, browser):
         self.work, self.browser, self.nodes = work, browser, {}
-        self.flags = []
+        self.flags = ["--archive", work / "archive"]
         for flag, token in (("admin-token-file", TOKEN), ("admin-read-token-file", READ_TOKEN)):
             (work / flag).write_text(token)
             (work / flag).chmod(0o600)
@@ -163,6 +163,12 @@ class Suite:
             expect(page.locator("body")).to_have_css("background-color", "rgb(16, 19, 24)")
             screenshot(page, "dark")
             page.emulate_media(color_scheme="light")
+
+    def test_the_restorable_range_is_shown(self):
+        archive = self.page.locator("#archive")
+        expect(archive.locator("tbody tr")).to_have_count(1)
+        expect(archive.locator("tbody td").last).to_have_text(re.compile(r"^0 to [\d,]+$"))
+        expect(archive).to_contain_text(str(self.work / "archive"))
 
     def test_keys_of_every_type_stay_text(self):
         page = self.page

@@ -65,7 +65,8 @@ def check_metrics(directory, names):
     issue_certificate(directory, days=365)
     files = {"cert": "node.crt", "key": "node.key", "ca-cert": "node.crt"}
     tls = [f"--peer-tls-{kind}-file={directory / name}" for kind, name in files.items()]
-    with dev.Cluster(QUORATE, directory / "dev", BASE_PORT, "--peer-tls=yes", *tls) as cluster:
+    archive = f"--archive={directory / 'archive'}"
+    with dev.Cluster(QUORATE, directory / "dev", BASE_PORT, "--peer-tls=yes", *tls, archive) as cluster:
         request = urllib.request.Request(cluster.started(1)["admin"] + "/metrics", headers={"accept": "text/plain"})
         command = ["redis-cli", "-e", "-p", str(cluster.ports[0]), "CONFIG", "SET", "maxmemory", "1gb"]
         until("maxmemory is set", lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)

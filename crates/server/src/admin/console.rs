@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = embed![
     "actions.js",
     "activity.js",
     "api.js",
+    "archive.js",
     "charts.js",
     "clients.js",
     "console.css",

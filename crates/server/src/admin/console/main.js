@@ -4,6 +4,7 @@
 
 import { refreshSlowRequests, showEvents } from "./activity.js";
 import { get, isSignedIn, signIn, signOut } from "./api.js";
+import { showArchive } from "./archive.js";
 import { refreshClients } from "./clients.js";
 import { byId, setText } from "./dom.js";
 import { time } from "./format.js";
@@ -55,6 +56,7 @@ function showUpdate([report, cluster, stats]) {
   setState("live");
   showHealth(report, cluster);
   showNodes(last, recordTraffic(stats));
+  showArchive(report.archive);
   showEvents(stats.events);
   setText(byId("cluster-id"), cluster.cluster && `Cluster ${cluster.cluster}`);
   setText(byId("source"), `${cluster.answered_by ? `Node ${cluster.answered_by}` : "Starting"} · updated ${time(last.time)}`);
