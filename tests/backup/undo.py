@@ -1,0 +1,119 @@
+"""Undoes a FLUSHALL on a cluster that has no archive, while clients overwrite and delete the flushed keys.
+
+The clients only use SET and DEL, each on its own share of the keys. A correct undo therefore leaves exactly the state
+that their writes would have produced without the flush, however they interleave with the flush and the undo.
+"""
+
+import argparse
+import concurrent.futures
+import itertools
+import pathlib
+import random
+import tempfile
+import threading
+import time
+
+import contents
+from cluster import ADMIN, Client, until
+from common import Bench, quorate, require, three_nodes
+
+CLIENTS = 6
+BATCH = 1000
+# Every key whose number is a multiple of this has an expiry.
+EXPIRING = 100
+
+
+def key(number):
+    return f"user:{number}"
+
+
+def original(number):
+    return b"%032x" % (number * 0x9E3779B97F4A7C15)
+
+
+def batches():
+    return (range(first, min(first + BATCH, OPTIONS.keys)) for first in range(0, OPTIONS.keys, BATCH))
+
+
+def fill(client):
+    for numbers in batches():
+        values = [part for number in numbers for part in (key(number), original(number))]
+        expiries = [("PEXPIREAT", key(number), contents.LATER + number) for number in numbers[::EXPIRING]]
+        client.all([("MSET", *values), *expiries])
+
+
+def write(own, written, stopping):
+    """Writes until it is stopped, and returns its highest latency. Any error reply or disconnect is raised."""
+    rng, slowest = random.Random(own), 0
+    with Client(own % 3 + 1, seconds=120) as client:
+        for count in itertools.count():
+            if stopping.wait(0.005):
+                return slowest
+            number = rng.randrange(own, OPTIONS.keys, CLIENTS)
+            value = None if count % 4 == 0 else b"later %d" % count
+            started = time.monotonic()
+            client(*(("SET", key(number), value) if value else ("DEL", key(number))))
+            slowest = max(slowest, time.monotonic() - started)
+            written[number] = value
+
+
+def compare(client, written):
+    """Yields the keys that differ from the expected state."""
+    for numbers in batches():
+        for number, found in zip(numbers, client("MGET", *map(key, numbers))):
+            if found != (expected := written.get(number, original(number))):
+                yield f"{key(number)} is {found}, expected {expected}"
+        expiring = [number for number in numbers if number % EXPIRING == 0 or written.get(number)]
+        for number, found in zip(expiring, client.all([("PEXPIRETIME", key(number)) for number in expiring])):
+            expected = contents.LATER + number if number not in written else -1 if written[number] else -2
+            if found != expected:
+                yield f"{key(number)} expires at {found}, expected {expected}"
+
+
+def run(client):
+    fill(client)
+    written, stopping = {}, threading.Event()
+    bench = Bench(OPTIONS.rate, "--mix=set=1,get=1", "--keys=10000", "--timeout=120s")
+    with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+        clients = [pool.submit(write, own, written, stopping) for own in range(CLIENTS)]
+
+        def wait_for_writes():
+            enough = len(written) + min(1000, OPTIONS.keys // 20)
+            until("clients write", lambda: len(written) >= enough or any(client.done() for client in clients))
+
+        try:
+            wait_for_writes()
+            client("FLUSHALL")
+            flushed = len(written)
+            require(client("DBSIZE") < OPTIONS.keys / 2, "the flush has not removed the keys")
+            wait_for_writes()
+            started = time.monotonic()
+            output = quorate("undo", "--yes", f"--url=http://127.0.0.1:{ADMIN + 2}")
+            seconds = time.monotonic() - started
+            wait_for_writes()
+        finally:
+            stopping.set()
+        slowest = max(client.result() for client in clients)
+    report = bench.stop()
+    print(output.strip())
+    print(f"undo: {OPTIONS.keys} keys in {seconds:.1f} s; clients wrote {len(written) - flushed} of them meanwhile")
+    print(f"undo: their highest latency was {slowest * 1000:.0f} ms; {report['total']['ok']} other requests succeeded")
+    failures = {name: report[name] for name in ("errors", "reconnects", "refused_connections") if report[name]}
+    require(not failures, f"other clients have noticed: {failures}")
+    differences = list(compare(client, written))
+    require(not differences, f"{len(differences)} keys differ:\n" + "\n".join(differences[:10]))
+    require(seconds < OPTIONS.limit, f"the undo took longer than {OPTIONS.limit} s")
+
+
+parser = argparse.ArgumentParser(prog="tests/backup/run undo", description=__doc__)
+parser.add_argument("--keys", type=int, default=1_000_000)
+parser.add_argument("--rate", type=int, default=5000, help="background requests per second")
+parser.add_argument("--limit", type=float, default=60, help="for the undo, in seconds")
+OPTIONS = parser.parse_args()
+with (
+    tempfile.TemporaryDirectory(prefix="quorate-undo-") as name,
+    three_nodes(pathlib.Path(name)),
+    Client(1, seconds=120) as CLIENT,
+):
+    run(CLIENT)
+print("undo: passed")
