@@ -71,6 +71,7 @@ pub use {
     self::node::formats::FORMATS,
     self::node::managed::ManagedMembership,
     self::node::options::Extensions,
+    self::node::replay,
     self::node::retained,
     self::node::{LogStats, LogStats as LogFigures},
     self::requests::{batcher::Gauges, group},

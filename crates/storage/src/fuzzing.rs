@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    Entry, Executor, Identity, Log, LogEngineKind, LogId, LogOptions, SnapshotStore,
+    Entry, Executor, Identity, Log, LogEngineKind, LogId, LogOptions, SnapshotStore, SnapshotStream,
     codec::{self, Kind, LogIdV1, VoteV1},
     crc::crc32c,
     disk::{Disk, sim::SimDisk},
@@ -73,12 +73,15 @@ pub fn sealed_segment(bytes: &[u8]) -> bool {
     segment(&bytes)
 }
 
-/// Verifies a snapshot file, and checks that a valid one can be listed and read block by block.
+/// Verifies a snapshot file, and checks that a valid one can be listed and read block by block. Reading it as a
+/// stream must give the same result.
 pub fn snapshot(bytes: &[u8]) -> bool {
     let disk = SimDisk::new(1);
     disk.put("any", bytes);
     let file = disk.open("any").expect("it is there");
-    let Ok(info) = verify(file.as_ref(), "any") else { return false };
+    let verified = verify(file.as_ref(), "any").ok();
+    assert_eq!(SnapshotStream::open("any", bytes).and_then(SnapshotStream::finish).ok(), verified);
+    let Some(info) = verified else { return false };
     disk.put(&format!("snapshots/{}.snap", info.id), bytes);
     let store = SnapshotStore::open(Arc::new(disk)).expect("a directory with a snapshot");
     assert_eq!(store.list(), std::slice::from_ref(&info));

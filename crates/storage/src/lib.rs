@@ -54,6 +54,6 @@ pub use log::{
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{
     BLOCK_BYTES_MAX, Hold, Manifest, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotReceiver,
-    SnapshotStore, SnapshotWriter,
+    SnapshotStore, SnapshotStream, SnapshotWriter,
 };
 pub use stopped_dir::StoppedDir;

@@ -32,11 +32,12 @@ mod format;
 mod holds;
 mod reader;
 mod receiver;
+mod stream;
 mod writer;
 
 pub use self::{
     format::BLOCK_BYTES_MAX, format::FORMAT_VERSION, holds::Hold, reader::SnapshotReader,
-    receiver::SnapshotReceiver, writer::SnapshotWriter,
+    receiver::SnapshotReceiver, stream::SnapshotStream, writer::SnapshotWriter,
 };
 
 #[cfg(any(test, fuzzing))]

@@ -10,7 +10,7 @@ use quorate_keyspace::{DbIndex, Millis, Rng, Value, Version};
 use quorate_resp::{Protocol, Reply};
 
 use super::{BlockState, BlockType, PendingDelivery, Ticket, Waiter};
-use crate::{Args, Events, State, Write};
+use crate::{Args, Command, Events, State, Write};
 
 /// Receives the outcomes for this node's blocked clients.
 pub trait UnblockSink {
@@ -22,6 +22,13 @@ pub trait UnblockSink {
 
     /// The reply that follows carries popped data, which is put back if the client does not receive it.
     fn delivery_pending(&mut self, _delivery: &PendingDelivery) {}
+
+    /// A blocked request has run again. The sink may take the records of changed keys, but must not change the state.
+    fn retried(&mut self, _state: &mut State, _waiter: &Waiter, _command: &'static Command, _args: Args<'_>) {
+    }
+
+    /// Undelivered data was put back. The sink may use the state as in [`UnblockSink::retried`].
+    fn was_put_back(&mut self, _state: &mut State) {}
 
     /// A request is no longer blocked.
     fn unblocked(&mut self, ticket: Ticket, waiter: &Waiter, outcome: UnblockOutcome);
@@ -131,7 +138,9 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         if let Err(error) = write.run(command, args, &mut reply) {
             reply.error(&error.to_string());
         }
-        if !matches!(write.block_state, BlockState::Blocked(_)) {
+        let is_blocked = matches!(write.block_state, BlockState::Blocked(_));
+        self.sink.retried(self.state, &waiter, command, args);
+        if !is_blocked {
             if let Some(delivery) = self.state.hand_overs.get(ticket) {
                 self.sink.delivery_pending(delivery);
             }
@@ -194,6 +203,7 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         }
         let Unblocker { state, version, rng, events, .. } = self;
         put_back(state, *version, rng, events, &lost);
+        self.sink.was_put_back(self.state);
     }
 
     /// Ends pending deliveries whose node can no longer report the outcome, as `blocking-pop-delivery` says.

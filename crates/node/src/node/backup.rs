@@ -188,7 +188,7 @@ impl Node {
     }
 }
 
-fn contents(info: &SnapshotInfo, state: Option<&State>) -> Contents {
+pub(super) fn contents(info: &SnapshotInfo, state: Option<&State>) -> Contents {
     let counts =
         |state: &State| Counts { keys: state.capture().len() as u64, users: state.users.len() as u64 };
     Contents {

@@ -19,6 +19,7 @@ mod readiness;
 mod relay;
 #[cfg(test)]
 pub(crate) mod released;
+pub mod replay;
 pub mod retained;
 mod runtime;
 pub(crate) mod service;

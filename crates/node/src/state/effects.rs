@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use quorate_commands::{
-    Command, EventClasses, Events, Evicted, LocalNode, PendingDelivery, PubsubEvent, State, Ticket,
+    Args, Command, EventClasses, Events, Evicted, LocalNode, PendingDelivery, PubsubEvent, State, Ticket,
     UnblockOutcome, UnblockSink, Waiter,
 };
 use quorate_keyspace::{Changes, DbIndex, Garbage, Keyspace};
@@ -57,6 +57,26 @@ pub(crate) enum Effect<'a> {
     Stats(EntryStats),
 }
 
+/// A part of an entry that may have changed keys.
+pub(crate) enum Writer<'a> {
+    /// A request of the batch, or of a transaction in it.
+    Request {
+        db: DbIndex,
+        command: &'static Command,
+        args: &'a [&'a [u8]],
+    },
+    /// A blocked request that has run again.
+    Waiter {
+        waiter: &'a Waiter,
+        command: &'static Command,
+        args: &'a [&'a [u8]],
+    },
+    /// Undelivered elements were put back.
+    PutBack,
+    Expiry,
+    Eviction,
+}
+
 /// The counters of one entry.
 #[derive(Debug, Default)]
 pub(crate) struct EntryStats {
@@ -100,6 +120,9 @@ pub(crate) trait Frontend: Sized {
 
     /// Registers further keys for which to emit [`Effect::KeyReady`]. They are not part of the replicated state.
     fn watch_keys(&self, _keyspace: &mut Keyspace) {}
+
+    /// Follows every change of keys, so that a replay can take the records of changed keys and attribute them.
+    fn written(&mut self, _state: &mut State, _writer: Writer<'_>) {}
 
     /// Runs a step, which must not hold up other tasks if it `takes_long`.
     fn run_step<R>(_takes_long: bool, step: impl FnOnce() -> R) -> R {
@@ -146,6 +169,14 @@ impl<F: Frontend> UnblockSink for WaiterEffects<'_, F> {
 
     fn delivery_pending(&mut self, delivery: &PendingDelivery) {
         self.0.emit(Effect::PoppedForWaiter(delivery));
+    }
+
+    fn retried(&mut self, state: &mut State, waiter: &Waiter, command: &'static Command, args: Args<'_>) {
+        self.0.written(state, Writer::Waiter { waiter, command, args: args.as_slice() });
+    }
+
+    fn was_put_back(&mut self, state: &mut State) {
+        self.0.written(state, Writer::PutBack);
     }
 
     fn unblocked(&mut self, ticket: Ticket, waiter: &Waiter, outcome: UnblockOutcome) {

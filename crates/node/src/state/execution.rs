@@ -18,7 +18,9 @@ use quorate_mutations::Mutation;
 use quorate_resp::Reply;
 
 use super::cost::{evicts_much, has_many_waiters};
-use super::effects::{Audience, Effect, EntryStats, Frontend, WaiterEffects, emit_changes, emit_events};
+use super::effects::{
+    Audience, Effect, EntryStats, Frontend, WaiterEffects, Writer, emit_changes, emit_events,
+};
 use super::internal;
 use crate::log::batch::{BatchItem, BatchRequest, DecodeError, Origin, POSITION_BITS, Requests, WatchedKey};
 
@@ -232,6 +234,7 @@ impl<'a> Batch<'a> {
         let evicted = F::run_step(evicts_much(self.state, self.before_bytes), || {
             self.state.make_room(self.before_bytes, &mut self.rng, self.version, &mut self.events)
         });
+        frontend.written(self.state, Writer::Eviction);
         self.stats.evicted.keys += evicted.keys;
         self.bytes_max = self.state.bytes_max();
         if tracks_eviction {
@@ -305,6 +308,7 @@ impl<'a> Batch<'a> {
             user: user.as_deref(),
         };
         let ticket = quorate_commands::write_or_block(self.state, context, block, command, args, reply);
+        frontend.written(self.state, Writer::Request { db, command, args: &request.args });
         if is_large {
             frontend.emit(Effect::LargeCommand { state: self.state, may_copy: false });
         }

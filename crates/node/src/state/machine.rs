@@ -12,7 +12,7 @@ use quorate_mutations::Mutation;
 use quorate_raft::{Members, NodeId};
 
 use super::cost::{evicts_much, expires_much, has_many_waiters};
-use super::effects::{Effect, EntryStats, Frontend, WaiterEffects, emit_changes, emit_events};
+use super::effects::{Effect, EntryStats, Frontend, WaiterEffects, Writer, emit_changes, emit_events};
 use super::execution::{Batch, BatchId};
 use super::voter_memory::VoterMemory;
 use crate::log::batch::{DecodeError, EntryData, Origin, POSITION_BITS, Requests, Timestamp};
@@ -241,9 +241,11 @@ impl<'a, F: Frontend> Entry<'a, F> {
             events.fields_expired(&gone);
             self.stats.expired_fields += gone.fields as u64;
         }
+        frontend.written(state, Writer::Expiry);
         let rng = &mut Rng::from_u64(self.seed ^ EVICTION_SEED);
         let mut evicted =
             frontend.measure("eviction-cycle", || state.evict(before_bytes, rng, version, &mut events));
+        frontend.written(state, Writer::Eviction);
         evicted.keys += self.stats.evicted.keys;
         self.stats.evicted = evicted;
         emit_changes(frontend, state);

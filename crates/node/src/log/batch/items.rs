@@ -259,6 +259,14 @@ impl<'a> Requests<'a> {
         self.left as usize
     }
 
+    /// Drops all but the first `count` items.
+    pub(crate) fn truncate(&mut self, count: u32) {
+        let mut rest = self.clone();
+        if count < self.left && rest.by_ref().take(count as usize).all(|item| item.is_ok()) {
+            (self.data, self.left) = (&self.data[..rest.position], count);
+        }
+    }
+
     fn read(&mut self) -> Option<BatchItem<'a>> {
         let mut rest = self.data.get(self.position..)?;
         let item = read_item(&mut rest)?;

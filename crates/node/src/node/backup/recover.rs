@@ -1,5 +1,5 @@
-//! Makes a backup from the data directory of a stopped node: loads a snapshot, and applies the log after it with the
-//! node's own state machine.
+//! Makes a backup from the data directory of a stopped node: loads a snapshot, and [replays](crate::node::replay) the log
+//! after it.
 //!
 //! Entries beyond the known commit index are applied too. The commit index reaches the disk late, so they usually hold the
 //! last acknowledged writes.
@@ -7,20 +7,11 @@
 //! Invariant: the data directory is only read. Called by: the command line (`recover`), which runs no node.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use quorate_commands::Settings;
-use quorate_raft::{
-    Committed, Fault, LogId, NodeId, Payload, StateMachine, decode_snapshot_membership, snapshot_membership,
-};
-use quorate_storage::{RealDisk, SnapshotReader, SnapshotStore, Step, StoppedDir};
+use quorate_storage::{LogId, SnapshotReader, Step, StoppedDir};
 
-use super::{Contents, contents};
-use crate::apply::applier::Applier;
-use crate::apply::shared::SharedState;
-use crate::clients::context::ServerContext;
-use crate::log::batch::Origin;
-use crate::requests::batcher::{Batcher, Limits};
+use super::Contents;
+use crate::node::replay::{Replay, ReplayError};
 
 /// Bytes of the log that are read at once.
 const READ_BYTES_MAX: usize = 4 << 20;
@@ -145,72 +136,34 @@ impl Recovery {
             return Err(RecoverError::NoSnapshot { first: log.start, before });
         }
 
-        let shared = SharedState::new();
-        let mut machine = machine(&shared);
-        let (mut last, mut membership) = (None, Vec::new());
-        if let Some(mut snapshot) = snapshot {
-            last = position(&snapshot);
-            membership = snapshot.info().manifest.membership.to_vec();
-            // The memory ceiling depends on the voters, and with it the outcome of later entries.
-            let (_, members) = decode_snapshot_membership(&membership).map_err(RecoverError::state)?;
-            let mut blocks = std::iter::from_fn(|| snapshot.next_block().map_err(Fault::new).transpose());
-            machine.install(last.unwrap_or_default(), &members, &mut blocks).map_err(RecoverError::state)?;
-        }
+        let mut replay =
+            snapshot.map_or_else(|| Ok(Replay::empty()), Replay::from_file).map_err(RecoverError::state)?;
         // A crash can leave a received snapshot next to a log of another leader, which was never committed.
-        let continues = last.is_none_or(|last| self.directory.log_id_at(last.index) == Some(last));
-        let mut entries =
-            last.map_or(0, |last| last.index + 1)..if continues { log.end.min(before) } else { 0 };
+        let continues = replay.last().is_none_or(|last| self.directory.log_id_at(last.index) == Some(last));
+        let mut entries = replay.next_index()..if continues { log.end.min(before) } else { 0 };
         while !entries.is_empty() {
             let read = self.directory.read(entries.clone(), READ_BYTES_MAX).map_err(RecoverError::storage)?;
-            if read.first().map(|first| first.id.index) != Some(entries.start) {
-                return Err(RecoverError::state(Fault::new(format!("entry {} is missing", entries.start))));
+            if read.is_empty() {
+                return Err(RecoverError::state(ReplayError::Missing(entries.start)));
             }
-            for entry in read {
-                let entry = Committed::try_from(entry).map_err(RecoverError::state)?;
-                if let Payload::Members(members) = &entry.payload {
-                    membership = snapshot_membership(Some(entry.id), members);
-                }
-                (last, entries.start) = (Some(entry.id), entry.id.index + 1);
-                machine.apply(vec![entry]).map_err(RecoverError::state)?;
-            }
+            read.iter().try_for_each(|entry| replay.apply(entry, None)).map_err(RecoverError::state)?;
+            entries.start = replay.next_index();
         }
-        let last = last.ok_or(RecoverError::Empty(before.min(log.end)))?;
-        let info = self.save(&mut machine, last, membership).map_err(RecoverError::storage)?;
+        let last = replay.last().ok_or(RecoverError::Empty(before.min(log.end)))?;
+        let (file, contents) = replay.save(&self.scratch).map_err(|error| match error {
+            ReplayError::Storage(error) => RecoverError::storage(error),
+            error => RecoverError::state(error),
+        })?;
         Ok(Recovered {
-            file: self.scratch.join(format!("snapshots/{}.snap", info.id)),
-            contents: shared.read(|replicated| contents(&info, Some(&replicated.state))),
+            file,
+            contents,
             committed: self.directory.committed.map_or(0, |id| id.index).max(newest),
             last: if continues { readable } else { last.index },
             has_corrupt_end,
         })
     }
-
-    fn save(
-        &self,
-        machine: &mut Applier,
-        last: LogId,
-        membership: Vec<u8>,
-    ) -> Result<quorate_storage::SnapshotInfo, quorate_storage::Error> {
-        let disk = RealDisk::new(&self.scratch).map_err(|source| quorate_storage::Error::Io {
-            action: "make",
-            path: self.scratch.display().to_string(),
-            source,
-        })?;
-        let mut writer = SnapshotStore::open(Arc::new(disk))?.create()?;
-        let mut capture = machine.capture();
-        while let Some(block) = capture.next_block() {
-            writer.write_block(&block)?;
-        }
-        writer.finish(Some(last), membership.into(), capture.cluster_time_ms())
-    }
 }
 
 fn position(snapshot: &SnapshotReader) -> Option<LogId> {
     snapshot.info().manifest.last_log_id
-}
-
-/// A state machine without clients. No batch is its own, since no node has the id 0.
-fn machine(shared: &Arc<SharedState>) -> Applier {
-    let batcher = Batcher::new(Origin { node: NodeId(0), incarnation: 0 }, Limits::default());
-    Applier::standalone(shared.clone(), batcher, Arc::new(ServerContext::new(Settings::default())))
 }
