@@ -166,7 +166,8 @@ fn usages(max: u64) -> Vec<Usage> {
     let own = (max > 0).then_some(Usage { used: resident, max, limit: "process-memory-max" });
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = tightest_cgroup(&groups, read_cgroup_file);
-    let machine = machine_usage(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let machine = machine_usage(&read("/proc/meminfo"), &read("/proc/spl/kstat/zfs/arcstats"));
     let machine = machine.filter(|machine| resident >= machine.max / 100 * SHARE_MIN_PERCENT);
     [own, group, machine].into_iter().flatten().collect()
 }
@@ -177,13 +178,22 @@ fn reachable_limit(usages: &[Usage], host_bytes: u64) -> Option<(u64, u64)> {
     reachable.max_by_key(|usage| usage.percent()).map(|usage| (usage.used, usage.max))
 }
 
-fn machine_usage(meminfo: &str) -> Option<Usage> {
-    let bytes = |name: &str| -> Option<u64> {
-        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
-        line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)
-    };
+fn machine_usage(meminfo: &str, arcstats: &str) -> Option<Usage> {
+    let bytes = |name| process::kilobyte_field(meminfo, name);
     let (max, available) = (bytes("MemTotal:")?, bytes("MemAvailable:")?);
+    let available = available.saturating_add(reclaimable_zfs_cache(arcstats).unwrap_or(0));
     Some(Usage { used: max.saturating_sub(available), max, limit: "the host's total memory" })
+}
+
+/// Returns the bytes that ZFS' cache (the ARC) releases under memory pressure: all above its minimum size. Unlike the
+/// page cache, they are not part of `MemAvailable`.
+fn reclaimable_zfs_cache(arcstats: &str) -> Option<u64> {
+    // Each line has a name, a type and a value.
+    let value = |name: &str| {
+        let line = arcstats.lines().find(|line| line.split_whitespace().next() == Some(name))?;
+        line.split_whitespace().nth(2)?.parse::<u64>().ok()
+    };
+    value("size")?.checked_sub(value("c_min")?)
 }
 
 /// Returns the tightest usage among the process's cgroup (v1 or v2) and its ancestors. In a container, the process's
@@ -266,10 +276,24 @@ mod tests {
 
     #[test]
     fn incomplete_meminfo_gives_no_limit() {
-        let found =
-            machine_usage("MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:   150 kB\n").expect("figures");
+        let found = machine_usage("MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:   150 kB\n", "")
+            .expect("figures");
         assert_eq!((found.percent(), found.pressure()), (85, MemoryPressure::Warning));
-        assert_eq!(machine_usage("MemTotal: 7 kB"), None);
+        assert_eq!(machine_usage("MemTotal: 7 kB", ""), None);
+    }
+
+    #[test]
+    fn the_zfs_cache_above_its_minimum_is_available() {
+        let percent = |size_kb: u64| {
+            let arcstats = format!(
+                "13 1 0x01 116 31552 3164999046 817169826428398\nname  type data\nc  4  1\nc_min  4  {}\n\
+                 compressed_size  4  7\nsize  4  {}\n",
+                100 << 10,
+                size_kb << 10
+            );
+            machine_usage("MemTotal: 1000 kB\nMemAvailable: 40 kB\n", &arcstats).map(|usage| usage.percent())
+        };
+        assert_eq!([600, 100, 50].map(percent), [Some(46), Some(96), Some(96)]);
     }
 
     #[test]

@@ -5,8 +5,6 @@ use std::sync::OnceLock;
 
 /// `USER_HZ`, the unit of `/proc/self/stat`. It is fixed on all common platforms.
 const TICKS_PER_SECOND: u64 = 100;
-/// The unit of `/proc/self/statm`. Only some arm64 and powerpc kernels use larger pages.
-const PAGE_BYTES: u64 = 4096;
 
 /// CPU time in microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -19,17 +17,21 @@ pub(crate) struct CpuTime {
 
 /// Resident memory of the process in bytes.
 pub(crate) fn resident_bytes() -> u64 {
-    let statm = fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    statm.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0) * PAGE_BYTES
+    // Not `statm`, which counts pages: those of some arm64 and powerpc kernels have 16 or 64 KiB.
+    kilobyte_field(&fs::read_to_string("/proc/self/status").unwrap_or_default(), "VmRSS:").unwrap_or(0)
+}
+
+/// Returns the bytes of a line such as `MemTotal:  1000 kB`.
+pub(super) fn kilobyte_field(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// Memory of the machine in bytes.
 pub(crate) fn machine_bytes() -> u64 {
     static TOTAL: OnceLock<u64> = OnceLock::new();
     *TOTAL.get_or_init(|| {
-        let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")).unwrap_or_default();
-        line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap_or(0) * 1024
+        kilobyte_field(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:").unwrap_or(0)
     })
 }
 
@@ -70,6 +72,12 @@ pub(crate) fn executable() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn resident_memory_is_read_in_kilobytes_not_pages() {
+        assert_eq!(kilobyte_field("VmHWM:\t 9 kB\nVmRSS:\t    640 kB\n", "VmRSS:"), Some(640 << 10));
+        assert!((1 << 20..machine_bytes()).contains(&resident_bytes()));
+    }
 
     #[test]
     fn cpu_time_is_parsed_after_any_process_name() {
