@@ -18,6 +18,7 @@ const PARSERS: &[(&str, Accepts)] = &[
     ("archive-location", quorate_archive::fuzzing::location),
     ("archive-sealed-file", quorate_archive::fuzzing::sealed_file),
     ("commands-pattern", quorate_commands::fuzzing::pattern),
+    ("commands-declared", quorate_commands::fuzzing::declared_file),
     ("commands-payload", quorate_commands::fuzzing::payload),
     ("commands-requests", quorate_commands::fuzzing::requests),
     ("commands-setting", quorate_commands::fuzzing::setting),

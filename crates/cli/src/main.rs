@@ -32,6 +32,7 @@ mod recover;
 mod serve;
 mod servers;
 mod settings;
+mod systemd;
 mod tls;
 mod url;
 mod version;

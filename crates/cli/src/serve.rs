@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::exit::{Code, Failure, in_one_line};
 use crate::settings::{Loaded, ServeArgs, environment, load};
-use crate::{logging, memory, output, usage};
+use crate::{logging, memory, output, systemd, usage};
 
 /// Stack size of each thread. Calls from scripts nest up to 200 deep, some with buffers. Untouched pages cost no
 /// memory.
@@ -92,12 +92,13 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
         if stop_with_stdin {
             stop_at_end_of_stdin(shutdown.clone());
         }
-        let hooks = Hooks {
+        let mut hooks = Hooks {
             memory: Arc::new(memory::allocator_stats),
             release_memory: memory::release,
             log: Some(Arc::new(level)),
             ..Hooks::default()
         };
+        systemd::connect(&mut hooks, &shutdown).context("cannot start a thread")?;
         signals.spawn("SIGHUP", reload_on_sighup(hooks.reload.clone()).context("cannot listen for signals")?);
         tokio::select! {
             served = quorate_server::serve(options, hooks, shutdown) => Ok::<_, anyhow::Error>(served),

@@ -5,6 +5,7 @@ use bytes::BytesMut;
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Decoder, Limits, Protocol, Reply, Value};
 
+use crate::declared::{Configuration, Declaration, FileKind};
 use crate::{
     Args, EventClasses, Events, Route, Settings, State, Work, WriteContext, glob, rdb, resolve, write,
 };
@@ -83,6 +84,21 @@ impl Machine {
         let again = State::decode(self.state.capture().encode()).expect("what was just written");
         assert_eq!(again.digest(), self.state.digest(), "a snapshot brings back the same state");
     }
+}
+
+/// A declared file of any kind. A cluster that accepts the plan then matches the file.
+pub fn declared_file(bytes: &[u8]) -> bool {
+    let kinds = [FileKind::Settings, FileKind::Users, FileKind::DefaultPassword];
+    let files: Vec<_> = kinds.into_iter().filter_map(|kind| Declaration::parse(kind, bytes).ok()).collect();
+    for (file, has_password_file) in files.iter().flat_map(|file| [(file, false), (file, true)]) {
+        let mut machine = Machine::new(State::new(Seed([0; 16])));
+        let plan = |state: &State| file.plan(&Configuration::of(state, u32::MAX), has_password_file);
+        let commands = plan(&machine.state);
+        if commands.iter().all(|command| !matches!(machine.run(command), Value::Error(_))) {
+            assert!(plan(&machine.state).is_empty(), "one plan is enough");
+        }
+    }
+    !files.is_empty()
 }
 
 /// The requests that exercise each type; `""` matches every type. The last ones delete the key.

@@ -24,6 +24,7 @@ mod ceiling;
 mod command;
 mod config;
 mod context;
+pub mod declared;
 mod error;
 mod events;
 mod eviction;

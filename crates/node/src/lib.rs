@@ -68,6 +68,7 @@ pub use {
     self::host::clock,
     self::membership::level,
     self::node::binding::{BindAddress, Unbound, listen_at},
+    self::node::declared::DeclaredFiles,
     self::node::formats::FORMATS,
     self::node::managed::ManagedMembership,
     self::node::options::Extensions,
@@ -76,4 +77,5 @@ pub use {
     self::node::{LogStats, LogStats as LogFigures},
     self::requests::{batcher::Gauges, group},
     quorate_raft::{CriticalTasks, CriticalTasks as Essential, Ended, ExitReason, ExitReason as How},
+    quorate_storage::disk::check_writable,
 };

@@ -3,11 +3,13 @@
 pub mod admin;
 mod archiver;
 mod cluster;
+mod declared_files;
 mod descriptors;
 pub mod doctor;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod inspect;
+mod lifecycle;
 mod managed;
 mod metrics;
 mod multi_listener;

@@ -172,8 +172,21 @@ impl Collector for Scrape {
         if let Some(archiver) = &self.archiver {
             w.archive(&archiver.status(), archiver.totals(), self.node.cluster_time_ms())?;
         }
+        encode_declared_files(&self.node.declared_files_in_sync(), &mut w)?;
         self.encode_tls(&mut w)
     }
+}
+
+fn encode_declared_files(files: &[(&'static str, bool)], w: &mut Writer<'_>) -> fmt::Result {
+    if files.is_empty() {
+        return Ok(());
+    }
+    let help = "1 if this node's declared file is valid and the cluster matches it, otherwise 0";
+    let mut family = w.0.encode_descriptor("declared_file_in_sync", help, None, MetricType::Gauge)?;
+    for &(setting, is_in_sync) in files {
+        ConstGauge::new(i64::from(is_in_sync)).encode(family.encode_family(&[("setting", setting)])?)?;
+    }
+    Ok(())
 }
 
 fn encode_clocks(clocks: &BTreeMap<u64, i64>, w: &mut Writer<'_>) -> fmt::Result {

@@ -46,6 +46,8 @@ pub struct ServeOptions {
     pub unixsocketperm: u32,
     /// Where the admin HTTP API listens.
     pub admin_bind: String,
+    /// Where health probes and metrics are served without a token; disabled by default.
+    pub probe_bind: String,
     /// Where Sentinel clients connect; disabled by default.
     pub sentinel_bind: String,
     /// Where other nodes connect.
@@ -81,6 +83,12 @@ pub struct ServeOptions {
     pub secret_file: Option<PathBuf>,
     /// A file with the password of the default user that a new cluster begins with.
     pub requirepass_file: Option<PathBuf>,
+    /// A file with the passwords of the default user, which the cluster follows.
+    pub default_password_file: Option<PathBuf>,
+    /// An ACL file with all users, which the cluster follows.
+    pub users_file: Option<PathBuf>,
+    /// A file with cluster settings, which the cluster follows.
+    pub cluster_settings_file: Option<PathBuf>,
     /// A file with the admin token of the admin API.
     pub admin_token_file: Option<PathBuf>,
     /// A file with the read-only token of the admin API.
@@ -143,6 +151,8 @@ pub struct ServeOptions {
     pub hold_ms_max: u64,
     /// How many bytes of requests are held while there is no leader.
     pub hold_bytes_max: u64,
+    /// How long the node serves while it reports not ready, before a graceful shutdown, in milliseconds.
+    pub shutdown_delay_ms: u64,
     /// How long a graceful shutdown waits for in-flight requests, in milliseconds.
     pub drain_ms_max: u64,
 
@@ -219,6 +229,7 @@ impl Default for ServeOptions {
             unixsocket: None,
             unixsocketperm: settings::UNIXSOCKETPERM.default,
             admin_bind: settings::ADMIN_BIND.default.into(),
+            probe_bind: settings::PROBE_BIND.default.into(),
             sentinel_bind: settings::SENTINEL_BIND.default.into(),
             peer_bind: settings::PEER_BIND.default.into(),
             bind_outgoing: None,
@@ -235,6 +246,9 @@ impl Default for ServeOptions {
             voters_file: None,
             secret_file: None,
             requirepass_file: None,
+            default_password_file: None,
+            users_file: None,
+            cluster_settings_file: None,
             admin_token_file: None,
             admin_read_token_file: None,
             admin_open: settings::ADMIN_OPEN.default,
@@ -265,6 +279,7 @@ impl Default for ServeOptions {
             election_ms: settings::ELECTION.default,
             hold_ms_max: settings::HOLD_MAX.default,
             hold_bytes_max: settings::HOLD_BYTES_MAX.default,
+            shutdown_delay_ms: settings::SHUTDOWN_DELAY.default,
             drain_ms_max: settings::DRAIN_MAX.default,
             batch_requests_max: settings::BATCH_REQUESTS_MAX.default,
             batch_bytes_max: settings::BATCH_BYTES_MAX.default,
@@ -402,6 +417,7 @@ impl ServeOptions {
             ("resp-bind", &self.resp_bind),
             ("tls-port", &tls),
             ("admin-bind", &self.admin_bind),
+            ("probe-bind", &self.probe_bind),
             ("sentinel-bind", &self.sentinel_bind),
             ("sentinel-tls-port", &sentinel_tls),
             ("peer-bind", &self.peer_bind),
@@ -517,9 +533,16 @@ impl ServeOptions {
         if public(&self.admin_bind) && self.admin_token_file.is_none() {
             return Err(OptionsError(format!(
                 "admin-token-file: the admin port {} is reachable from other hosts, so it needs a token; \
-                 set admin-token-file, or bind the port to loopback",
+                 set admin-token-file, or bind the port to loopback; probe-bind serves probes and metrics \
+                 without a token",
                 self.admin_bind
             )));
+        }
+        if self.requirepass_file.is_some() && self.default_password_file.is_some() {
+            return Err(OptionsError(
+                "requirepass-file and default-password-file are mutually exclusive: remove requirepass-file"
+                    .into(),
+            ));
         }
         Ok(())
     }
@@ -530,6 +553,7 @@ impl ServeOptions {
             (settings::HEARTBEAT, self.heartbeat_ms),
             (settings::ELECTION, self.election_ms),
             (settings::HOLD_MAX, self.hold_ms_max),
+            (settings::SHUTDOWN_DELAY, self.shutdown_delay_ms),
             (settings::DRAIN_MAX, self.drain_ms_max),
             (settings::HOLD_BYTES_MAX, self.hold_bytes_max),
             (settings::BATCH_REQUESTS_MAX, self.batch_requests_max),

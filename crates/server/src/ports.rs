@@ -1,4 +1,4 @@
-//! Binds the client, Sentinel and admin ports, before the node starts.
+//! Binds the client, Sentinel, admin and probe ports, before the node starts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use crate::{BoundAddresses, ServeError, ServeOptions};
 pub(crate) struct Ports {
     pub(crate) resp: Option<Listener>,
     pub(crate) admin: Option<MultiListener>,
+    pub(crate) probes: Option<MultiListener>,
     pub(crate) sentinel: Option<Sockets>,
 }
 
@@ -37,6 +38,8 @@ impl Ports {
         Ok(Ports {
             resp: bind_clients(options, tls, listener_options).await?,
             admin: Some(bind("admin-bind", &options.admin_bind, false).await?)
+                .filter(|port| !port.is_empty()),
+            probes: Some(bind("probe-bind", &options.probe_bind, false).await?)
                 .filter(|port| !port.is_empty()),
             sentinel: bind_sentinel(options, tls).await?,
         })

@@ -144,6 +144,23 @@ const CONTAINER_SECRETS: &str = "/run/secrets";
 pub(crate) fn is_world_readable(path: &Path) -> bool {
     !path.starts_with(CONTAINER_SECRETS)
         && std::fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o004 != 0)
+        && !is_kubernetes_volume(path)
+}
+
+/// Whether the kubelet provides the file. Only the pod sees such a file, and its mode cannot be changed from inside.
+fn is_kubernetes_volume(path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else { return false };
+    // The kubelet keeps the files in a directory such as `..2026_01_31_12_00_00.123`, next to the link `..data`.
+    let is_linked = path.ancestors().any(|dir| {
+        dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".."))
+            && dir.with_file_name("..data").is_symlink()
+    });
+    // A `subPath` is a read-only mount of the file itself.
+    let is_read_only = || {
+        rustix::fs::statvfs(&path)
+            .is_ok_and(|mount| mount.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
+    };
+    is_linked || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() && is_read_only()
 }
 
 /// Reads a secret file as text.
@@ -243,6 +260,18 @@ mod tests {
             assert_eq!(is_world_readable(&path), is_open, "{mode:o}");
         }
         assert!(!is_world_readable(&dir.path().join("missing")));
+    }
+
+    #[test]
+    fn a_kubernetes_secret_gets_no_advice_to_chmod() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let stored = dir.path().join("..2026_01_31_12_00_00.123");
+        std::fs::create_dir(&stored).expect("created");
+        std::fs::write(stored.join("token"), "0123456789abcdef").expect("writes");
+        std::fs::set_permissions(stored.join("token"), PermissionsExt::from_mode(0o644)).expect("changed");
+        std::os::unix::fs::symlink(&stored, dir.path().join("..data")).expect("linked");
+        std::os::unix::fs::symlink("..data/token", dir.path().join("token")).expect("linked");
+        assert!(!is_world_readable(&dir.path().join("token")));
     }
 
     #[test]

@@ -35,6 +35,7 @@ use crate::secret_file::{self, SecretFile};
 use crate::sentinel::{Sentinel, SentinelOptions};
 use crate::targets::Connections;
 use crate::{Binds, BoundAddresses, HostPort, OptionsError, PeerTls, Roles, Secret, ServeOptions};
+use crate::{declared_files, lifecycle};
 
 /// How long a failed node may take to stop. It may be waiting for something that never happens.
 const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -107,7 +108,12 @@ pub struct Hooks {
     pub log: Option<Arc<dyn session::Log>>,
     /// Notify it to reload certificates, keys and CAs.
     pub reload: Arc<Notify>,
+    /// Called every second with a line about the node's state, for as long as the node is live.
+    pub status: Option<StatusHook>,
 }
+
+/// See [`Hooks::status`].
+pub(crate) type StatusHook = Arc<dyn Fn(&str) + Send + Sync>;
 
 impl Default for Hooks {
     fn default() -> Self {
@@ -117,6 +123,7 @@ impl Default for Hooks {
             bound: Arc::new(|_| ()),
             log: None,
             reload: Arc::default(),
+            status: None,
         }
     }
 }
@@ -156,6 +163,8 @@ fn boxed(
 async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -> Result<(), ServeError> {
     options.check_cluster()?;
     options.check()?;
+    quorate::check_writable(&options.data_dir).map_err(|error| ServeError::DataDirectory(Box::new(error)))?;
+    let declared_files = declared_files::Watcher::open(&options)?;
     let voters_file = VotersFile::open(&options)?;
     let tls = Tls::load(&options)?;
     let archive = options.open_archive()?;
@@ -184,6 +193,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         node_options.membership = file.membership(&options).unwrap_or(node_options.membership);
         extensions.managed = Some(file.node_extension(&options));
     }
+    extensions.declared = declared_files.shared();
     let node = Node::start_with(node_options, components, extensions)
         .await
         .map_err(|error| start_error(&options, error))?;
@@ -217,6 +227,12 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !secret_files.is_empty() {
         others.run("secrets", secret_file::watch(secret_files));
     }
+    if !declared_files.is_empty() {
+        others.run("declared file reader", declared_files.run());
+    }
+    if let Some(report) = hooks.status.clone() {
+        admin.run("status", lifecycle::report_status(node.clone(), report));
+    }
     let all = tls.all();
     if !all.is_empty() {
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
@@ -224,15 +240,19 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     others
         .run("doctor", Observer::register(&node, &options, all.clone(), archiver.as_ref()).run(node.clone()));
     crate::inspect::clients::register(&node);
+    let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, archiver));
+    if let Some(listener) = ports.probes {
+        admin.tasks.spawn("probe port", admin::run_probe_port(listener, backend.clone(), admin.stop.clone()));
+    }
     if let Some(listener) = ports.admin {
-        let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, archiver));
         let router = admin::router(backend, &admin_options);
         let serving = admin::run_port(listener, tls.admin, router, admin_options.limits, admin.stop.clone());
         admin.tasks.spawn("admin port", serving);
     }
 
+    let delay = Duration::from_millis(options.shutdown_delay_ms);
     let (outcome, restart) = tokio::select! {
-        outcome = wait_for_stop(&node, &shutdown) => (outcome.map_err(|error| start_error(&options, error)), None),
+        outcome = wait_for_stop(&node, &shutdown, delay) => (outcome.map_err(|error| start_error(&options, error)), None),
         restart = managed::until_restart(voters_file.as_ref(), &node) => (Ok(()), Some(restart)),
     };
     let has_failed = outcome.is_err();
@@ -347,15 +367,24 @@ fn sentinel_emulation(
 }
 
 /// Waits until the node must stop or has failed.
-async fn wait_for_stop(node: &Node, shutdown: &CancellationToken) -> Result<(), quorate::Error> {
+async fn wait_for_stop(
+    node: &Node,
+    shutdown: &CancellationToken,
+    delay: Duration,
+) -> Result<(), quorate::Error> {
     let mut phase = node.phase();
     let over = phase.wait_for(|phase| matches!(phase, Phase::Stopped | Phase::Failed(_)));
+    let requested = async {
+        shutdown.cancelled().await;
+        lifecycle::delay_shutdown(node, delay).await;
+    };
     tokio::select! {
-        () = shutdown.cancelled() => Ok(()),
+        biased;
         over = over => match over.as_deref() {
             Ok(Phase::Failed(error)) => Err(error.clone()),
             _ => Ok(()),
         },
+        () = requested => Ok(()),
     }
 }
 
@@ -395,6 +424,8 @@ pub(crate) fn secret_paths(options: &ServeOptions) -> Vec<(&'static str, &Path)>
     let secrets = [
         ("secret-file", &options.secret_file),
         ("requirepass-file", &options.requirepass_file),
+        ("default-password-file", &options.default_password_file),
+        ("users-file", &options.users_file),
         ("admin-token-file", &options.admin_token_file),
         ("admin-read-token-file", &options.admin_read_token_file),
         ("archive-credentials-file", &options.archive_credentials_file),

@@ -73,6 +73,9 @@ settings! {
         /// Listen address of the admin HTTP API. Empty disables the listener. A non-loopback address requires
         /// admin-token-file.
         ADMIN_BIND: Text = "admin-bind", "127.0.0.1:8379";
+        /// Listen address for health probes and Prometheus. It serves only /livez, /readyz and /metrics, over
+        /// plain HTTP and without a token. Empty disables the listener.
+        PROBE_BIND: Text = "probe-bind", "";
         /// Listen address for Sentinel clients, usually on port 26379. Empty disables the listener.
         SENTINEL_BIND: Text = "sentinel-bind", "";
         /// Listen address for other nodes.
@@ -93,6 +96,17 @@ settings! {
         /// This node's current IP address. Other nodes prefer it to the DNS record of its peer address, which
         /// a cache may hold for some time after the address has changed. Requires voters-file.
         ANNOUNCE_PEER_IP: Unset = "announce-peer-ip", ();
+    }
+    "Declared configuration" {
+        /// File with the password of the default user, or with two passwords on two lines during rotation.
+        /// The cluster follows the file while it runs. Excludes requirepass-file.
+        DEFAULT_PASSWORD_FILE: Unset = "default-password-file", ();
+        /// File with all users, in the format of Redis' ACL file. The cluster follows the file while it
+        /// runs, and deletes every user that it does not list, except default.
+        USERS_FILE: Unset = "users-file", ();
+        /// File with cluster settings in the format of redis.conf, such as the line maxmemory 2gb. The
+        /// cluster follows the file while it runs. Removing a line resets its setting.
+        CLUSTER_SETTINGS_FILE: Unset = "cluster-settings-file", ();
     }
     "Access" {
         /// File with the initial password of a new cluster: its first line, after any comment lines that
@@ -184,6 +198,9 @@ settings! {
         ELECTION: Number = "election", 500, Millis.from(20);
         /// How long requests wait for a leader before they are rejected.
         HOLD_MAX: Number = "hold-max", 10_000, Millis.from(0);
+        /// How long the node keeps accepting and serving clients after SIGTERM while it reports not ready, so
+        /// that a load balancer can drop it first.
+        SHUTDOWN_DELAY: Number = "shutdown-delay", 0, Millis.from(0).to(3_600_000);
         /// How long a graceful shutdown waits for in-flight requests.
         DRAIN_MAX: Number = "drain-max", 10_000, Millis.from(0);
     }

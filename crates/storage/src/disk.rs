@@ -17,11 +17,13 @@ use std::{
     sync::Arc,
 };
 
+mod access;
 mod direct;
 pub(crate) mod private;
 mod real;
 pub mod sim;
 
+pub use access::{Unwritable, check_writable};
 pub use real::RealDisk;
 pub(crate) use real::{free_bytes_at, make_dir};
 

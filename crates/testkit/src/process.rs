@@ -194,6 +194,11 @@ impl Cluster {
         signal(self.nodes[i].child.as_ref().expect("it runs"), "-HUP");
     }
 
+    /// Sends SIGTERM to a running node, without waiting for it to exit.
+    pub fn terminate(&self, i: usize) {
+        signal(self.nodes[i].child.as_ref().expect("it runs"), "-TERM");
+    }
+
     /// Returns the test's temporary directory.
     pub fn dir(&self) -> &Path {
         self.dir.path()
@@ -405,7 +410,7 @@ const PORT_MAX: u16 = 30_000;
 
 /// Returns free loopback ports. Another process may take one first, and the node then fails to bind. That is rare,
 /// because each process starts at a different offset.
-fn free_ports(count: usize) -> Vec<SocketAddr> {
+pub fn free_ports(count: usize) -> Vec<SocketAddr> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let span = PORT_MAX - PORT_MIN;
     let begin = u16::try_from(std::process::id() * 97 % u32::from(span)).expect("below the span");

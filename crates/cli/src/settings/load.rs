@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::error::{Cause, LoadError};
-use super::{Field, SETTINGS, ServeArgs, ServeSettings, redis};
+use super::{Field, SETTINGS, ServeArgs, ServeSettings, redis, service_links};
 
 /// The settings and where each comes from.
 #[derive(Debug)]
@@ -35,7 +35,9 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
         loaded.apply_file(&path)?;
     }
     for setting in SETTINGS {
-        if let Some(text) = env.get(&setting.env()) {
+        if let Some(text) = env.get(&setting.env())
+            && !service_links::is_link_url(&setting.env(), text)
+        {
             loaded.apply(setting, text, &setting.env())?;
         }
         if let Some(text) = args.given.get(setting.name) {
@@ -55,7 +57,10 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
 
 fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
     let known = |name: &str| OTHER_ENV.contains(&name) || SETTINGS.iter().any(|s| s.env() == name);
-    env.keys().filter(|name| name.starts_with("QUORATE_") && !known(name)).cloned().collect()
+    let ours = env
+        .iter()
+        .filter(|(name, value)| name.starts_with("QUORATE_") && !service_links::is_link(name, value));
+    ours.map(|(name, _)| name).filter(|name| !known(name)).cloned().collect()
 }
 
 impl Loaded {
@@ -280,6 +285,9 @@ mod tests {
             archive_ca_cert_file: Some("f".into()),
             unixsocket: Some("f".into()),
             requirepass_file: Some("f".into()),
+            default_password_file: Some("f".into()),
+            users_file: Some("f".into()),
+            cluster_settings_file: Some("f".into()),
             admin_token_file: Some("f".into()),
             admin_read_token_file: Some("f".into()),
             tls_cert_file: Some("f".into()),
@@ -363,6 +371,24 @@ mod tests {
             let error = check(file, env, flags).expect_err(expected);
             assert!(error.contains(expected), "{error} should contain {expected}");
         }
+    }
+
+    #[test]
+    fn service_link_variables_are_ignored() {
+        let env = [
+            ("QUORATE_PORT", "tcp://10.96.0.12:6379"),
+            ("QUORATE_TLS_PORT", "tcp://10.96.0.12:6380"),
+            ("QUORATE_SENTINEL_TLS_PORT", "tcp://[fd00::12]:26380"),
+            ("QUORATE_TLS_SERVICE_HOST", "10.96.0.12"),
+            ("QUORATE_SERVICE_PORT", "6379"),
+            ("QUORATE_SERVICE_PORT_REDIS_TLS", "6380"),
+            ("QUORATE_0_PORT_6379_TCP", "tcp://10.96.0.12:6379"),
+            ("QUORATE_PORT_6379_TCP_ADDR", "10.96.0.12"),
+            ("QUORATE_RESP_PORT", "6379"),
+        ];
+        let loaded = check(Some("tls-port = 7000"), &env, &[]).expect("loads");
+        assert_eq!(loaded.settings, check(Some("tls-port = 7000"), &[], &[]).expect("loads").settings);
+        assert_eq!(loaded.unknown_env, ["QUORATE_RESP_PORT"]);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod kind;
 mod load;
 mod log_filter;
 mod redis;
+mod service_links;
 mod table;
 
 use quorate_server::ServeOptions;

@@ -18,10 +18,10 @@ const NAMES: [(&[&str], &str); 12] = [
     ),
     (
         &["requirepass"],
-        "use requirepass-file for the initial password of a new cluster, and CONFIG SET requirepass to \
-         change it",
+        "use default-password-file; or use requirepass-file for the initial password of a new cluster, and \
+         CONFIG SET requirepass to change it",
     ),
-    (&["user", "aclfile"], "users are replicated: run ACL SETUSER once, on any node"),
+    (&["user", "aclfile"], "users are replicated: run ACL SETUSER once, on any node, or use users-file"),
     (
         &["masterauth", "masteruser"],
         "nodes authenticate each other with secret-file or with certificates (see peer-tls)",
@@ -45,7 +45,7 @@ pub(super) fn advice(name: &str) -> Option<String> {
         return Some((*advice).to_owned());
     }
     quorate_server::is_cluster_setting(&name)
-        .then(|| format!("it is a cluster setting: run CONFIG SET {name} VALUE once, on any node"))
+        .then(|| format!("it is a cluster setting: run CONFIG SET {name} VALUE once, on any node, or use cluster-settings-file"))
 }
 
 /// Whether a file that is not valid TOML has the format of `redis.conf`: a name, a space and a bare value.

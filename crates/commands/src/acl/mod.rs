@@ -19,5 +19,6 @@ mod users;
 pub use self::check::{AclDenied, DenialReason};
 pub use self::password::PasswordHash;
 pub use self::user::User;
+pub(crate) use self::user::first_invalid_rule;
 pub use self::users::{DEFAULT_USER, Users};
 pub(crate) use self::users::{RULES_BYTES_MAX, RULES_MAX};

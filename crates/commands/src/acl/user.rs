@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::password::PasswordHash;
-use super::rule::RuleError;
+use super::rule::{RuleError, merge_selector_args};
 use super::selector::Selector;
 
 /// A user.
@@ -173,4 +173,15 @@ impl User {
         self.passwords.remove(at);
         Ok(())
     }
+}
+
+/// Describes the first rule that a new user would reject, by its position. The rule itself may be a password.
+pub(crate) fn first_invalid_rule(rules: &[&[u8]]) -> Option<String> {
+    let Ok(rules) = merge_selector_args(rules) else {
+        return Some("a selector has no closing parenthesis".into());
+    };
+    let mut user = User::new(Bytes::new(), 0, false);
+    (1..).zip(rules).find_map(|(position, rule): (usize, _)| {
+        user.apply(&rule, false).err().map(|error| format!("invalid rule {position}: {error}"))
+    })
 }

@@ -23,6 +23,9 @@ Setting::new("databases", Cluster, Integer(1, i32::MAX as i64), "16",
 Setting::new("blocking-pop-delivery", Cluster, Choice(&["at-least-once", "at-most-once"]), "at-least-once",
     "What happens to a popped element if it is unknown whether the client received it: `at-least-once` requeues it, \
      and `at-most-once` drops it. Needs feature level 5.").since(State::DELIVERY_CHOICE),
+Setting::new("declared-settings", Cluster, super::Kind::Text, "",
+    "Names of the settings that `cluster-settings-file` has set. Quorate maintains this list, to reset a setting whose \
+     line is removed. Needs feature level 5.").since(State::DECLARED_SETTINGS),
 Setting::new("hide-user-data-from-log", Cluster, Switch, "no", "Keep keys and values out of the log. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
 Setting::new("max-new-connections-per-cycle", Cluster, Integer(1, 1000), "10", "Connections accepted per event loop cycle. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
 Setting::new("max-new-tls-connections-per-cycle", Cluster, Integer(1, 1000), "1", "TLS connections accepted per event loop cycle. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),

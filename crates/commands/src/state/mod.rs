@@ -67,6 +67,8 @@ impl State {
     /// The feature level from which an aborted script is rolled back, its commands are charged for the work that they do,
     /// and its budget is a setting.
     pub const SCRIPT_ROLLBACK: u32 = 5;
+    /// The feature level from which the cluster records which settings a file has declared.
+    pub const DECLARED_SETTINGS: u32 = 5;
 
     /// The accounted size of an empty state, about that of an empty Redis. It is the same on every node, and counts
     /// towards `used_memory` and the memory limit.

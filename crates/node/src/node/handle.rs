@@ -121,6 +121,7 @@ pub(crate) struct Inner {
     /// Mirrors the phase for sessions, which check it on every request.
     pub(crate) serving: AtomicBool,
     pub(crate) draining: AtomicBool,
+    pub(crate) has_announced_shutdown: AtomicBool,
     pub(crate) has_reported_clone: AtomicBool,
     /// The last leader that was reported to a client, or 0.
     pub(crate) last_leader: AtomicU64,
@@ -232,6 +233,7 @@ impl Node {
             form,
             serving: AtomicBool::new(false),
             draining: AtomicBool::new(false),
+            has_announced_shutdown: AtomicBool::new(false),
             has_reported_clone: AtomicBool::new(false),
             last_leader: AtomicU64::new(0),
             is_blank: AtomicBool::new(false),
@@ -499,7 +501,7 @@ impl Inner {
             clients: self.context.clients.len() as u64,
             ready: health.is_ok(),
             trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
-            draining: self.draining.load(Ordering::Acquire),
+            draining: self.is_leaving(),
             feature_level: self.options.feature_level,
             pid: if self.is_simulated { 0 } else { std::process::id() },
         }

@@ -39,11 +39,22 @@ impl Node {
     /// The reason why it cannot.
     pub fn readiness(&self) -> Result<(), NotReady> {
         self.inner.health()?;
-        if self.draining() { Err(NotReady::Draining) } else { Ok(()) }
+        if self.inner.is_leaving() { Err(NotReady::Draining) } else { Ok(()) }
+    }
+
+    /// Makes the node report that it is draining, while it still accepts and serves clients.
+    #[doc(hidden)]
+    pub fn announce_shutdown(&self) {
+        self.inner.has_announced_shutdown.store(true, Ordering::Release);
     }
 }
 
 impl Inner {
+    /// Whether the node is draining, or has announced that it soon will.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.draining.load(Ordering::Acquire) || self.has_announced_shutdown.load(Ordering::Acquire)
+    }
+
     /// [`Node::readiness`], apart from draining.
     pub(crate) fn health(&self) -> Result<(), NotReady> {
         let starting = match &*self.phase.borrow() {

@@ -6,6 +6,7 @@ mod backend;
 pub mod backup;
 pub(crate) mod binding;
 pub(crate) mod client;
+pub(crate) mod declared;
 mod departures;
 mod diagnostics;
 mod error;

@@ -17,6 +17,7 @@ use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
 use crate::membership::level;
 use crate::node::binding::BindAddress;
+use crate::node::declared::DeclaredFiles;
 use crate::node::managed::ManagedMembership;
 use crate::node::retained::Holds;
 use crate::requests::batcher::Limits;
@@ -159,6 +160,8 @@ pub struct Extensions {
     pub managed: Option<Arc<ManagedMembership>>,
     /// The entries and snapshots to keep for the archive and for undo.
     pub holds: Holds,
+    /// The files that declare the cluster's password, users and settings.
+    pub declared: DeclaredFiles,
 }
 
 /// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.

@@ -399,6 +399,7 @@ impl Startup {
                 .critical_tasks
                 .spawn_once("readiness", readiness::catch_up_later(inner.clone(), first_source));
         }
+        super::declared::start(&inner).await;
         Ok(())
     }
 

@@ -38,6 +38,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, Method};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
+use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -48,6 +49,10 @@ pub(crate) use self::connections::run_port;
 pub use self::problem::{PROBLEM_JSON, Problem, ProblemKind};
 pub use self::schema::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 use crate::Secrets;
+use crate::multi_listener::MultiListener;
+
+/// Concurrent connections of the probe port. They fit into the descriptors that `crate::descriptors` reserves.
+const PROBE_CONNECTIONS_MAX: usize = 64;
 
 /// Access control and limits of the API.
 #[derive(Debug, Clone, Default)]
@@ -119,6 +124,20 @@ pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
         .layer(map_response(problem::ensure))
         .layer(map_response(add_headers))
         .with_state(backend)
+}
+
+/// Serves the probe port: health checks and metrics, without credentials. It has no other route.
+pub(crate) async fn run_probe_port(
+    listener: MultiListener,
+    backend: SharedBackend,
+    shutdown: CancellationToken,
+) {
+    let router = routes::probes()
+        .layer(map_response(problem::ensure))
+        .layer(map_response(add_headers))
+        .with_state(backend);
+    let limits = Limits { connections_max: PROBE_CONNECTIONS_MAX, ..Limits::default() };
+    run_port(listener, None, router, limits, shutdown).await;
 }
 
 #[derive(Clone)]

@@ -54,6 +54,15 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(metrics))
 }
 
+/// The routes of the probe port.
+pub(super) fn probes() -> axum::Router<SharedBackend> {
+    use axum::routing::get;
+    axum::Router::new()
+        .route("/livez", get(livez))
+        .route("/readyz", get(readyz))
+        .route("/metrics", get(metrics))
+}
+
 async fn change(backend: &SharedBackend, call: Call) -> JsonResult<Done> {
     Ok(Json(backend.call(call).await?))
 }

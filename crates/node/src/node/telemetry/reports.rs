@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::metrics::{MissingReport, NodeMetrics, Reports, SlowRequests};
-use crate::node::Node;
+use crate::node::{Node, declared};
 use crate::replication::peers::{SECTION, json};
 
 const METRICS: &str = "metrics";
@@ -115,6 +115,7 @@ impl Node {
         let inner = &self.inner;
         Ok(match section.as_str() {
             METRICS => json(&inner.metrics()),
+            declared::SECTION => json(&inner.extensions.declared.fingerprints()),
             SLOW => {
                 json(&inner.context.requests.slow_requests(self.id().unwrap_or_default().0, inner.time_ms()))
             }

@@ -13,6 +13,7 @@ use std::error::Error;
 use super::facts::{self, NodeFacts};
 use super::report::{Finding, Report, Severity, Status};
 use super::rules::{self, text};
+use crate::declared_files::Watcher;
 use crate::secret::is_world_readable;
 use crate::serve::{Tls, secret_paths};
 use crate::{Secret, ServeError, ServeOptions, password};
@@ -25,6 +26,8 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     };
     let mut facts = NodeFacts { election_ms: options.election_ms, ..NodeFacts::default() };
     let mut findings = secret_files(options);
+    let declared = Watcher::open(options);
+    findings.extend(declared.as_ref().err().map(unusable_file));
     match Tls::load(options) {
         Ok(tls) => {
             facts.certificates = tls.all().iter().flat_map(|tls| facts::certificates(&**tls)).collect()
@@ -55,7 +58,9 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     findings.extend(rules::resources::of_host(None, &facts));
     // The password of an existing cluster is in its replicated state.
     let is_new = options.join.is_empty() && !quorate::belongs_to_cluster(&options.data_dir).unwrap_or(false);
-    if is_new && options.requirepass_file.is_none() {
+    let has_password =
+        options.requirepass_file.is_some() || declared.is_ok_and(|files| files.shared().requires_login());
+    if is_new && !has_password {
         findings.extend(rules::open_port(None, &facts::ports_without_credentials(options, true)));
     }
     report(findings)
@@ -94,8 +99,12 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
     for (name, path) in secret_paths(options) {
         let error = match name {
             "requirepass-file" => password(name, path).err(),
-            // Loading the TLS configuration and opening the archive check these.
-            "archive-credentials-file" | "tls-key-file" | "peer-tls-key-file" => None,
+            // Loading the TLS configuration and the declared files, and opening the archive, check these.
+            "archive-credentials-file"
+            | "default-password-file"
+            | "users-file"
+            | "tls-key-file"
+            | "peer-tls-key-file" => None,
             _ => Secret::read(name, path).err(),
         };
         findings.extend(error.as_ref().map(unusable_file));

@@ -32,6 +32,7 @@ pub(super) async fn ports(options: &ServeOptions) -> Vec<Finding> {
         ("resp-bind", options.resp_bind.clone()),
         ("tls-port", options.tls_bind().unwrap_or_default()),
         ("admin-bind", options.admin_bind.clone()),
+        ("probe-bind", options.probe_bind.clone()),
         ("sentinel-bind", options.sentinel_bind.clone()),
         ("sentinel-tls-port", options.sentinel_tls_bind().unwrap_or_default()),
         ("peer-bind", options.peer_bind.clone()),

@@ -1,0 +1,138 @@
+//! Reads `cluster-settings-file`, `users-file` and `default-password-file`, and passes their changes to the node.
+//!
+//! Invariant: a new content counts only after two consecutive reads have returned it. A half-written users file is
+//! often valid, and would delete users.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate::DeclaredFiles;
+use quorate_commands::declared::{Declaration, FileKind};
+
+use crate::{ServeError, ServeOptions};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The size limit of a Kubernetes Secret. It also bounds the log entry that applies the file.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The bytes of a file, or the text of the error.
+type Contents = Result<Vec<u8>, String>;
+
+/// The declared files of a node.
+pub(crate) struct Watcher {
+    files: Vec<Watched>,
+    shared: DeclaredFiles,
+}
+
+struct Watched {
+    kind: FileKind,
+    path: PathBuf,
+    last_read: Contents,
+    /// Whether `last_read` was passed to the node or reported as invalid.
+    is_handled: bool,
+}
+
+impl Watcher {
+    /// Reads the configured files.
+    pub(crate) fn open(options: &ServeOptions) -> Result<Watcher, ServeError> {
+        let mut watcher = Watcher { files: Vec::new(), shared: DeclaredFiles::default() };
+        for (kind, path) in [
+            (FileKind::Settings, &options.cluster_settings_file),
+            (FileKind::Users, &options.users_file),
+            (FileKind::DefaultPassword, &options.default_password_file),
+        ] {
+            let Some(path) = path.clone() else { continue };
+            let file = Watched { kind, last_read: read(&path), path, is_handled: true };
+            watcher.shared.set(file.parse()?);
+            watcher.files.push(file);
+        }
+        Ok(watcher)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    /// The contents, for the node.
+    pub(crate) fn shared(&self) -> DeclaredFiles {
+        self.shared.clone()
+    }
+
+    /// Rereads the files periodically, until it is dropped.
+    pub(crate) async fn run(mut self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let polled = tokio::task::spawn_blocking(move || {
+                self.poll();
+                self
+            });
+            // A panic was already reported, or the runtime is shutting down.
+            let Ok(same) = polled.await else { return };
+            self = same;
+        }
+    }
+
+    fn poll(&mut self) {
+        for file in &mut self.files {
+            match file.poll() {
+                None => {}
+                Some(Ok(declaration)) => {
+                    tracing::info!("{}: the file has changed and was reloaded", file.kind.setting());
+                    self.shared.set(declaration);
+                }
+                Some(Err(error)) => {
+                    tracing::warn!("{error}; the previous contents stay in use");
+                    self.shared.set_invalid(file.kind);
+                }
+            }
+        }
+    }
+}
+
+impl Watched {
+    /// Returns each new content once, when it has stopped changing.
+    fn poll(&mut self) -> Option<Result<Declaration, ServeError>> {
+        let contents = read(&self.path);
+        if contents != self.last_read {
+            (self.last_read, self.is_handled) = (contents, false);
+            return None;
+        }
+        (!std::mem::replace(&mut self.is_handled, true)).then(|| self.parse())
+    }
+
+    fn parse(&self) -> Result<Declaration, ServeError> {
+        let unusable = |reason: &dyn std::fmt::Display| ServeError::SecretFile {
+            name: self.kind.setting(),
+            detail: format!("{}: {reason}", self.path.display()),
+        };
+        let bytes = self.last_read.as_ref().map_err(|error| unusable(error))?;
+        Declaration::parse(self.kind, bytes).map_err(|error| unusable(&error))
+    }
+}
+
+fn read(path: &Path) -> Contents {
+    quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_being_written_is_not_used() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("users");
+        std::fs::write(&path, "user a on\nuser b on\n").expect("written");
+        let options = ServeOptions { users_file: Some(path.clone()), ..ServeOptions::default() };
+        let mut file = Watcher::open(&options).expect("a valid file").files.remove(0);
+        let mut poll = |text: &str| {
+            std::fs::write(&path, text).expect("written");
+            file.poll().map(|parsed| parsed.is_ok())
+        };
+        assert_eq!(poll("user a on\nuser b on\n"), None);
+        let complete = "user a on\nuser c on\n";
+        let polls = ["", "user a on\n", complete, complete, complete].map(&mut poll);
+        assert_eq!(polls, [None, None, None, Some(true), None]);
+        assert_eq!(["usr"; 3].map(&mut poll), [None, Some(false), None]);
+    }
+}

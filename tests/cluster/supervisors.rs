@@ -1,0 +1,118 @@
+//! What Kubernetes and systemd need from a node: probes, a shutdown delay, notifications, and early errors.
+
+use std::fs::{File, Permissions};
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+
+use quorate_testkit::process::free_ports;
+use quorate_testkit::{STARTUP_TIMEOUT, until, wait_until};
+
+use crate::{QUORATE, call_ok, prepare_cluster, start_cluster};
+
+/// Returns the status and body of a response, or `None` if the port is closed.
+fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
+    let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
+    let request = agent.get(format!("http://{address}{path}")).header("Host", "quorate-0.example");
+    let mut response = request.call().ok()?;
+    Some((response.status().as_u16(), response.body_mut().read_to_string().ok()?))
+}
+
+/// A process that is killed when the test ends.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _exited = self.0.kill();
+        let _reaped = self.0.wait();
+    }
+}
+
+#[test]
+fn the_probe_port_needs_no_token_and_serves_nothing_else() {
+    let (mut cluster, probes) = (prepare_cluster(1, &[]), free_ports(1)[0]);
+    cluster.add_args(0, &["--probe-bind", &probes.to_string()]);
+    cluster.start_all();
+    call_ok(&mut cluster.client(0), &["CONFIG", "SET", "requirepass", "secret"]);
+    let status = |path| get(probes, path).expect("a response").0;
+    assert_eq!(["/livez", "/readyz"].map(status), [200; 2]);
+    assert!(get(probes, "/metrics").is_some_and(|(_, text)| text.contains("\nquorate_ready 1\n")));
+    assert_eq!(["/", "/v1/cluster", "/v1/settings", "/v1/keys", "/openapi.json"].map(status), [404; 5]);
+}
+
+#[test]
+fn during_the_shutdown_delay_a_node_is_not_ready_and_keeps_serving() {
+    let mut cluster = start_cluster(3, &["--shutdown-delay", "1h"]);
+    let leader = cluster.leader();
+    cluster.terminate(leader);
+    wait_until("the node is not ready", || {
+        cluster.nodes[leader].get("/readyz").is_err_and(|error| error.contains("draining"))
+    });
+    wait_until("another node leads", || cluster.leader() != leader);
+    assert!(cluster.nodes[leader].get("/livez").is_ok());
+    call_ok(&mut cluster.client(leader), &["SET", "key", "through a new connection"]);
+    cluster.terminate(leader);
+    let status = until("a second signal ends the node", STARTUP_TIMEOUT, || cluster.exit_status(leader));
+    assert_eq!(status.code(), Some(130));
+}
+
+#[test]
+fn the_graceful_shutdown_follows_the_delay() {
+    let mut cluster = start_cluster(1, &["--shutdown-delay", "500ms"]);
+    let start = std::time::Instant::now();
+    cluster.terminate(0);
+    assert!(until("the node exits", STARTUP_TIMEOUT, || cluster.exit_status(0)).success());
+    assert!(start.elapsed().as_millis() >= 500);
+}
+
+#[test]
+fn systemd_is_notified_without_waiting_for_the_other_nodes() {
+    let mut cluster = prepare_cluster(3, &[]);
+    let path = cluster.dir().join("notify");
+    let socket = UnixDatagram::bind(&path).expect("a socket");
+    socket.set_read_timeout(Some(STARTUP_TIMEOUT)).expect("a timeout");
+    let wait_for = |line: &str| {
+        let mut buffer = [0; 4096];
+        wait_until(line, || {
+            let length = socket.recv(&mut buffer).expect("a notification");
+            String::from_utf8_lossy(&buffer[..length]).lines().any(|found| found.starts_with(line))
+        });
+    };
+    let mut command = cluster.command(0);
+    command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "60000000").env_remove("WATCHDOG_PID");
+    // A pipe on standard input allows a graceful shutdown without a signal.
+    command.arg("--stop-with-stdin").stdin(Stdio::piped()).stderr(Stdio::null());
+    let mut node = Process(command.spawn().expect("the node starts"));
+    wait_for("READY=1");
+    (0..2).for_each(|_| wait_for("WATCHDOG=1"));
+    (1..3).for_each(|i| cluster.spawn(i));
+    wait_for("STATUS=ready");
+    (1..3).for_each(|i| cluster.kill(i));
+    wait_for("STATUS=not ready: ");
+    wait_for("WATCHDOG=1");
+    drop(node.0.stdin.take());
+    wait_for("STOPPING=1");
+}
+
+#[test]
+fn an_unwritable_volume_is_reported_before_the_cluster_forms() {
+    let cluster = prepare_cluster(3, &[]);
+    let data = &cluster.nodes[0].data;
+    std::fs::create_dir(data).expect("created");
+    std::fs::set_permissions(data, Permissions::from_mode(0o555)).expect("changed");
+    // Root may write anywhere, and another user may be unable to reach the binary by its path.
+    let mut command = Command::new("/proc/self/fd/0");
+    command.stdin(File::open(QUORATE).expect("the binary")).arg("serve").args(cluster.flags(0));
+    let mut uid = rustix::process::geteuid().as_raw();
+    if uid == 0 {
+        uid = 65_534;
+        command.uid(uid).gid(uid);
+    }
+    let mut node = Process(command.stderr(Stdio::piped()).spawn().expect("the node starts"));
+    let status = until("the node exits", STARTUP_TIMEOUT, || node.0.try_wait().expect("our own child"));
+    let log = std::io::read_to_string(node.0.stderr.take().expect("a pipe")).expect("a log");
+    assert_eq!(status.code(), Some(1), "{log}");
+    assert!(log.contains(&format!("as uid {uid}, gid ")) && log.contains("set fsGroup: "), "{log}");
+}
