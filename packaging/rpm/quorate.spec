@@ -10,7 +10,8 @@ Version:        %{quorate_version}
 Release:        1
 Summary:        Highly available, Redis-compatible in-memory store
 License:        Apache-2.0 OR MIT
-Requires(pre):  shadow-utils
+# Red Hat and SUSE name the package with useradd and groupadd differently.
+Requires(pre):  (shadow-utils or shadow)
 
 %description
 Quorate replicates data across three or more nodes with Raft. Clients use any
@@ -52,7 +53,7 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl --no-reload disabl
 %postun
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
-    [ "$1" = 0 ] || systemctl try-restart quorate.service
+    [ "$1" = 0 ] || systemctl try-restart quorate.service || :
 fi
 
 %files
