@@ -220,13 +220,13 @@ mod tests {
             work(&critical);
             assert_eq!(critical.ended().await, Ended { task: "a", how: expected });
         };
-        check(|critical| essential.spawn("a", ready(())), ExitReason::Returned).await;
-        check(|critical| essential.spawn("a", async { panic!("for the test") }), ExitReason::Panicked).await;
-        check(|critical| essential.spawn_once("a", async { panic!("for the test") }), ExitReason::Panicked)
+        check(|critical| critical.spawn("a", ready(())), ExitReason::Returned).await;
+        check(|critical| critical.spawn("a", async { panic!("for the test") }), ExitReason::Panicked).await;
+        check(|critical| critical.spawn_once("a", async { panic!("for the test") }), ExitReason::Panicked)
             .await;
         let ended_from_outside = |critical: &CriticalTasks| {
             critical.spawn("a", pending());
-            assert_eq!((critical.end("b"), essential.end("a")), (false, true));
+            assert_eq!((critical.end("b"), critical.end("a")), (false, true));
         };
         check(ended_from_outside, ExitReason::Cancelled).await;
 
@@ -243,7 +243,7 @@ mod tests {
     #[tokio::test]
     async fn the_first_exit_is_kept() {
         let (critical, tasks) = (CriticalTasks::default(), TaskTracker::new());
-        let critical = essential.until(&CancellationToken::new(), &tasks);
+        let critical = critical.until(&CancellationToken::new(), &tasks);
         critical.spawn("first", ready(()));
         critical.ended().await;
         critical.spawn("second", ready(()));
