@@ -13,7 +13,7 @@ use crate::{call_ok, prepare_cluster};
 /// Without a hold, a snapshot purges the whole log.
 const NO_LOG_KEPT: [&str; 2] = ["--log-kept-bytes-max", "0"];
 
-fn archive_dir(cluster: &Cluster) -> PathBuf {
+pub(crate) fn archive_dir(cluster: &Cluster) -> PathBuf {
     cluster.dir().join("archive")
 }
 
@@ -25,7 +25,7 @@ fn prepare_archiving(nodes: u32, interval: &'static str, more: &[&'static str]) 
     cluster
 }
 
-fn start_archiving(nodes: u32, more: &[&'static str]) -> Cluster {
+pub(crate) fn start_archiving(nodes: u32, more: &[&'static str]) -> Cluster {
     let mut cluster = prepare_archiving(nodes, "50ms", more);
     cluster.start_all();
     wait_archived(&cluster, 0);
@@ -47,7 +47,7 @@ fn wait_status(cluster: &Cluster, node: usize, what: &str, condition: impl Fn(&V
 }
 
 /// Waits until every entry that a node has applied is restorable, and the archive has a snapshot.
-fn wait_archived(cluster: &Cluster, node: usize) -> Value {
+pub(crate) fn wait_archived(cluster: &Cluster, node: usize) -> Value {
     let applied = report(cluster, node, "applied");
     wait_status(cluster, node, "the archive has caught up", |status| {
         let newest = status["restorable"].as_array().and_then(|ranges| ranges.last());

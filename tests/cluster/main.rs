@@ -35,6 +35,7 @@ mod minority;
 mod moving;
 mod quiet;
 mod recovery;
+mod replay;
 mod restart;
 mod secrets;
 mod sentinel;

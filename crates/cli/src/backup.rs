@@ -57,8 +57,14 @@ pub(crate) struct BackupArgs {
 /// Arguments of `quorate verify`.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// The backup file, or a node's snapshot file.
+    /// The backup file, a node's snapshot file, or an archive: a directory or an s3:// URL.
     file: PathBuf,
+    /// Verify an archive only from its last snapshot before this moment, such as "1 day ago". This also resumes an
+    /// interrupted run.
+    #[arg(long, value_name = "MOMENT")]
+    since: Option<crate::replay::Moment>,
+    #[command(flatten)]
+    store: crate::replay::ArchiveArgs,
     /// Check only the checksums, without decoding values. This avoids loading the dataset into memory.
     #[arg(long)]
     checksums_only: bool,
@@ -137,6 +143,17 @@ pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
 
 /// Verifies a backup.
 pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
+    if let Some(location) = args.file.to_str().filter(|location| crate::replay::is_archive(location)) {
+        let (since, checksums_only, json) = (args.since.as_ref(), args.checksums_only, args.json);
+        let options = crate::verify::Options { since, checksums_only, json };
+        return crate::verify::archive(&args.store.open(location)?, &options);
+    }
+    if args.since.is_some() {
+        return Err(usage(format!(
+            "--since applies only to an archive, and {} is not a directory",
+            args.file.display()
+        )));
+    }
     let contents =
         backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
     print_contents(args.json, &args.file, &contents, Value::Null);

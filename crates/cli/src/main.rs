@@ -21,6 +21,7 @@ mod doctor;
 mod exit;
 mod export;
 mod health;
+mod history;
 mod http;
 mod import;
 mod local;
@@ -28,13 +29,16 @@ mod logging;
 mod memory;
 mod output;
 mod password;
+mod progress;
 mod recover;
+mod replay;
 mod serve;
 mod servers;
 mod settings;
 mod systemd;
 mod tls;
 mod url;
+mod verify;
 mod version;
 
 use std::fs;
@@ -82,8 +86,10 @@ enum Command {
     Restore(Box<backup::RestoreArgs>),
     /// Create a backup from the data directory of a stopped node, optionally only up to a log entry.
     Recover(recover::RecoverArgs),
-    /// Verify a backup: check all checksums and decode every value.
+    /// Verify a backup file, or replay an archive and compare it with the states that the cluster had.
     Verify(backup::VerifyArgs),
+    /// List the writes to a key, from the nodes' log or from an archive.
+    History(Box<history::HistoryArgs>),
     /// Check whether a node is ready to serve clients. If not, print the reason and exit with status 4.
     Health(health::HealthArgs),
     /// Print a shell completion script.
@@ -119,6 +125,7 @@ fn main() -> ExitCode {
         Command::Restore(args) => backup::restore(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Verify(args) => backup::verify(&args),
+        Command::History(args) => history::run(&args),
         Command::Health(args) => health::run(&args),
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -213,6 +220,8 @@ mod tests {
             "import --from redis://:p@a:1 --to b:1 --cut-over-when-lag-below 1000 --no-fence",
             "export dump.rdb --from redis://:p@a:1 --json",
             "recover data backup --before 7 --force --json",
+            "verify s3://b/p --since yesterday --archive-endpoint http://a:1 --json",
+            "history k --db 1 --since entry:7 --archive dir --full --json",
             "completions zsh",
             "man pages",
             "version --json",
@@ -237,6 +246,8 @@ mod tests {
             "export dump.rdb",
             "recover data",
             "recover data backup --before x",
+            "history",
+            "history k --since 812",
             "chaos --load x",
             "chaos --faults kill",
             "chaos --start 3 --faults x",

@@ -1,0 +1,283 @@
+//! An archive as a [`Source`]: a cluster's files, and those of the clusters from which it was restored.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use quorate::replay::{Entry, LogId};
+use quorate_archive::{
+    Archive, Catalog, ClusterId, Credentials, Error, Location, LogReader, Options, SegmentFile,
+    SnapshotReader, Target, Timeline,
+};
+use tokio::runtime::Runtime;
+
+use super::{Snapshot, Source, Span, Stop};
+use crate::exit::{Code, Failure};
+
+/// The flags for reaching an archive. They have the names of the node's settings.
+#[derive(Debug, Args)]
+pub(crate) struct ArchiveArgs {
+    /// The URL of the S3 server [default: the location's, AWS_ENDPOINT_URL, or Amazon S3].
+    #[arg(long, value_name = "URL", env = "QUORATE_ARCHIVE_ENDPOINT", hide_env_values = true)]
+    archive_endpoint: Option<String>,
+    /// The bucket's region [default: the location's, AWS_REGION, or us-east-1].
+    #[arg(long, value_name = "NAME", env = "QUORATE_ARCHIVE_REGION")]
+    archive_region: Option<String>,
+    /// File with the S3 keys [default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY].
+    #[arg(long, value_name = "FILE", env = "QUORATE_ARCHIVE_CREDENTIALS_FILE")]
+    archive_credentials_file: Option<PathBuf>,
+    /// Get the S3 keys from the EC2 instance metadata service.
+    #[arg(long, conflicts_with = "archive_credentials_file")]
+    archive_instance_credentials: bool,
+    /// PEM file with the CA certificates of the S3 server [default: the system's trust store].
+    #[arg(long, value_name = "FILE", env = "QUORATE_ARCHIVE_CA_CERT_FILE")]
+    archive_ca_cert_file: Option<PathBuf>,
+    /// The id of the cluster to read, if the archive holds several [default: the latest].
+    #[arg(long, value_name = "ID")]
+    cluster: Option<ClusterId>,
+}
+
+impl ArchiveArgs {
+    /// Opens an archive that must not be empty.
+    pub(crate) fn open(&self, location: &str) -> Result<ArchiveSource, Failure> {
+        let mut options = Options::default();
+        options.endpoint.clone_from(&self.archive_endpoint);
+        options.region.clone_from(&self.archive_region);
+        options.ca_file.clone_from(&self.archive_ca_cert_file);
+        options.credentials = match &self.archive_credentials_file {
+            Some(file) => Credentials::File(file.clone()),
+            None if self.archive_instance_credentials => Credentials::InstanceMetadata,
+            None => Credentials::Environment,
+        };
+        let location = location.parse().map_err(failure)?;
+        let source = ArchiveSource::open(&location, &options, self.cluster.map(u128::from))?;
+        if source.is_empty() {
+            return Err(
+                anyhow!("{location} holds no backup; expected the value of the setting archive").into()
+            );
+        }
+        Ok(source)
+    }
+}
+
+/// Returns whether an argument names an archive rather than a backup file.
+pub(crate) fn is_archive(location: &str) -> bool {
+    let path = Path::new(location);
+    path.is_dir() || location.contains("://") && !path.exists()
+}
+
+/// An archive's contents at the time when it was opened.
+pub(crate) struct ArchiveSource {
+    archive: Archive,
+    catalog: Catalog,
+    cluster: Option<ClusterId>,
+    /// Oldest first.
+    lineage: Vec<ClusterId>,
+    spans: Vec<Span>,
+    cursor: RefCell<Option<Cursor>>,
+    /// The state digests in the segments that were read, by cluster and index.
+    digests: RefCell<BTreeMap<(u128, u64), u64>>,
+    /// Downloads and decompresses while the calling thread replays.
+    runtime: Runtime,
+}
+
+/// The position of sequential log reads.
+struct Cursor {
+    /// The cluster and the last entry of the span.
+    span: (u128, u64),
+    reader: LogReader,
+    /// The entries that were read last. A replay may stop among them and continue.
+    entries: Vec<Entry>,
+    next: u64,
+}
+
+impl ArchiveSource {
+    /// Lists an archive. It must not be called from async code.
+    pub(crate) fn open(
+        location: &Location,
+        options: &Options,
+        cluster: Option<u128>,
+    ) -> Result<Self, Failure> {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_all().build().context("cannot start a thread")?;
+        let (archive, catalog) = runtime
+            .block_on(async {
+                let archive = Archive::open(location, options)?;
+                archive.catalog().await.map(|catalog| (archive, catalog))
+            })
+            .map_err(failure)?;
+        let cluster = cluster.map(ClusterId::from);
+        let timelines =
+            if catalog.is_empty() { Vec::new() } else { catalog.lineage(cluster).map_err(failure)? };
+        let lineage = timelines.iter().rev().map(|timeline| timeline.cluster()).collect();
+        let spans = timelines.into_iter().rev().flat_map(spans_of).collect();
+        let (cursor, digests) = Default::default();
+        Ok(ArchiveSource { archive, catalog, cluster, lineage, spans, cursor, digests, runtime })
+    }
+
+    /// Returns whether nothing was ever archived. An archive that has lost files has no span either, but is not empty.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.catalog.is_empty()
+    }
+
+    /// Iterates over the files of each cluster of the lineage, oldest first.
+    pub(crate) fn timelines(&self) -> impl Iterator<Item = &Timeline> {
+        self.lineage.iter().filter_map(|cluster| self.catalog.timeline(*cluster))
+    }
+
+    /// Returns the digest that the cluster computed after an entry, if a segment that records it has been read.
+    pub(crate) fn recorded_digest(&self, cluster: u128, index: u64) -> Option<u64> {
+        self.digests.borrow().get(&(cluster, index)).copied()
+    }
+
+    /// Verifies the checksums of one segment.
+    pub(crate) fn check_segment(&self, timeline: &Timeline, file: &SegmentFile) -> Result<(), Failure> {
+        let segment = self.runtime.block_on(self.archive.check_segment(timeline, file)).map_err(failure)?;
+        self.record_digests(timeline.cluster().into(), &segment.digests);
+        Ok(())
+    }
+
+    fn record_digests(&self, cluster: u128, digests: &[quorate_archive::Digest]) {
+        self.digests.borrow_mut().extend(digests.iter().map(|one| ((cluster, one.index), one.digest)));
+    }
+
+    fn timeline(&self, span: &Span) -> Result<&Timeline, Failure> {
+        let timeline = self.catalog.timeline(span.cluster.into());
+        timeline
+            .ok_or_else(|| anyhow!("{} has no files of cluster {:032x}", self.name(), span.cluster).into())
+    }
+
+    /// Returns the span with a target, and the last entry that a replay needs.
+    fn plan(&self, target: Target) -> Result<(&Span, u64), Failure> {
+        let (_, plan) = self.catalog.plan(self.cluster, target).map_err(failure)?;
+        let has_plan = |span: &&Span| span.cluster == u128::from(plan.cluster) && plan.last <= span.last;
+        let span = self.spans.iter().find(has_plan).with_context(|| format!("cannot restore {target}"))?;
+        Ok((span, plan.last))
+    }
+}
+
+impl Source for ArchiveSource {
+    fn name(&self) -> String {
+        format!("the archive {}", self.archive.location())
+    }
+
+    fn spans(&self) -> &[Span] {
+        &self.spans
+    }
+
+    fn open_snapshot(&self, span: &Span, snapshot: &Snapshot) -> Result<Box<dyn Read + '_>, Failure> {
+        let timeline = self.timeline(span)?;
+        let file = timeline.snapshots().iter().find(|file| file.name() == snapshot.id);
+        let file = file.with_context(|| format!("{} has no snapshot {}", self.name(), snapshot.id))?;
+        let reader = self.archive.read_snapshot(timeline, file);
+        Ok(Box::new(SnapshotParts { runtime: &self.runtime, reader, part: io::Cursor::default() }))
+    }
+
+    fn read_log(&self, span: &Span, from: u64) -> Result<Vec<Entry>, Failure> {
+        let continues = |cursor: &Cursor| {
+            cursor.span == (span.cluster, span.last)
+                && (cursor.next - cursor.entries.len() as u64..=cursor.next).contains(&from)
+        };
+        let mut cursor = match self.cursor.take().filter(continues) {
+            Some(cursor) => cursor,
+            None => Cursor {
+                span: (span.cluster, span.last),
+                reader: self.archive.read_log(self.timeline(span)?, from, span.last),
+                entries: Vec::new(),
+                next: from,
+            },
+        };
+        while cursor.next == from {
+            let segment = self.runtime.block_on(cursor.reader.next()).map_err(failure)?;
+            let segment = segment.with_context(|| format!("{} ends before entry {from}", self.name()))?;
+            self.record_digests(span.cluster, &segment.digests);
+            cursor.entries = segment.entries.into_iter().map(log_entry).collect();
+            cursor.next += cursor.entries.len() as u64;
+        }
+        let entries = cursor.entries.iter().filter(|entry| entry.id.index >= from).cloned().collect();
+        self.cursor.replace(Some(cursor));
+        Ok(entries)
+    }
+
+    /// The catalog follows the lineage, and names the missing file that is in the way.
+    fn resolve(&self, stop: Option<Stop>) -> Result<(&Span, Stop), Failure> {
+        let Some(stop) = stop else {
+            return self.plan(Target::Latest).map(|(span, last)| (span, Stop::After(last)));
+        };
+        let (span, _) = match stop {
+            Stop::Time(time_ms) => self.plan(Target::Time(time_ms.try_into().unwrap_or(i64::MAX)))?,
+            Stop::After(index) => self.plan(Target::Index(index))?,
+            // A cluster that was restored to this position has only a part of the entry, so prefer its parent.
+            Stop::Before(position) => match self.plan(Target::Index(position.index.saturating_sub(1))) {
+                Ok(found) if found.0.reaches(stop) => found,
+                _ => self.plan(Target::Index(position.index))?,
+            },
+        };
+        Ok((span, stop))
+    }
+}
+
+/// Reads a snapshot's parts as one file.
+struct SnapshotParts<'a> {
+    runtime: &'a Runtime,
+    reader: SnapshotReader,
+    part: io::Cursor<Vec<u8>>,
+}
+
+impl Read for SnapshotParts<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.position() == self.part.get_ref().len() as u64 {
+            match self.runtime.block_on(self.reader.next()) {
+                Ok(Some(part)) => self.part = io::Cursor::new(part.into()),
+                Ok(None) => return Ok(0),
+                Err(error) if error.is_transient() => return Err(io::Error::other(error)),
+                Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+            }
+        }
+        self.part.read(buffer)
+    }
+}
+
+fn spans_of(timeline: &Timeline) -> Vec<Span> {
+    let has_start = timeline.segments().first().is_some_and(|segment| segment.first.index == 0);
+    let span = |range: quorate_archive::Range| {
+        let indexes = range.first.index..=range.last.index;
+        let snapshots = timeline.snapshots().iter().filter(|file| indexes.contains(&file.at.index));
+        let snapshots = snapshots.map(|file| Snapshot {
+            id: file.name(),
+            index: file.at.index,
+            time_ms: file.at.time_ms.unsigned_abs(),
+            bytes: file.bytes,
+        });
+        Span {
+            cluster: timeline.cluster().into(),
+            from_empty: has_start && range.first.index == 0,
+            snapshots: snapshots.collect(),
+            last: range.last.index,
+            end_ms: range.last.time_ms.unsigned_abs(),
+        }
+    };
+    timeline.ranges().into_iter().map(span).collect()
+}
+
+fn log_entry(entry: quorate_archive::Entry) -> Entry {
+    Entry { id: LogId::new(entry.term, entry.leader, entry.index), kind: entry.kind, payload: entry.data }
+}
+
+/// Gives an archive's error its exit status.
+pub(crate) fn failure(error: Error) -> Failure {
+    let code = match error {
+        Error::Store { .. } => Code::Unavailable,
+        Error::Location { .. }
+        | Error::Credentials { .. }
+        | Error::Tls(_)
+        | Error::Input { .. }
+        | Error::Ambiguous { .. }
+        | Error::UnknownCluster { .. } => Code::Usage,
+        _ => Code::Failed,
+    };
+    Failure::new(code, error.into())
+}

@@ -1,0 +1,20 @@
+//! Replays a cluster's history in this process, for `restore`, `undo`, `history` and `verify`.
+//!
+//! ```text
+//! Moment ──locate──► Target (a span and a stop) ──load──► Replay at a snapshot ──advance──► Replay at the stop
+//! ```
+//!
+//! A [`Source`] supplies snapshots and log entries, and [`quorate::replay`] applies them. Every call blocks.
+
+mod archive;
+mod driver;
+mod flush;
+mod moment;
+mod source;
+
+pub(crate) use self::archive::{ArchiveArgs, ArchiveSource, is_archive};
+pub(crate) use self::driver::{
+    advance, for_each_entry, load, load_oldest, load_snapshot, read_failure, spans_since,
+};
+pub(crate) use self::moment::{Moment, format_time};
+pub(crate) use self::source::{Snapshot, Source, Span, Stop};
