@@ -223,6 +223,11 @@ impl Db {
         Some(entry)
     }
 
+    /// Changes the version of a key that does not exist, as a removal would.
+    pub fn mark_removed(&mut self, key: &[u8], version: Version) {
+        self.record_removal(self.map.seed().hash(key), version);
+    }
+
     /// Removes the key if it is stored but expired, and returns whether it was. Commands that emit `expired` events
     /// call this before their change.
     pub fn remove_expired(&mut self, key: &[u8], now: Millis) -> bool {

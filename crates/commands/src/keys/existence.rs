@@ -2,7 +2,23 @@
 
 use quorate_resp::Reply;
 
-use crate::{Args, Error, EventClass, Read, Write};
+use crate::{Args, Error, EventClass, Read, State, Write};
+
+impl State {
+    /// The feature level for the setting `undo-until`.
+    pub const UNDO_GUARD: u32 = 5;
+}
+
+impl Write<'_> {
+    /// Handles the deletion of a key that does not exist. While an undo runs, it changes the key's `WATCH` version, so
+    /// that a conditional restore that is already in flight does not bring the key back.
+    pub(crate) fn remove_missing(&mut self, key: &[u8]) {
+        if self.now < self.state.settings.undo_until() {
+            let version = self.version;
+            self.db_mut().mark_removed(key, version);
+        }
+    }
+}
 
 /// `DEL key [key ...]` and `UNLINK key [key ...]`
 ///
@@ -13,6 +29,8 @@ pub(crate) fn del(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
         if write.remove(key).is_some() {
             write.notify(EventClass::Generic, "del", key);
             removed += 1;
+        } else {
+            write.remove_missing(key);
         }
     }
     reply.integer(removed);

@@ -3,6 +3,8 @@
 //! Below that level `CONFIG SET` rejects the setting, as an older node does, so it keeps its default. Snapshots hold only
 //! values that differ from their defaults, so an older node can read every snapshot of a mixed cluster.
 
+use quorate_keyspace::Millis;
+
 use super::Scope::Cluster;
 use super::kind::Kind::{Choice, Integer, Switch};
 use super::{Setting, SettingId};
@@ -29,6 +31,9 @@ Setting::new("declared-settings", Cluster, super::Kind::Text, "",
 Setting::new("hide-user-data-from-log", Cluster, Switch, "no", "Keep keys and values out of the log. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
 Setting::new("max-new-connections-per-cycle", Cluster, Integer(1, 1000), "10", "Connections accepted per event loop cycle. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
 Setting::new("max-new-tls-connections-per-cycle", Cluster, Integer(1, 1000), "1", "TLS connections accepted per event loop cycle. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
+Setting::new("undo-until", Cluster, Integer(0, i64::MAX), "0",
+    "Set by `quorate undo`. Until this cluster time, in milliseconds since the Unix epoch, deleting a missing key counts \
+     as a change for `WATCH`. Needs feature level 5.").since(State::UNDO_GUARD),
 ];
 
 /// A row of the settings table, and the feature level from which it can be set.
@@ -54,6 +59,7 @@ pub(crate) fn check_level(name: &[u8], feature_level: u32) -> Result<(), Error> 
 const SCRIPT_MAX_STEPS: SettingId = SettingId::of("script-max-steps");
 const DATABASES: SettingId = SettingId::of("databases");
 const BLOCKING_POP_DELIVERY: SettingId = SettingId::of("blocking-pop-delivery");
+const UNDO_UNTIL: SettingId = SettingId::of("undo-until");
 
 impl super::Settings {
     /// The number of databases that clients may use.
@@ -64,6 +70,11 @@ impl super::Settings {
     /// Whether a popped element is dropped, rather than requeued, if its client may have received it.
     pub fn delivers_at_most_once(&self) -> bool {
         self.choice(BLOCKING_POP_DELIVERY) == "at-most-once"
+    }
+
+    /// The cluster time until which deleting a missing key counts as a change for `WATCH`.
+    pub fn undo_until(&self) -> Millis {
+        Millis(self.number(UNDO_UNTIL))
     }
 
     /// The budget of one script, in steps.

@@ -19,6 +19,7 @@ pub(crate) fn get(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
 pub(crate) fn getdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let key = &args[1];
     let Some(string) = write.string(key)? else {
+        write.remove_missing(key);
         reply.null();
         return Ok(());
     };

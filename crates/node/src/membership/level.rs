@@ -20,7 +20,7 @@
 //!       rollback of aborted scripts, charges for the work of their commands, the setting script-max-steps
 //!       reworded errors that scripts can see (SORT, ZUNION and related commands)
 //!       Redis 7.4: the reported version, CLIENT KILL MAXAGE, blocking commands in scripts
-//!       the settings databases and blocking-pop-delivery
+//!       the settings databases, blocking-pop-delivery and undo-until
 //!       ACL checks in scripts cover the keys of repeated options (GEORADIUS, SORT, XREADGROUP)
 //! ```
 //!
