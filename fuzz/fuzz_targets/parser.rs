@@ -31,6 +31,8 @@ const PARSERS: &[(&str, Accepts)] = &[
     ("node-entry", quorate::fuzzing::entry),
     ("node-head", quorate::fuzzing::head),
     ("node-message", quorate::fuzzing::message),
+    ("node-restores", quorate::fuzzing::restores),
+    ("node-served-entries", quorate::fuzzing::served_entries),
     ("raft-frames", quorate_raft::fuzzing::frames),
     ("raft-handshakes", quorate_raft::fuzzing::handshakes),
     ("raft-memberships", quorate_raft::fuzzing::memberships),

@@ -78,8 +78,8 @@ impl AdminBackend for Fake {
     fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>> {
         async { Err(Refusal { kind: RefusalKind::Unavailable, detail: "no backup here".into() }) }.boxed()
     }
-    fn read_backup(&self, id: &str, _: u64) -> Result<BackupPart, Refusal> {
-        Err(Refusal { kind: RefusalKind::NotFound, detail: id.into() })
+    fn read_backup(&self, id: String, _: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
+        async { Err(Refusal { kind: RefusalKind::NotFound, detail: id }) }.boxed()
     }
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         no_report().boxed()

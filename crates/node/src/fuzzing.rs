@@ -75,6 +75,22 @@ pub fn message(bytes: &[u8]) -> bool {
     pong.is_some() || word.is_some() || barrier.is_some() || lease.is_some() || is_cold
 }
 
+/// Fuzzes the log entries that the admin API and peers send.
+pub fn served_entries(bytes: &[u8]) -> bool {
+    let Ok(entries) = crate::cluster_log::decode_entries(bytes.to_vec().into()) else { return false };
+    assert_eq!(crate::cluster_log::encode_entries(&entries), bytes);
+    true
+}
+
+/// Fuzzes the body of `POST /v1/undo`.
+pub fn restores(bytes: &[u8]) -> bool {
+    let Ok(restores) = crate::undo::decode_restores(bytes.to_vec().into()) else { return false };
+    let mut written = Vec::new();
+    restores.iter().for_each(|restore| restore.encode(&mut written));
+    assert_eq!(written, bytes);
+    true
+}
+
 /// Checks that an accepted JSON message round-trips.
 fn round_trips<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) -> bool {
     let Ok(read) = peers::parse::<T>(bytes) else { return false };

@@ -75,6 +75,7 @@ pub use {
     self::node::replay,
     self::node::retained,
     self::node::{LogStats, LogStats as LogFigures},
+    self::node::{cluster_log, undo},
     self::requests::{batcher::Gauges, group},
     quorate_raft::{CriticalTasks, CriticalTasks as Essential, Ended, ExitReason, ExitReason as How},
     quorate_storage::disk::check_writable,

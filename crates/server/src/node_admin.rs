@@ -5,11 +5,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::cluster_log::LogRange;
 use quorate::metrics::SlowRequests;
 use quorate::session::{Backend as _, ReadMode};
+use quorate::undo::{KeyRestore, RestoreOutcome};
 use quorate::{Client, ClientError, Node, NotReady, Phase};
 use quorate_commands::Users;
 use quorate_commands::settings::{Scope, Setting, settings};
@@ -27,8 +30,6 @@ use crate::{doctor, metrics};
 /// Settings whose values are secrets.
 const SECRETS: [&str; 3] = ["requirepass", "masterauth", "tls-key-file-pass"];
 const MASK: &str = "(hidden)";
-/// Chunk size for reading a backup file.
-const BACKUP_READ_BYTES: usize = 1 << 20;
 /// How long a login waits for user changes made on other nodes. After that, the last known users apply.
 const USERS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -86,17 +87,30 @@ impl AdminBackend for NodeAdmin {
         self.node.backup().boxed()
     }
 
-    fn read_backup(&self, id: &str, offset: u64) -> Result<BackupPart, Refusal> {
-        let file = Arc::new(self.node.open_backup(id)?);
-        let bytes = file.bytes().saturating_sub(offset);
-        let chunks = stream::try_unfold((file, offset), |(file, offset)| async move {
-            let reading = Arc::clone(&file);
-            let read = tokio::task::spawn_blocking(move || reading.read_at(offset, BACKUP_READ_BYTES));
-            let chunk = read.await.map_err(io::Error::other)??;
-            let next = (file, offset + chunk.len() as u64);
-            Ok((!chunk.is_empty()).then_some((chunk, next)))
-        });
-        Ok(BackupPart { bytes, chunks: chunks.boxed() })
+    fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
+        async move {
+            let file = self.node.find_snapshot(id).await?;
+            let bytes = file.bytes().saturating_sub(offset);
+            let chunks = stream::try_unfold((file, offset), |(file, offset)| async move {
+                let chunk = file.read_at(offset).await.map_err(io::Error::other)?;
+                let next = (file, offset + chunk.len() as u64);
+                Ok((!chunk.is_empty()).then_some((chunk, next)))
+            });
+            Ok(BackupPart { bytes, chunks: chunks.boxed() })
+        }
+        .boxed()
+    }
+
+    fn log_range(&self) -> BoxFuture<'_, Result<LogRange, Refusal>> {
+        self.node.log_range().boxed()
+    }
+
+    fn log_entries(&self, from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>> {
+        self.node.log_entries(from).boxed()
+    }
+
+    fn restore_keys(&self, restores: Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>> {
+        self.node.restore_keys(restores).boxed()
     }
 
     fn report(&self) -> BoxFuture<'_, NodeReport> {

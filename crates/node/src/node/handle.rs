@@ -114,6 +114,7 @@ pub(crate) struct Inner {
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) progress: Progress,
     pub(crate) telemetry: Telemetry,
+    pub(crate) relayed_files: super::cluster_log::RelayedFiles,
     /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
     pub(crate) run_id: String,
     pub(crate) running: OnceLock<Running>,
@@ -228,6 +229,7 @@ impl Node {
             divergence: Arc::default(),
             progress: Progress::default(),
             telemetry: Telemetry::default(),
+            relayed_files: Default::default(),
             run_id,
             running: OnceLock::new(),
             form,

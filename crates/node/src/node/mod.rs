@@ -6,6 +6,7 @@ mod backend;
 pub mod backup;
 pub(crate) mod binding;
 pub(crate) mod client;
+pub mod cluster_log;
 pub(crate) mod declared;
 mod departures;
 mod diagnostics;
@@ -28,6 +29,7 @@ mod start;
 mod supervision;
 mod telemetry;
 mod tls_ports;
+pub mod undo;
 
 pub use self::error::Error;
 pub(crate) use self::handle::{Inner, REMOVED, Running};

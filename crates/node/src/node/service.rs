@@ -20,12 +20,12 @@ use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::rules;
 use crate::node::managed::discovery;
-use crate::node::{Inner, Node, telemetry};
+use crate::node::{Inner, Node, cluster_log, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
     BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
-    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, PING, PROGRESS, PROGRESS_TIMEOUT, Pong, READ_INDEX, REPORT,
-    SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
+    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, Pong,
+    READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
 };
 use crate::session::remote_clients;
 
@@ -107,6 +107,7 @@ impl PeerService for Service {
                 }
                 REPORT => Ok(json(&node.report())),
                 SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
+                LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, from, &body).await),
                 HISTORY => {
                     let running = node.running.get().map(|running| (&running.raft, &*running.shared));
                     let start = read(&body)?;

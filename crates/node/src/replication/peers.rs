@@ -22,6 +22,7 @@
 //! Admin    87 client ops   requests for remote clients       i64 each
 //! Admin    88 invite       JSON Invitation                   JSON null
 //! Admin    89 section      JSON: a report's name             JSON: that report (`node::telemetry`)
+//! Admin    90 log query    JSON Query (`node::cluster_log`)  u8 0 and the data, or u8 1 and a JSON Refusal
 //! Admin    95 introduce    JSON Introduction                 JSON Introduction
 //! ```
 //!
@@ -63,6 +64,7 @@ pub(crate) const CLIENTS: u8 = USER_KIND_MIN + 22;
 pub(crate) const CLIENT_OPS: u8 = USER_KIND_MIN + 23;
 pub(crate) const INVITE: u8 = USER_KIND_MIN + 24;
 pub(crate) const SECTION: u8 = USER_KIND_MIN + 25;
+pub(crate) const LOG_QUERY: u8 = USER_KIND_MIN + 26;
 pub(crate) const INTRODUCE: u8 = USER_KIND_MIN + 31;
 /// The responses to a forwarded batch. Only version 0.1.0 confirms acceptance; with later versions the origin just sees
 /// the batch applied.

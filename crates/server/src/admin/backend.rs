@@ -12,7 +12,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use quorate::NotReady;
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::cluster_log::LogRange;
 use quorate::metrics::SlowRequests;
+use quorate::undo::{KeyRestore, RestoreOutcome};
 use quorate_commands::Users;
 
 use crate::inspect::clients::{ClientFilter, ClientList};
@@ -47,8 +49,32 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Streams a backup file from `offset`.
     ///
     /// # Errors
-    /// This node has no such backup.
-    fn read_backup(&self, id: &str, offset: u64) -> Result<BackupPart, Refusal>;
+    /// No node has such a backup.
+    fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>>;
+
+    /// Returns the part of the log that the nodes still have, and the snapshots from which it can be replayed.
+    ///
+    /// # Errors
+    /// [`Unavailable`](RefusalKind::Unavailable) without a quorum.
+    fn log_range(&self) -> BoxFuture<'_, Result<LogRange, Refusal>> {
+        Box::pin(async { Err(no_log()) })
+    }
+
+    /// Returns encoded, committed log entries from the index `from` on.
+    ///
+    /// # Errors
+    /// [`NotFound`](RefusalKind::NotFound) if all nodes have purged that entry.
+    fn log_entries(&self, _from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>> {
+        Box::pin(async { Err(no_log()) })
+    }
+
+    /// Restores each key whose condition holds.
+    ///
+    /// # Errors
+    /// Some of the keys may have been restored.
+    fn restore_keys(&self, _keys: Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>> {
+        Box::pin(async { Err(no_log()) })
+    }
 
     /// Returns this node's own status, without contacting peers.
     fn report(&self) -> BoxFuture<'_, NodeReport>;
@@ -118,6 +144,10 @@ pub trait AdminBackend: Send + Sync + 'static {
         let detail = "this node does not know the cluster's users".to_owned();
         Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
     }
+}
+
+fn no_log() -> Refusal {
+    Refusal { kind: RefusalKind::Unavailable, detail: "this node has no log".to_owned() }
 }
 
 /// A backup file from an offset to its end.

@@ -65,6 +65,10 @@ pub(super) async fn check(State(inputs): State<Inputs>, request: Request, next: 
             "{method} {route} takes no query parameters; see /openapi.json for its arguments"
         ));
     }
+    if route == super::undo::PATH {
+        // Its body is binary and holds user data. The handler reads it, with a size limit of its own.
+        return next.run(Request::from_parts(head, body)).await;
+    }
     // The extractor enforces the size limit.
     let bytes = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
         Ok(bytes) => bytes,

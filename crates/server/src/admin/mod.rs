@@ -28,6 +28,7 @@ mod schema;
 mod slow;
 #[cfg(test)]
 mod tests;
+mod undo;
 
 use std::time::Duration;
 

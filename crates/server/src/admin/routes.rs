@@ -48,6 +48,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(archive))
         .routes(routes!(make_backup))
         .routes(routes!(read_backup))
+        .merge(super::undo::routes())
         .routes(routes!(settings, set_settings))
         .routes(routes!(livez))
         .routes(routes!(readyz))
@@ -242,8 +243,8 @@ async fn archive(State(backend): State<SharedBackend>) -> Json<ArchiveStatus> {
     Json(backend.archive().await)
 }
 
-/// Create a backup: a snapshot that includes every write acknowledged before the request. Download it from
-/// the same node.
+/// Create a backup: a snapshot that includes every write acknowledged before the request. Any node serves
+/// its file.
 #[utoipa::path(post, path = "/v1/backups", tag = "operation",
     responses((status = 201, description = "The backup was created.", body = doc::Backup,
     headers(("Location" = String, description = "The path of the backup file")))))]
@@ -253,7 +254,8 @@ async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, P
     Ok((StatusCode::CREATED, [(LOCATION, location)], Json(backup)).into_response())
 }
 
-/// Download a backup file, for use with `quorate verify` and `quorate restore`.
+/// Download a backup or a snapshot, for use with `quorate verify` and `quorate restore`. A node that does not have the
+/// file relays it from another node.
 #[utoipa::path(get, path = "/v1/backups/{id}", tag = "operation", params(("id" = String, Path), Offset),
     responses((status = 200, description = "The file, from the offset on.",
         body = Vec<u8>, content_type = "application/octet-stream")))]
@@ -266,7 +268,7 @@ async fn read_backup(
         let detail = format!("invalid offset {offset}: expected at most {}", i64::MAX);
         return Err(Problem::new(ProblemKind::Invalid, detail));
     }
-    let part = backend.read_backup(&id, offset)?;
+    let part = backend.read_backup(id, offset).await?;
     let headers =
         [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, part.bytes.to_string())];
     Ok((headers, Body::from_stream(part.chunks)).into_response())

@@ -13,6 +13,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{
     Addresses, Backup, Call, ClusterStatus, Done, NodeReport, NodeStatus, Refusal, RefusalKind, Role,
 };
+use quorate::undo::{KeyRestore, RestoreOutcome};
 use quorate_commands::Users;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -32,6 +33,7 @@ use crate::inspect::stats::ClusterStats;
 mod access;
 mod console;
 mod document;
+mod undo;
 
 const TOKEN: &str = "0123456789abcdef";
 
@@ -73,15 +75,17 @@ impl AdminBackend for Fake {
     fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>> {
         async { Ok(Backup { id: "00-aa".into(), index: 9, time_ms: 8, bytes: 7 }) }.boxed()
     }
-    fn read_backup(&self, id: &str, offset: u64) -> Result<BackupPart, Refusal> {
-        // The OpenAPI test requests the id 4.
-        if id != "00-aa" && id != "4" {
-            return Err(Refusal { kind: RefusalKind::NotFound, detail: format!("there is no {id}") });
-        }
-        let (first, rest) = (Bytes::from_static(b"bac"), Bytes::from_static(b"kups"));
-        let chunks = [first, rest].into_iter().flat_map(|chunk| chunk.into_iter()).skip(offset as usize);
-        let chunks: Vec<_> = chunks.map(|byte| Ok(Bytes::copy_from_slice(&[byte]))).collect();
-        Ok(BackupPart { bytes: 7 - offset, chunks: stream::iter(chunks).boxed() })
+    fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
+        async move { undo::backup_part(&id, offset) }.boxed()
+    }
+    fn log_range(&self) -> BoxFuture<'_, Result<quorate::cluster_log::LogRange, Refusal>> {
+        async { Ok(undo::log_range()) }.boxed()
+    }
+    fn log_entries(&self, from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>> {
+        async move { Ok(format!("from {from}").into()) }.boxed()
+    }
+    fn restore_keys(&self, keys: Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>> {
+        self.done(json!(keys.len())).map(|done| done.map(|_| RestoreOutcome::default())).boxed()
     }
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         async { report() }.boxed()
@@ -447,6 +451,9 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /v1/doctor",
         "post /v1/backups",
         "get /v1/backups/{id}",
+        "get /v1/log",
+        "get /v1/log/entries",
+        "post /v1/undo",
         "post /v1/leader/transfer",
         "post /v1/learners",
         "get /v1/node",
@@ -537,24 +544,6 @@ async fn responses_match_the_openapi_schemas() {
         let described = document["components"]["schemas"]["Role"]["enum"].as_array().expect("roles");
         assert!(described.contains(&sent), "{sent}");
     }
-}
-
-#[tokio::test]
-async fn a_backup_is_made_and_read_from_any_byte_on() {
-    let (_, api) = api(Fake::default(), AdminOptions::default());
-    let made = send(&api, "POST /v1/backups", &[], "").await;
-    assert_eq!((made.status, &made.json()["id"]), (201, &json!("00-aa")));
-    for (line, status, body) in [
-        ("GET /v1/backups/00-aa", 200, "backups"),
-        ("GET /v1/backups/00-aa?offset=3", 200, "kups"),
-        ("GET /v1/backups/00-aa?offset=7", 200, ""),
-    ] {
-        let answer = send(&api, line, &[], "").await;
-        assert_eq!((answer.status, answer.text.clone()), (status, body.to_owned()), "{line}");
-    }
-    assert_eq!(send(&api, "GET /v1/backups/00-bb", &[], "").await.status, 404);
-    assert_eq!(send(&api, "GET /v1/backups/00-aa?offset=x", &[], "").await.status, 400);
-    assert_eq!(send(&api, "GET /v1/backups/00-aa?offset=9223372036854775808", &[], "").await.status, 400);
 }
 
 async fn listening(limits: Limits) -> (std::net::SocketAddr, CancellationToken, tokio::task::JoinHandle<()>) {

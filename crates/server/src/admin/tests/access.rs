@@ -46,6 +46,9 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("PATCH /v1/settings", r#"{"timeout":1}"#, Kind::Admin),
     ("POST /v1/backups", "", Kind::Admin),
     ("GET /v1/backups/{id}", "", Kind::Admin),
+    ("GET /v1/log", "", Kind::Admin),
+    ("GET /v1/log/entries", "", Kind::Admin),
+    ("POST /v1/undo", "", Kind::Admin),
     ("POST /v1/snapshots", "", Kind::Admin),
     ("POST /v1/leader/transfer", "", Kind::Admin),
     ("POST /v1/learners", r#"{"nodes":[4]}"#, Kind::Admin),
@@ -193,6 +196,7 @@ async fn no_route_ignores_a_part_of_a_change() {
         assert!(send(&api, &line, &[], valid).await.status < 300, "{line}");
         let call = last_call();
         let same: &[(&str, &str)] = match *valid {
+            "" if *route == "POST /v1/undo" => &[("application/octet-stream", "")],
             "" => &[("application/json", ""), ("application/x-www-form-urlencoded", "{}"), ("", "null")],
             _ => &[("", valid), ("application/json; charset=utf-8", valid)],
         };
