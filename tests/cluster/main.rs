@@ -47,6 +47,7 @@ mod supervisors;
 mod support;
 mod tls;
 mod transactions;
+mod undo;
 mod unix_socket;
 mod users;
 mod waiting;

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::credentials::CredentialArgs;
 use crate::exit::{Code, Failure};
-use crate::http::{AdminClient, CallError};
+use crate::http::{AdminClient, CallError, Download};
 use crate::settings::{ServeArgs, environment, load};
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
@@ -28,11 +28,6 @@ use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(660);
-/// Time limit for one download connection. The next connection resumes at the same offset.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(540);
-/// The download fails after this many consecutive connections without progress.
-const FAILURES_MAX: u32 = 5;
-const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const READ_BUFFER_BYTES: usize = 1 << 18;
 
 /// Arguments of `quorate backup`.
@@ -266,7 +261,7 @@ fn fetch(
         let made: Result<Backup, CallError> =
             client(url, SNAPSHOT_TIMEOUT).send::<(), _>("POST", "/v1/backups", None);
         match made {
-            Ok(made) => return download(&client(url, DOWNLOAD_TIMEOUT), &made, part),
+            Ok(made) => return download(&client(url, SNAPSHOT_TIMEOUT), &made, part),
             Err(error @ CallError::Unreachable(_)) => last_failure = error.into(),
             Err(error) if error.is_busy() => last_failure = error.into(),
             Err(error) => return Err(error.into()),
@@ -275,67 +270,24 @@ fn fetch(
     Err(last_failure)
 }
 
-/// Downloads a backup, resuming at the current offset if the connection breaks.
+/// Downloads a backup.
 fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Failure> {
+    let cannot_write = || format!("cannot write {}", part.display());
     // A backup holds all data and password hashes.
     let mut options = File::options();
-    let created = options.write(true).create(true).truncate(true).mode(0o600).open(part);
-    let mut file = created.with_context(|| format!("cannot write {}", part.display()))?;
+    let mut file =
+        options.write(true).create(true).truncate(true).mode(0o600).open(part).with_context(cannot_write)?;
+    let mut download = Download::start(client, &backup.id, backup.bytes)?;
     let mut progress = Progress { shown: io::stderr().is_terminal(), percent: None };
-    let (mut offset, mut failures) = (0, 0);
+    let (mut buffer, mut offset) = (vec![0; READ_BUFFER_BYTES], 0);
     while offset < backup.bytes {
-        let before = offset;
-        let path = format!("/v1/backups/{}?offset={offset}", backup.id);
-        let failed = match client.get_stream(&path) {
-            Ok(mut body) => copy(&mut body, &mut file, &mut offset, backup.bytes, &mut progress)
-                .with_context(|| format!("cannot write {}", part.display()))?,
-            Err(error @ (CallError::NoResponse(_) | CallError::Unreachable(_))) => {
-                Some(Failure::from(error).reason)
-            }
-            Err(error) => return Err(error.into()),
-        };
-        failures = if offset > before { 0 } else { failures + 1 };
-        if offset < backup.bytes && failures >= FAILURES_MAX {
-            let reason = failed.unwrap_or_else(|| anyhow!("the node sent no data"));
-            return Err(Failure::new(
-                Code::Unavailable,
-                reason.context(format!("cannot download the backup from byte {offset}")),
-            ));
-        }
-        if offset < backup.bytes {
-            std::thread::sleep(RETRY_BACKOFF);
-        }
+        let read = download.next(&mut buffer)?;
+        file.write_all(&buffer[..read]).with_context(cannot_write)?;
+        offset += read as u64;
+        progress.update(offset, backup.bytes);
     }
     progress.end();
-    file.sync_all().with_context(|| format!("cannot write {}", part.display()))?;
-    Ok(())
-}
-
-/// Copies until the body ends or fails. A network error is returned as `Ok(Some(_))`, a file error as `Err`.
-fn copy(
-    body: &mut dyn Read,
-    file: &mut File,
-    offset: &mut u64,
-    total: u64,
-    progress: &mut Progress,
-) -> io::Result<Option<anyhow::Error>> {
-    let mut buffer = vec![0; READ_BUFFER_BYTES];
-    loop {
-        let read = match body.read(&mut buffer) {
-            Ok(0) => return Ok(None),
-            Ok(read) => read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Ok(Some(error.into())),
-        };
-        let left = usize::try_from(total - *offset).unwrap_or(usize::MAX);
-        let read = read.min(left);
-        file.write_all(&buffer[..read])?;
-        *offset += read as u64;
-        progress.update(*offset, total);
-        if *offset == total {
-            return Ok(None);
-        }
-    }
+    Ok(file.sync_all().with_context(cannot_write)?)
 }
 
 /// A progress line on a terminal.

@@ -11,10 +11,13 @@ use clap::Args;
 use quorate::replay::{Call, Cause, Data, Key, Observer, Position, Replay, Step};
 use serde_json::json;
 
+use crate::credentials::CredentialArgs;
 use crate::exit::Failure;
 use crate::output;
 use crate::progress::Progress;
 use crate::replay::{self, ArchiveArgs, Moment, Source, Span, Stop, format_time};
+use crate::tls::TlsArgs;
+use crate::url::UrlArgs;
 
 /// Without `--full`, a command is printed with at most this many arguments, each of at most so many bytes.
 const ARGUMENTS_MAX: usize = 12;
@@ -24,6 +27,7 @@ const ARGUMENT_BYTES_MAX: usize = 64;
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
     /// The key. It is not a pattern.
+    #[arg(id = "name", value_name = "KEY")]
     key: OsString,
     /// Only this database [default: all].
     #[arg(long, value_name = "NUMBER")]
@@ -39,14 +43,24 @@ pub(crate) struct HistoryArgs {
     json: bool,
     /// Read this archive instead of the nodes' log: a directory or an s3:// URL.
     #[arg(long, value_name = "LOCATION")]
-    archive: String,
+    archive: Option<String>,
     #[command(flatten)]
     store: ArchiveArgs,
+    #[command(flatten)]
+    url: UrlArgs,
+    #[command(flatten)]
+    credentials: CredentialArgs,
+    #[command(flatten)]
+    tls: TlsArgs,
 }
 
 /// Prints the writes to a key, oldest first.
 pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
-    let (source, progress) = (&args.store.open(&args.archive)?, &mut Progress::new());
+    let source: Box<dyn Source> = match &args.archive {
+        Some(location) => Box::new(args.store.open(location)?),
+        None => Box::new(replay::ClusterSource::open(&args.url, &args.credentials, &args.tls)?),
+    };
+    let (source, progress) = (&*source, &mut Progress::new());
     if let Err(failure) = source.resolve(None) {
         if source.spans().is_empty() {
             return Err(failure);

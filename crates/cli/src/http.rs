@@ -1,5 +1,6 @@
 //! HTTP client for the admin API, with limits on time and response size. Its errors map to exit statuses.
 
+mod download;
 mod failure;
 
 use std::io::Read;
@@ -10,10 +11,11 @@ use quorate::admin::ClusterStatus;
 use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use ureq::http::{Request, Response, header};
+use ureq::http::{HeaderValue, Request, Response, header};
 use ureq::tls::TlsConfig;
 use ureq::{Agent, Body};
 
+pub(crate) use self::download::Download;
 use crate::credentials::Credentials;
 use crate::exit::{Code, Failure};
 
@@ -25,6 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone)]
 pub(crate) struct AdminClient {
     agent: Agent,
+    tls: Option<TlsConfig>,
     urls: Vec<String>,
     credentials: Option<Credentials>,
     timeout: Duration,
@@ -55,7 +58,7 @@ impl AdminClient {
         tls: Option<TlsConfig>,
     ) -> Self {
         let agent = Agent::config_builder()
-            .tls_config(tls.unwrap_or_default())
+            .tls_config(tls.clone().unwrap_or_default())
             .timeout_global(Some(timeout))
             .timeout_connect(Some(CONNECT_TIMEOUT.min(timeout)))
             .http_status_as_error(false)
@@ -66,7 +69,30 @@ impl AdminClient {
             .build()
             .into();
         let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        Self { agent, urls, credentials, timeout }
+        Self { agent, tls, urls, credentials, timeout }
+    }
+
+    /// A client of the same nodes with another time limit. It shares no connection with this one.
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self::with_tls(&self.urls, self.credentials.clone(), timeout, self.tls.clone())
+    }
+
+    /// Makes the next node the first.
+    pub(crate) fn rotate(&mut self) {
+        if !self.urls.is_empty() {
+            self.urls.rotate_left(1);
+        }
+    }
+
+    /// Posts binary data to the first node, and parses the JSON response.
+    pub(crate) fn post_bytes<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, CallError> {
+        let url = self.urls.first().ok_or_else(no_url)?;
+        let request = self.request::<()>("POST", &format!("{url}{path}"), None);
+        let mut request = request.map_err(CallError::Unreachable)?.map(|_| body);
+        request
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        self.parse(url, self.agent.run(request).map_err(|error| failure::diagnose(url, error, self.timeout))?)
     }
 
     /// Whether `GET path` answers with success; for health checks.
@@ -148,8 +174,11 @@ impl AdminClient {
         path: &str,
         body: Option<&B>,
     ) -> Result<T, CallError> {
-        let text = success(url, self.exchange(url, method, path, body)?)
-            .map_err(|error| self.with_auth_hint(error))?;
+        self.parse(url, self.exchange(url, method, path, body)?)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, url: &str, response: Response<Body>) -> Result<T, CallError> {
+        let text = success(url, response).map_err(|error| self.with_auth_hint(error))?;
         let read = serde_json::from_str(&text);
         read.with_context(|| {
             format!("unexpected response from {url}; check that it runs a compatible version of Quorate")

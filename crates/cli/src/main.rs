@@ -37,6 +37,7 @@ mod servers;
 mod settings;
 mod systemd;
 mod tls;
+mod undo;
 mod url;
 mod verify;
 mod version;
@@ -84,6 +85,8 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup as a node of a new cluster. The node must be stopped and its data directory empty.
     Restore(Box<backup::RestoreArgs>),
+    /// Bring back the keys that a FLUSHALL or another command destroyed, on a running cluster. Shows a preview first.
+    Undo(Box<undo::UndoArgs>),
     /// Create a backup from the data directory of a stopped node, optionally only up to a log entry.
     Recover(recover::RecoverArgs),
     /// Verify a backup file, or replay an archive and compare it with the states that the cluster had.
@@ -123,6 +126,7 @@ fn main() -> ExitCode {
         Command::Export(args) => export::run(&args),
         Command::Backup(args) => backup::backup(&args),
         Command::Restore(args) => backup::restore(&args),
+        Command::Undo(args) => undo::run(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Verify(args) => backup::verify(&args),
         Command::History(args) => history::run(&args),
@@ -222,6 +226,10 @@ mod tests {
             "recover data backup --before 7 --force --json",
             "verify s3://b/p --since yesterday --archive-endpoint http://a:1 --json",
             "history k --db 1 --since entry:7 --archive dir --full --json",
+            "history k --url a:1 --cert a.crt --key a.key",
+            "undo",
+            "undo --command 812.3 --pattern user:* --db 1 --overwrite --yes --json --url a:1",
+            "undo --at entry:7 --dry-run --list --archive dir",
             "completions zsh",
             "man pages",
             "version --json",
@@ -247,6 +255,9 @@ mod tests {
             "recover data",
             "recover data backup --before x",
             "history",
+            "undo --command 812",
+            "undo --command 812.3 --at entry:7",
+            "undo --dry-run --yes",
             "history k --since 812",
             "chaos --load x",
             "chaos --faults kill",

@@ -7,14 +7,18 @@
 //! A [`Source`] supplies snapshots and log entries, and [`quorate::replay`] applies them. Every call blocks.
 
 mod archive;
+mod cluster;
 mod driver;
 mod flush;
+mod joined;
 mod moment;
 mod source;
 
 pub(crate) use self::archive::{ArchiveArgs, ArchiveSource, is_archive};
+pub(crate) use self::cluster::ClusterSource;
 pub(crate) use self::driver::{
-    advance, for_each_entry, load, load_oldest, load_snapshot, read_failure, spans_since,
+    advance, for_each_entry, load, load_oldest, load_snapshot, locate, read_failure, spans_since,
 };
+pub(crate) use self::joined::JoinedSource;
 pub(crate) use self::moment::{Moment, format_time};
 pub(crate) use self::source::{Snapshot, Source, Span, Stop};

@@ -1,0 +1,173 @@
+//! `quorate undo`: brings back destroyed keys on a running cluster.
+//!
+//! It replays the cluster's history in this process, shows what it would change, and then restores the keys while it
+//! follows the live log. [`quorate::undo`] decides the fate of each key.
+//!
+//! Invariant: nothing is written before the preview has been confirmed.
+
+mod report;
+mod write_back;
+
+use std::io::{self, IsTerminal};
+
+use anyhow::anyhow;
+use clap::Args;
+use quorate::replay::{Position, Replay};
+use quorate::undo::{Plan, Scope};
+
+use self::report::Report;
+use crate::credentials::CredentialArgs;
+use crate::exit::{Code, Failure};
+use crate::progress::Progress;
+use crate::replay::{self, ArchiveArgs, ClusterSource, JoinedSource, Moment, Source, Stop};
+use crate::tls::TlsArgs;
+use crate::url::UrlArgs;
+use crate::{output, usage};
+
+/// Arguments of `quorate undo`.
+#[derive(Debug, Args)]
+pub(crate) struct UndoArgs {
+    /// Undo the command at this position in the log, as `quorate history` prints it, such as 812.3. Without
+    /// --command or --at, the last FLUSHALL or FLUSHDB that removed keys is undone.
+    #[arg(long, value_name = "POSITION", value_parser = position, conflicts_with = "at")]
+    command: Option<Position>,
+    /// Bring back keys as they were at this moment, such as "14:05", "10m ago" or "entry:812".
+    #[arg(long, value_name = "MOMENT")]
+    at: Option<Moment>,
+    /// Bring back only the keys that match this glob pattern, as for KEYS.
+    #[arg(long, value_name = "GLOB")]
+    pattern: Option<String>,
+    /// Bring back only the keys of this database.
+    #[arg(long, value_name = "NUMBER")]
+    db: Option<u8>,
+    /// Also restore the keys that were written since. Those writes are lost.
+    #[arg(long)]
+    overwrite: bool,
+    /// Show the preview, and change nothing.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+    /// List every key, not only the first ones.
+    #[arg(long)]
+    list: bool,
+    /// The cluster's archive, for a moment that the nodes' own log no longer reaches: a directory or an s3:// URL.
+    #[arg(long, value_name = "LOCATION")]
+    archive: Option<String>,
+    #[command(flatten)]
+    store: ArchiveArgs,
+    #[command(flatten)]
+    url: UrlArgs,
+    #[command(flatten)]
+    credentials: CredentialArgs,
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// Print the result as JSON. Requires --dry-run or --yes.
+    #[arg(long)]
+    json: bool,
+}
+
+fn position(text: &str) -> Result<Position, String> {
+    let parse = |(index, request): (&str, &str)| {
+        Some(Position { index: index.parse().ok()?, request: request.parse().ok()? })
+    };
+    let expected = "expected ENTRY.REQUEST, such as 812.3; `quorate history KEY` lists the positions";
+    text.split_once('.').and_then(parse).ok_or_else(|| expected.to_owned())
+}
+
+/// Previews an undo, and runs it once it is confirmed.
+pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
+    if args.json && !args.yes && !args.dry_run {
+        return Err(usage("--json cannot ask for confirmation; add --dry-run or --yes"));
+    }
+    let cluster = ClusterSource::open(&args.url, &args.credentials, &args.tls)?;
+    let mut progress = Progress::new();
+    let (mut replay, mut plan) = match &args.archive {
+        Some(location) => {
+            let archive = args.store.open(location)?;
+            build_plan(args, &JoinedSource::new(&archive, &cluster)?, &mut progress)?
+        }
+        None => build_plan(args, &cluster, &mut progress)?,
+    };
+    write_back::follow(&cluster, &mut replay, &mut plan, cluster.committed()?)?;
+    plan.review(replay.data());
+    progress.clear();
+
+    let mut report = Report::new(args);
+    report.preview(&plan, plan.bytes_over_limit(replay.data()));
+    if args.dry_run {
+        return Ok(());
+    }
+    plan.start(args.overwrite);
+    let mut result = Ok(());
+    if plan.queued() > 0 {
+        confirm(args, plan.queued())?;
+        result = write_back::run(&cluster, &mut replay, &mut plan, &mut report, &mut progress);
+        progress.clear();
+    }
+    let outcome = report.result(&plan);
+    let resume = "the undo is incomplete, and the same command resumes it";
+    result.map_err(|failure| Failure::new(failure.code, failure.reason.context(resume))).and(outcome)
+}
+
+/// Replays from before the mistake to the end of the source.
+fn build_plan(
+    args: &UndoArgs,
+    source: &dyn Source,
+    progress: &mut Progress,
+) -> Result<(Replay, Plan), Failure> {
+    let moment = args.at.clone().or(args.command.map(Moment::Before)).unwrap_or(Moment::BeforeLastFlush);
+    moment.announce();
+    let target =
+        replay::locate(source, &moment, progress).map_err(|failure| with_archive_hint(args, failure))?;
+    let mut replay = replay::load(source, target.span, target.stop, progress)?;
+    let scope = Scope { pattern: args.pattern.clone().map(String::into_bytes), db: args.db };
+    let mut plan = match target.stop {
+        Stop::Before(position) => {
+            if let Some(previous) = position.index.checked_sub(1) {
+                replay::advance(source, target.span, &mut replay, Stop::After(previous), None, progress)?;
+            }
+            match (&args.at, position.request) {
+                (None, _) => Plan::for_request(position, scope),
+                (Some(_), 0) => Plan::for_state(replay.data(), scope),
+                (Some(_), _) => Plan::for_state_before(position, scope),
+            }
+        }
+        stop => {
+            replay::advance(source, target.span, &mut replay, stop, None, progress)?;
+            Plan::for_state(replay.data(), scope)
+        }
+    };
+    let end = Stop::After(target.span.last);
+    replay::advance(source, target.span, &mut replay, end, Some(&mut plan), progress)?;
+    if let Some(position) = plan.missed_position() {
+        let reason =
+            anyhow!("no command ran at position {position}; `quorate history KEY` lists the positions");
+        return Err(Failure::new(Code::Refused, reason));
+    }
+    Ok((replay, plan))
+}
+
+fn with_archive_hint(args: &UndoArgs, failure: Failure) -> Failure {
+    if args.archive.is_some() || failure.code == Code::Unavailable {
+        return failure;
+    }
+    Failure::new(failure.code, anyhow!("{failure}; to reach further back, pass --archive LOCATION"))
+}
+
+fn confirm(args: &UndoArgs, keys: usize) -> Result<(), Failure> {
+    if args.yes {
+        return Ok(());
+    }
+    if !io::stdin().is_terminal() {
+        return Err(usage("nothing was changed; pass --yes to restore the keys without a terminal"));
+    }
+    output::note(&format!("Restore {}? [y/N] ", report::count_keys(keys)));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).map_err(|error| anyhow!("cannot read the answer: {error}"))?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(anyhow!("cancelled; nothing was changed").into()),
+    }
+}

@@ -1,0 +1,235 @@
+//! `quorate undo` on a running cluster, and the commands that read a cluster's files through a load balancer.
+
+mod load_balancer;
+
+use std::process::Output;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_resp::Value;
+use quorate_testkit::{Client, Cluster, wait_until};
+use serde_json::{Value as Json, json};
+use tempfile::TempDir;
+
+use self::load_balancer::LoadBalancer;
+use crate::{QUORATE, call_line, call_ok, calm, count, start_cluster};
+
+/// With these flags, a node purges its log soon after a snapshot.
+const SHORT_LOG: [&str; 4] = ["--segment-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
+
+fn run(cluster: &Cluster, url: &str, args: &[&str]) -> Output {
+    cluster.binary_command().args(args).args(["--url", url]).output().expect("the binary runs")
+}
+
+fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
+}
+
+fn all_urls(cluster: &Cluster) -> String {
+    cluster.nodes.iter().map(|node| node.admin.to_string()).collect::<Vec<_>>().join(",")
+}
+
+#[track_caller]
+fn undo(cluster: &Cluster, url: &str, args: &[&str]) -> Json {
+    let output = run(cluster, url, &[&["undo", "--json"], args].concat());
+    assert!(output.status.success(), "{}", text(&output));
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+fn fill(client: &mut Client, keys: u64) {
+    for first in (0..keys).step_by(1000) {
+        let pairs = (first..keys.min(first + 1000)).flat_map(|i| [format!("key:{i}"), "old".to_owned()]);
+        let args: Vec<_> = std::iter::once("MSET".to_owned()).chain(pairs).collect();
+        assert_eq!(client.call_bytes(&args).expect("a reply").as_str(), Some("OK"));
+    }
+}
+
+fn log_range(cluster: &Cluster, field: &str) -> u64 {
+    cluster.nodes[0].get("/v1/log").expect("the log's range")[field].as_u64().expect("an index")
+}
+
+/// Writes 2 MB to database 9, and takes a snapshot on every node.
+fn write_and_snapshot(cluster: &Cluster) {
+    let (mut client, value) = (cluster.client(0), "x".repeat(100_000));
+    call_ok(&mut client, &["SELECT", "9"]);
+    (0..20).for_each(|_| call_ok(&mut client, &["SET", "filler", &value]));
+    assert_eq!(client.integer(&["DEL", "filler"]), 1);
+    cluster.nodes[0].request("POST", "/v1/snapshots", None).expect("snapshots");
+}
+
+#[test]
+fn a_flush_is_previewed_and_undone_through_a_load_balancer() {
+    let cluster = start_cluster(3, &SHORT_LOG);
+    let balancer = LoadBalancer::start(&cluster);
+    let (url, mut client) = (balancer.url(), cluster.client(0));
+    let none = run(&cluster, &url, &["undo", "--yes"]);
+    assert!(!none.status.success() && text(&none).contains("--archive"), "{}", text(&none));
+
+    let writes = [
+        "SET string old PXAT 4102444800000",
+        "HSET hash a 1 b 2",
+        "HPEXPIREAT hash 4102444800000 FIELDS 1 a",
+        "RPUSH list a b c",
+        "SADD set 1 2",
+        "ZADD zset 1.5 a",
+        "XADD stream 5-1 f v",
+        "XGROUP CREATE stream group 0",
+        "MSET rewritten old deleted old moved old",
+        "MOVE moved 3",
+    ];
+    for (i, line) in writes.iter().enumerate() {
+        assert!(call_line(&mut client, line).as_error().is_none(), "{line}");
+        if i == 4 {
+            write_and_snapshot(&cluster);
+        }
+    }
+    let contents = |client: &mut Client| {
+        let dumps = ["string", "hash", "list", "set", "zset", "stream"].map(|key| format!("DUMP {key}"));
+        let reads =
+            dumps.iter().map(String::as_str).chain(["PEXPIRETIME string", "HPEXPIRETIME hash FIELDS 1 a"]);
+        reads.map(|line| call_line(client, line)).collect::<Vec<_>>()
+    };
+    let before = contents(&mut client);
+    call_ok(&mut cluster.client(1), &["FLUSHALL"]);
+    call_ok(&mut client, &["SET", "rewritten", "new"]);
+    assert_eq!(client.integer(&["DEL", "deleted"]), 0);
+    // Without the flush hold, these snapshots would replace the last one from before the flush.
+    (0..3).for_each(|_| write_and_snapshot(&cluster));
+
+    let preview = undo(&cluster, &url, &["--dry-run"]);
+    let written = json!([{"db": 0, "key": "deleted"}, {"db": 0, "key": "rewritten"}]);
+    assert_eq!((&preview["command"]["name"], &preview["command"]["node"]), (&json!("FLUSHALL"), &json!(2)));
+    assert_eq!((&preview["to_restore"], &preview["written_since"]), (&json!(7), &written));
+    let unconfirmed = run(&cluster, &url, &["undo"]);
+    assert_eq!(unconfirmed.status.code(), Some(2), "{}", text(&unconfirmed));
+    assert!(text(&unconfirmed).contains("db 0 \"rewritten\""), "{}", text(&unconfirmed));
+    assert_eq!(client.integer(&["DBSIZE"]), 1, "a preview changes nothing");
+
+    assert_eq!(undo(&cluster, &url, &["--yes", "--db", "3"])["restored"], 1);
+    let resumed = undo(&cluster, &url, &["--yes"]);
+    assert_eq!((&resumed["restored"], &resumed["already_restored"]), (&json!(6), &json!(1)));
+    assert_eq!(contents(&mut cluster.client(2)), before);
+    assert_eq!(client.text(&["GET", "rewritten"]).as_deref(), Some("new"));
+    assert_eq!(client.text(&["GET", "deleted"]), None);
+
+    assert_eq!(undo(&cluster, &url, &["--yes", "--overwrite", "--pattern", "re*"])["restored"], 1);
+    assert_eq!(client.text(&["GET", "rewritten"]).as_deref(), Some("old"));
+    let history = run(&cluster, &url, &["history", "rewritten"]);
+    assert!(history.status.success() && text(&history).contains("RESTORE"), "{}", text(&history));
+}
+
+#[test]
+fn an_undo_under_load_overwrites_no_later_write() {
+    let keys = count(20_000, 200_000);
+    let cluster = start_cluster(3, &[]);
+    fill(&mut cluster.client(0), keys);
+    call_ok(&mut cluster.client(0), &["FLUSHALL"]);
+    let is_done = AtomicBool::new(false);
+    // Each client sets or deletes keys of its own. It returns how many.
+    let write = |node: u64| {
+        let mut client = cluster.client(node as usize);
+        let own = (node..keys).step_by(4).take_while(|_| !is_done.load(Ordering::Relaxed));
+        let lines = own.map(|i| if node == 0 { format!("SET key:{i} new") } else { format!("DEL key:{i}") });
+        lines.map(|line| assert!(call_line(&mut client, &line).as_error().is_none(), "{line}")).count() as u64
+    };
+    let (output, written) = std::thread::scope(|scope| {
+        let clients = [0, 1].map(|node| scope.spawn(move || write(node)));
+        let output = run(&cluster, &all_urls(&cluster), &["undo", "--yes"]);
+        is_done.store(true, Ordering::Relaxed);
+        (output, clients.map(|client| client.join().expect("no client got an error")))
+    });
+    assert!(output.status.success(), "{}", text(&output));
+
+    let names = (0..keys).map(|i| format!("key:{i}"));
+    let values =
+        cluster.client(2).call_bytes(&std::iter::once("MGET".to_owned()).chain(names).collect::<Vec<_>>());
+    let Ok(Value::Array(values)) = values else { panic!("{values:?}") };
+    for (i, value) in (0..keys).zip(&values) {
+        let expected = match i % 4 {
+            0 if i / 4 < written[0] => Some("new"),
+            1 if i / 4 < written[1] => None,
+            _ => Some("old"),
+        };
+        assert_eq!(value.as_str(), expected, "key:{i}, after {written:?} writes");
+    }
+}
+
+#[test]
+fn one_command_or_a_pattern_is_undone_while_a_node_is_down() {
+    let mut cluster = start_cluster(3, &[]);
+    let (url, mut client) = (all_urls(&cluster), cluster.client(1));
+    call_line(&mut client, "MSET user:1 old user:2 old other old");
+    call_line(&mut client, "RPUSH list a b c");
+    let moment = format!("entry:{}", log_range(&cluster, "last"));
+    call_line(&mut client, "LTRIM list 0 0");
+    call_line(&mut client, "EVAL redis.call('del','user:1','other')redis.call('set','user:2','bad') 0");
+    cluster.kill(0);
+
+    let history = text(&run(&cluster, &url, &["history", "list"]));
+    let is_position =
+        |word: &&str| word.split_once('.').is_some_and(|(entry, _)| entry.parse::<u64>().is_ok());
+    let trim = history
+        .lines()
+        .find(|line| line.contains("LTRIM"))
+        .and_then(|line| line.split(' ').find(is_position));
+    let undone = undo(&cluster, &url, &["--yes", "--command", trim.expect(&history)]);
+    assert_eq!((&undone["command"]["name"], client.integer(&["LLEN", "list"])), (&json!("LTRIM"), 3));
+    let nothing = run(&cluster, &url, &["undo", "--yes", "--command", "2.999"]);
+    assert!(!nothing.status.success() && text(&nothing).contains("2.999"), "{}", text(&nothing));
+
+    let pattern = ["--yes", "--pattern", "user:*", "--at", &moment];
+    let values = |client: &mut Client| ["user:1", "user:2", "other"].map(|key| client.text(&["GET", key]));
+    assert_eq!(undo(&cluster, &url, &pattern)["written_since"], json!([{"db": 0, "key": "user:2"}]));
+    assert_eq!(values(&mut client), [Some("old".into()), Some("bad".into()), None]);
+    undo(&cluster, &url, &[&pattern[..], &["--overwrite"]].concat());
+    assert_eq!(values(&mut client), [Some("old".into()), Some("old".into()), None]);
+}
+
+#[test]
+fn the_archive_reaches_back_further_than_the_nodes() {
+    let dir = TempDir::with_prefix("quorate-undo").expect("a directory");
+    let archive = dir.path().to_str().expect("the path is text");
+    let flags = ["--archive", archive, "--archive-interval", "100ms", "--flush-hold", "0"];
+    let cluster = Cluster::start(QUORATE, 1, &[&calm(&SHORT_LOG)[..], &flags].concat());
+    let (url, mut client) = (all_urls(&cluster), cluster.client(0));
+    fill(&mut client, 100);
+    call_ok(&mut client, &["FLUSHALL"]);
+    let flushed = log_range(&cluster, "last");
+    call_ok(&mut client, &["SET", "key:1", "archived"]);
+    wait_until("the node has purged the flush", || {
+        write_and_snapshot(&cluster);
+        log_range(&cluster, "first") > flushed + 1
+    });
+    call_ok(&mut client, &["SET", "key:2", "recent"]);
+
+    let too_old = run(&cluster, &url, &["undo", "--yes"]);
+    assert!(!too_old.status.success() && text(&too_old).contains("--archive"), "{}", text(&too_old));
+    let undone = undo(&cluster, &url, &["--yes", "--archive", archive]);
+    assert_eq!((&undone["restored"], client.integer(&["DBSIZE"])), (&json!(98), 100));
+}
+
+#[test]
+fn every_node_serves_the_backup_of_any_other() {
+    let cluster = start_cluster(3, &[]);
+    let balancer = LoadBalancer::start(&cluster);
+    // The file has several chunks.
+    call_ok(&mut cluster.client(0), &["SET", "large", &"x".repeat(3_000_000)]);
+    let made = cluster.nodes[0].request("POST", "/v1/backups", None).expect("a backup");
+    let download = |node: usize, offset: usize| {
+        let id = made["id"].as_str().expect("an id");
+        let response =
+            ureq::get(format!("http://{}/v1/backups/{id}?offset={offset}", cluster.nodes[node].admin)).call();
+        response.expect("the file").body_mut().read_to_vec().expect("the whole file")
+    };
+    let file = download(0, 0);
+    assert_eq!(made["bytes"], file.len());
+    assert!(download(1, 0) == file && download(2, 77) == file[77..]);
+    let missing = cluster.nodes[1].get("/v1/backups/00-aa").expect_err("no node has it");
+    assert!(missing.contains("not-found"), "{missing}");
+
+    let target = cluster.dir().join("backup");
+    for _ in 0..3 {
+        call_ok(&mut cluster.client(0), &["SET", "small", "x"]);
+        let output = run(&cluster, &balancer.url(), &["backup", target.to_str().expect("text"), "--force"]);
+        assert!(output.status.success(), "{}", text(&output));
+    }
+}
