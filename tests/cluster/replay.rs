@@ -59,7 +59,7 @@ fn history_lists_every_kind_of_write_from_the_nodes_and_from_the_archive() {
     call_ok(&mut one, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1"]);
     wait_until("the key is evicted", || one.integer(&["DBSIZE"]) == 0);
 
-    let archive = archive_dir(&cluster).display().to_string();
+    let (url, archive) = (cluster.nodes[0].admin.to_string(), archive_dir(&cluster).display().to_string());
     wait_archived(&cluster, 0);
     let writes = history(&cluster, &["key", "--archive", &archive]);
     let summary = |write: &Value| json!([write["cause"], write["command"][0], write["node"], write["type"]]);
@@ -76,13 +76,13 @@ fn history_lists_every_kind_of_write_from_the_nodes_and_from_the_archive() {
     ]);
     assert_eq!(writes.iter().map(summary).collect::<Value>(), expected);
     assert_eq!(writes[1]["script_commands"], json!([["set", "key", "2"]]));
-    assert_eq!(history(&cluster, &["key", "--archive", &archive, "--since", "before-flush"]), writes[6..]);
+    assert_eq!(history(&cluster, &["key", "--url", &url]), writes);
+    assert_eq!(history(&cluster, &["key", "--url", &url, "--since", "before-flush"]), writes[6..]);
     let since = format!("entry:{}", writes[0]["entry"]);
     assert_eq!(history(&cluster, &["key", "--archive", &archive, "--since", &since]), writes[1..]);
-    assert!(history(&cluster, &["key", "--archive", &archive, "--db", "1"]).is_empty());
+    assert!(history(&cluster, &["key", "--url", &url, "--db", "1"]).is_empty());
 
-    let output =
-        run(&cluster, &["history", "key", "--archive", &archive, "--full", "--since", "2001-02-03 04:05"]);
+    let output = run(&cluster, &["history", "key", "--url", &url, "--full", "--since", "2001-02-03 04:05"]);
     let (listed, notes) = (text(&output.stdout), text(&output.stderr));
     assert!(notes.contains("means 2001-02-03 04:05:00.000 +09:00, assuming"), "{notes}");
     assert!(listed.contains("(script: set key 2)") && listed.contains("(evicted)"), "{listed}");
@@ -154,7 +154,7 @@ fn verify_detects_a_log_that_leads_to_another_state() {
         Archive::open(&dir.display().to_string().parse().expect("a directory"), &Options::default());
     let archive = archive.expect("it needs no credentials");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    // Replace a value and a digest, with valid checksums.
+    // Replace a value and the digests, with valid checksums.
     runtime.block_on(async {
         let catalog = archive.catalog().await.expect("a listing");
         let timeline = &catalog.timelines()[0];
