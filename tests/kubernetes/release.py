@@ -141,7 +141,7 @@ class Release:
             status = stateful_set["status"]
             pods = {
                 name: is_ready(pod)
-                and pod["metadata"]["labels"]["controller-revision-hash"] == status["updateRevision"]
+                and pod["metadata"]["labels"]["controller-revision-hash"] == status.get("updateRevision")
                 for name, pod in self.pods().items()
             }
             if status.get("observedGeneration") != stateful_set["metadata"]["generation"]:
