@@ -110,6 +110,8 @@ pub struct Hooks {
     pub reload: Arc<Notify>,
     /// Called every second with a line about the node's state, for as long as the node is live.
     pub status: Option<StatusHook>,
+    /// The source of the state with which the cluster starts if all of its nodes are blank.
+    pub restore: Option<quorate::backup::RestoreSource>,
 }
 
 /// See [`Hooks::status`].
@@ -124,6 +126,7 @@ impl Default for Hooks {
             log: None,
             reload: Arc::default(),
             status: None,
+            restore: None,
         }
     }
 }
@@ -189,6 +192,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let components = Components { tls: tls.peers.clone(), ..Components::real() };
     let mut extensions = Extensions::default();
     extensions.holds = options.holds();
+    extensions.restore = hooks.restore.clone();
     if let Some(file) = &voters_file {
         node_options.membership = file.membership(&options).unwrap_or(node_options.membership);
         extensions.managed = Some(file.node_extension(&options));

@@ -3,10 +3,12 @@
 //! ```text
 //! lock          held while a process has the directory open; contains its process id
 //! identity      cluster id, node id and incarnation
+//! lineage       the origin of a restored cluster
 //! log/          segments of the Raft log (or log-sled/)
 //! snapshots/    snapshots of the state machine
 //! ledger/       a second record of votes and positions, to detect a rolled-back log
 //! applying      exists while a node runs, and after a crash
+//! restore/      a restored state, until its cluster has formed
 //! ```
 //!
 //! A node opens it once, at startup. Invariant: nothing is read or written before the lock is held.
@@ -73,7 +75,23 @@ pub struct DataDir {
     pub corrupt_tail: Option<CorruptTail>,
     disk: Arc<dyn Disk>,
     // Declared last, so that it is released after everything else is closed.
-    _lock: Box<dyn LockGuard>,
+    _lock: DirLock,
+}
+
+/// The lock of a data directory, held until its last clone is dropped.
+#[derive(Clone)]
+pub struct DirLock {
+    _guard: Arc<dyn LockGuard>,
+}
+
+impl DirLock {
+    /// Takes the lock.
+    ///
+    /// # Errors
+    /// [`Error::Locked`] if another process holds it.
+    pub fn take(disk: &dyn Disk) -> Result<Self, Error> {
+        take_lock(disk).map(|guard| Self { _guard: guard.into() })
+    }
 }
 
 impl std::fmt::Debug for DataDir {
@@ -93,7 +111,15 @@ impl DataDir {
     /// [`Error::Locked`] if another process has the directory open, [`Error::Identity`] if it belongs to another node,
     /// [`Error::Corrupt`] if the identity or the log is corrupt.
     pub fn open(disk: Arc<dyn Disk>, options: DataDirOptions) -> Result<Self, Error> {
-        let lock = take_lock(disk.as_ref())?;
+        let lock = DirLock::take(disk.as_ref())?;
+        Self::open_locked(disk, options, lock)
+    }
+
+    /// Like [`DataDir::open`], for a caller that already holds the lock.
+    ///
+    /// # Errors
+    /// As for [`DataDir::open`].
+    pub fn open_locked(disk: Arc<dyn Disk>, options: DataDirOptions, lock: DirLock) -> Result<Self, Error> {
         let mut identity = Identity::open(disk.as_ref(), options.node_id)?;
         let (log, recovered) = Log::open(Arc::clone(&disk), options.log, options.engine, options.executor)?;
         let snapshots = SnapshotStore::open(Arc::clone(&disk))?;

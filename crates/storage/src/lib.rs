@@ -26,6 +26,7 @@ mod histogram;
 mod id;
 mod identity;
 mod ledger;
+mod lineage;
 mod log;
 mod panics;
 mod quarantine;
@@ -33,12 +34,13 @@ mod quarantine;
 mod released;
 mod sled_store;
 mod snapshot;
+mod staging;
 mod stopped_dir;
 
 pub use apply_trace::{ApplyTrace, Crash, Step};
 pub use corrupt_tail::CorruptTail;
 pub use crc::{Crc, crc32c};
-pub use data_dir::{DataDir, DataDirOptions};
+pub use data_dir::{DataDir, DataDirOptions, DirLock};
 pub use disk::{Disk, File, RealDisk};
 pub use disk_probe::DiskProbe;
 pub use error::{Error, ErrorKind};
@@ -46,6 +48,7 @@ pub use histogram::LatencyHistogram;
 pub use id::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 pub use identity::Identity;
 pub use ledger::{Ledger, LedgerCheck};
+pub use lineage::Lineage;
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;
 pub use log::{
     Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogSpace, LogState, Recovered,
@@ -56,4 +59,5 @@ pub use snapshot::{
     BLOCK_BYTES_MAX, Hold, Manifest, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotReceiver,
     SnapshotStore, SnapshotStream, SnapshotWriter,
 };
+pub use staging::{Staged, Staging};
 pub use stopped_dir::StoppedDir;

@@ -15,6 +15,8 @@
 //!
 //! Invariant: every peer has made FORM durable before the first membership is written. After that, a node without an
 //! identity has lost it.
+//!
+//! A restored cluster forms in the same way, with a snapshot in place of the first membership (`node::restore`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +27,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::{administration, former_cluster};
 use crate::membership::admin::{Addresses, Refusal};
+use crate::membership::lineage::Lineage;
 use crate::membership::rules;
 use crate::replication::peers::{
     DISCOVER, Discover, Discovered, FORM, Form, JOIN, Join, Joined, Peers, cluster_id,
@@ -65,7 +68,16 @@ impl Membership {
 /// A FORM for the startup task, which replies once the identity is durable.
 pub(crate) struct FormRequest {
     pub(crate) cluster_id: u128,
+    pub(crate) lineage: Option<Lineage>,
     pub(crate) durable: oneshot::Sender<()>,
+}
+
+/// The restore of a node without an identity, as far as formation depends on it.
+pub(crate) trait Restorer: Send {
+    /// Returns whether the founder must call [`Self::read_source`] before it forms a cluster.
+    fn has_unread_source(&self) -> bool;
+    /// Tries once to stage the state that the cluster starts from, and updates [`Peers::restore`].
+    fn read_source(&mut self) -> impl Future<Output = ()> + Send;
 }
 
 /// The self-description of a node without an identity.
@@ -74,6 +86,8 @@ pub(crate) struct Newcomer<'a> {
     /// Its advertised addresses.
     pub(crate) addresses: &'a Addresses,
     pub(crate) feature_level: u32,
+    /// The state that an operator has staged. The node then joins no cluster of another origin.
+    pub(crate) requested: Option<Lineage>,
 }
 
 /// The identity that this node has obtained.
@@ -81,6 +95,7 @@ pub(crate) struct Newcomer<'a> {
 pub(crate) struct AssignedIdentity {
     pub(crate) cluster_id: u128,
     pub(crate) node_id: NodeId,
+    pub(crate) lineage: Option<Lineage>,
 }
 
 /// Retries until this node has an identity. `report` receives the reasons for a delay, and `formed` a peer's FORM.
@@ -89,13 +104,14 @@ pub(crate) async fn obtain_identity(
     newcomer: &Newcomer<'_>,
     peers: &Peers,
     new_cluster_id: Option<u128>,
+    restorer: &mut impl Restorer,
     formed: &mut mpsc::Receiver<FormRequest>,
     mut report: impl FnMut(String),
 ) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
     loop {
         let attempt = match newcomer.membership {
             Membership::Static { number, peers: all } => {
-                form_or_rejoin(*number, all, peers, new_cluster_id, newcomer, &mut report).await
+                form_or_rejoin(*number, all, peers, new_cluster_id, newcomer, restorer, &mut report).await
             }
             Membership::Join { through, number } => {
                 join(peers, through, *number, newcomer, &mut report).await
@@ -106,12 +122,12 @@ pub(crate) async fn obtain_identity(
         }
         tokio::select! {
             () = tokio::time::sleep(RETRY_BACKOFF) => {}
-            Some(FormRequest { cluster_id, durable }) = formed.recv() => {
+            Some(FormRequest { cluster_id, lineage, durable }) = formed.recv() => {
                 if let (Membership::Static { number, peers: all }, Some(_)) = (newcomer.membership, new_cluster_id)
                     && former_cluster::members(*number, all, peers).is_empty()
                 {
-                    let number = *number;
-                    return (AssignedIdentity { cluster_id, node_id: rules::first_id(number) }, Some(durable));
+                    let node_id = rules::first_id(*number);
+                    return (AssignedIdentity { cluster_id, node_id, lineage }, Some(durable));
                 }
             }
         }
@@ -138,10 +154,18 @@ pub(crate) async fn first_members(
         info.peer.clone_from(address);
         members.insert(rules::first_id(other), info);
     }
-    let form = Form { cluster: format!("{cluster:032x}") };
+    let form = Form { cluster: format!("{cluster:032x}"), restore: peers.restore_status() };
     let others = all.iter().filter(|(other, _)| **other != number);
     let calls = others.map(|(_, address)| peers.call_address::<()>(address, FORM, &form, RPC_TIMEOUT));
     join_all(calls).await.iter().all(Result::is_ok).then_some(members)
+}
+
+/// Returns whether a peer reports that the cluster has formed.
+pub(crate) async fn has_formed(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -> bool {
+    discover(number, all, peers)
+        .await
+        .iter()
+        .any(|(_, _, answer)| answer.as_ref().is_ok_and(|known| known.formed))
 }
 
 /// Queries the identity of every other peer. Returns each one's number, address and response.
@@ -171,10 +195,11 @@ async fn form_or_rejoin(
     peers: &Peers,
     new_cluster_id: Option<u128>,
     newcomer: &Newcomer<'_>,
+    restorer: &mut impl Restorer,
     report: &mut impl FnMut(String),
 ) -> Option<AssignedIdentity> {
     let mut missing = Vec::new();
-    let mut begun = BTreeSet::new();
+    let mut unformed = BTreeMap::new();
     for (other, address, answer) in discover(number, all, peers).await {
         match answer {
             Ok(known) if known.number.is_some_and(|said| said != other) => {
@@ -192,7 +217,9 @@ async fn form_or_rejoin(
             Ok(known) if known.undecided => {
                 missing.push(format!("node {other} at {address} (starting, or has lost its data)"));
             }
-            Ok(known) => begun.extend(known.cluster),
+            Ok(known) => {
+                unformed.insert(other, known);
+            }
             Err(error) => missing.push(format!("node {other} at {address} ({error})")),
         }
     }
@@ -228,10 +255,31 @@ async fn form_or_rejoin(
         report("checking whether this node belongs to an existing cluster".into());
         return None;
     }
+    let mine = peers.restore_status();
     if !is_founder(number, all) {
-        report("waiting for the lowest-numbered node to form the cluster".into());
+        // A founder that restores at startup may not have read its source yet.
+        let is_settled = |founder: &&Discovered| {
+            !founder.restore.at_start || founder.restore.lineage.is_some() || founder.cluster.is_some()
+        };
+        let founder = unformed.values().next().filter(is_settled);
+        report(match founder.map(|founder| mine.check(number, false, founder.restore)) {
+            Some(Err(conflict)) => format!("cannot form a cluster: {conflict}"),
+            _ => "waiting for the lowest-numbered node to form the cluster".into(),
+        });
         return None;
     }
+    if restorer.has_unread_source() {
+        restorer.read_source().await;
+        // That may have taken long, so query the peers again.
+        return None;
+    }
+    let check =
+        |(other, known): (&u32, &Discovered)| known.restore.check(*other, known.cluster.is_some(), mine);
+    if let Err(conflict) = unformed.iter().try_for_each(check) {
+        report(format!("cannot form a cluster: {conflict}"));
+        return None;
+    }
+    let begun: BTreeSet<String> = unformed.into_values().filter_map(|known| known.cluster).collect();
     if begun.len() > 1 {
         let ids = Vec::from_iter(begun).join(", ");
         report(format!(
@@ -243,7 +291,7 @@ async fn form_or_rejoin(
     // If this node sent FORM and then lost its disk, its peers accept no other cluster id. Reusing that id is safe:
     // nothing was ever written under it.
     let cluster_id = begun.first().map_or(Some(new_cluster_id), |id| cluster_id(id))?;
-    Some(AssignedIdentity { cluster_id, node_id: rules::first_id(number) })
+    Some(AssignedIdentity { cluster_id, node_id: rules::first_id(number), lineage: mine.lineage })
 }
 
 async fn join(
@@ -268,12 +316,32 @@ async fn join_through(
     newcomer: &Newcomer<'_>,
     report: &mut impl FnMut(String),
 ) -> Option<AssignedIdentity> {
+    if let Some(requested) = newcomer.requested {
+        // Joining would drop the restored state, and the operator would take the cluster's data for it.
+        let known =
+            peers.call_address::<Discovered>(address, DISCOVER, &Discover { number }, RPC_TIMEOUT).await;
+        match known {
+            Ok(known) if known.restore.lineage == Some(requested) => {}
+            Ok(_) => {
+                report(format!(
+                    "this node was restored to {requested}, but {address} belongs to a cluster with other data; \
+                     stop that cluster and empty its data directories, or delete restore/ in this node's \
+                     data directory and restart it to join"
+                ));
+                return None;
+            }
+            Err(error) => {
+                report(format!("cannot reach {address}: {error}"));
+                return None;
+            }
+        }
+    }
     let addresses = newcomer.addresses.clone();
     let join = Join { number, addresses, feature_level: newcomer.feature_level };
     match peers.call_address::<Result<Joined, Refusal>>(address, JOIN, &join, Duration::from_secs(20)).await {
         Ok(Ok(joined)) => {
             let cluster_id = cluster_id(&joined.cluster)?;
-            Some(AssignedIdentity { cluster_id, node_id: NodeId(joined.node) })
+            Some(AssignedIdentity { cluster_id, node_id: NodeId(joined.node), lineage: joined.lineage })
         }
         Ok(Err(refusal)) => {
             report(format!("cannot join through {address} yet: {refusal}"));
@@ -326,7 +394,7 @@ mod tests {
         };
         let (two, three) = (start(2).await, start(3).await);
         // The only message that node 1 sent before it lost its disk.
-        let form = Form { cluster: format!("{:032x}", 7) };
+        let form = Form { cluster: format!("{:032x}", 7), restore: Default::default() };
         // The first reply is lost, because a node closes its connections when it gets an identity.
         while three.inner.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err() {
             tokio::task::yield_now().await;

@@ -5,6 +5,7 @@
 pub mod admin;
 pub(crate) mod introductions;
 pub mod level;
+pub(crate) mod lineage;
 pub(crate) mod rules;
 pub(crate) mod validation;
 pub(crate) mod voters;

@@ -38,6 +38,7 @@ use quorate_keyspace::Seed;
 use quorate_raft::{LeaderId, LogId, Members, NodeId, NodeInfo, snapshot_membership};
 use quorate_storage::{
     DataDir, DataDirOptions, LogEngineKind, LogOptions, RealDisk, SnapshotId, SnapshotInfo, SnapshotReader,
+    SnapshotStore, SnapshotWriter, Staged,
 };
 
 use crate::log::origins::Origins;
@@ -51,8 +52,14 @@ use crate::state::machine::{self, Replicated};
 use crate::state::voter_memory::VoterMemory;
 
 mod recover;
+mod stage;
 
 pub use self::recover::{RecoverError, Recovered, Recovery};
+#[doc(hidden)]
+pub use {
+    self::stage::{RestoreReport, RestoreSource, Stage},
+    crate::membership::lineage::Lineage,
+};
 
 /// A summary of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -289,17 +296,7 @@ impl Restore {
         reader.verify()?;
         let cluster = self.cluster_id(reader.info())?;
         let mut replicated = read(file, &mut reader)?;
-        if !self.users {
-            replicated.state.forget_users();
-        }
-        if !self.settings {
-            replicated.state.forget_settings();
-        }
-        replicated.origins = Origins::default();
-        // The new nodes report their own limits.
-        replicated.memory = VoterMemory::default();
-        replicated.highest_ids =
-            self.peers.keys().map(|number| (*number, rules::first_id(*number))).collect();
+        reset(&mut replicated, self.users, self.settings, &self.peers);
 
         let disk = Arc::new(RealDisk::new(&self.data_dir).map_err(io)?);
         let options = DataDirOptions {
@@ -308,7 +305,8 @@ impl Restore {
             ..DataDirOptions::new(rules::first_id(self.number))
         };
         let mut directory = DataDir::open(disk, options)?;
-        let info = self.write(&replicated, reader.info(), &directory)?;
+        let info =
+            FirstSnapshot::of(&replicated, reader.info(), &directory.snapshots)?.finish(self.members())?;
         // From here on it is a node of the new cluster.
         directory.set_cluster_id(cluster)?;
         Ok(Restored {
@@ -320,33 +318,13 @@ impl Restore {
         })
     }
 
-    fn write(
-        &self,
-        replicated: &Replicated,
-        old: &SnapshotInfo,
-        directory: &DataDir,
-    ) -> Result<SnapshotInfo, BackupError> {
-        let index = old.manifest.last_log_id.map_or(0, |last| last.index);
-        // Term 0 precedes every term in which a leader can be elected.
-        let position = LogId { leader: LeaderId { term: 0, node: 0 }, index };
-        let members = self.members();
-        let mut writer = directory.snapshots.create()?;
-        writer.write_block(&machine::encode_head(replicated))?;
-        for block in replicated.state.capture().encode() {
-            writer.write_block(&block)?;
-        }
-        let membership = snapshot_membership(Some(position), &members);
-        Ok(writer.finish(Some(position), membership.into(), old.manifest.created_ms)?)
-    }
-
-    /// Returns all peers as voters. Each node advertises its other addresses when it starts.
-    fn members(&self) -> Members {
+    /// Returns the peers as members. Each node advertises its other addresses when it starts.
+    fn members(&self) -> BTreeMap<NodeId, NodeInfo> {
         let node = |(number, peer): (&u32, &String)| {
             let info = NodeInfo { number: *number, peer: peer.clone(), ..NodeInfo::default() };
             (rules::first_id(*number), info)
         };
-        let nodes: BTreeMap<NodeId, NodeInfo> = self.peers.iter().map(node).collect();
-        Members { voters: vec![nodes.keys().copied().collect()], learners: BTreeSet::new(), nodes }
+        self.peers.iter().map(node).collect()
     }
 
     /// Returns the new cluster's id: random, except for a 32-bit fingerprint of the inputs that all nodes must share.
@@ -363,5 +341,68 @@ impl Restore {
                 Ok(with_fingerprint((u128::from(seeds()) << 64 | u128::from(seeds())).max(1 << 32)))
             }
         }
+    }
+}
+
+/// Prepares a restored state for the new cluster of `peers`.
+fn reset(replicated: &mut Replicated, users: bool, settings: bool, peers: &BTreeMap<u32, String>) {
+    if !users {
+        replicated.state.forget_users();
+    }
+    if !settings {
+        replicated.state.forget_settings();
+    }
+    replicated.origins = Origins::default();
+    // The new nodes report their own limits.
+    replicated.memory = VoterMemory::default();
+    replicated.highest_ids = peers.keys().map(|number| (*number, rules::first_id(*number))).collect();
+}
+
+/// The first snapshot of a restored cluster, complete except for its members. Dropping it deletes its file.
+pub(crate) struct FirstSnapshot {
+    writer: SnapshotWriter,
+    index: u64,
+    time_ms: u64,
+}
+
+impl FirstSnapshot {
+    /// Writes the staged state in `file` for the new cluster of `peers`.
+    pub(crate) fn write(
+        file: &Path,
+        staged: Staged,
+        peers: &BTreeMap<u32, String>,
+        snapshots: &SnapshotStore,
+    ) -> Result<Self, BackupError> {
+        let mut reader = SnapshotReader::open_file(file)?;
+        reader.verify()?;
+        let mut replicated = read(file, &mut reader)?;
+        reset(&mut replicated, staged.users, staged.settings, peers);
+        Self::of(&replicated, reader.info(), snapshots)
+    }
+
+    fn of(
+        replicated: &Replicated,
+        old: &SnapshotInfo,
+        snapshots: &SnapshotStore,
+    ) -> Result<Self, BackupError> {
+        let mut writer = snapshots.create()?;
+        writer.write_block(&machine::encode_head(replicated))?;
+        for block in replicated.state.capture().encode() {
+            writer.write_block(&block)?;
+        }
+        let Contents { index, time_ms, .. } = contents(old, None);
+        Ok(Self { writer, index, time_ms })
+    }
+
+    /// Makes the snapshot durable, with all `nodes` as voters.
+    pub(crate) fn finish(
+        self,
+        nodes: BTreeMap<NodeId, NodeInfo>,
+    ) -> Result<SnapshotInfo, quorate_storage::Error> {
+        // Term 0 precedes every term in which a leader can be elected.
+        let position = Some(LogId { leader: LeaderId { term: 0, node: 0 }, index: self.index });
+        let members =
+            Members { voters: vec![nodes.keys().copied().collect()], learners: BTreeSet::new(), nodes };
+        self.writer.finish(position, snapshot_membership(position, &members).into(), self.time_ms)
     }
 }

@@ -566,9 +566,10 @@ impl Running {
         ended.await;
     }
 
-    /// Returns whether the log has ever had an entry.
+    /// Returns whether the log has ever had an entry, or a snapshot stands in for it.
     pub(crate) fn has_log(&self) -> bool {
-        self.directory.lock().as_ref().is_some_and(|open| open.log.state().last.is_some())
+        let has_data = |open: &DataDir| open.log.state().last.is_some() || !open.snapshots.list().is_empty();
+        self.directory.lock().as_ref().is_some_and(has_data)
     }
 }
 

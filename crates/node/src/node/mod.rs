@@ -23,6 +23,7 @@ mod relay;
 pub(crate) mod released;
 pub mod replay;
 pub mod retained;
+mod restore;
 mod runtime;
 pub(crate) mod service;
 mod start;

@@ -184,6 +184,7 @@ fn messages() -> Vec<Message> {
         formed: true,
         undecided: true,
         addresses: addresses.clone(),
+        ..Discovered::default()
     };
     let done = Done { changed: true, message: "node 4 joins".into(), nodes: nodes.clone() };
     let kinds = [
@@ -199,9 +200,9 @@ fn messages() -> Vec<Message> {
     vec![
         message("discover", Discover { number: Some(3) }),
         message("discovered", discovered),
-        message("form", Form { cluster: cluster.clone() }),
+        message("form", Form { cluster: cluster.clone(), restore: Default::default() }),
         message("join", Join { number: Some(3), addresses: addresses.clone(), feature_level: 1 }),
-        message("joined", Ok::<_, Refusal>(Joined { cluster, node: 1003 })),
+        message("joined", Ok::<_, Refusal>(Joined { cluster, node: 1003, lineage: None })),
         message("add", Call::Add { number: Some(4), addresses: addresses.clone() }),
         message("promote", Call::Promote { nodes: nodes.clone(), force }),
         message("demote", Call::Demote { nodes: nodes.clone(), force }),

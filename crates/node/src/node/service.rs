@@ -186,11 +186,15 @@ async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     Ok(Bytes::copy_from_slice(&running.durable().to_le_bytes()))
 }
 
-async fn discovered(node: &Inner) -> Discovered {
-    let number = match &node.options.membership {
+fn own_number(node: &Inner) -> Option<u32> {
+    match &node.options.membership {
         Membership::Static { number, .. } => Some(*number),
         Membership::Join { number, .. } => *number,
-    };
+    }
+}
+
+async fn discovered(node: &Inner) -> Discovered {
+    let number = own_number(node);
     let identity = node.peers.transport().identity();
     let (formed, undecided) = match node.running.get() {
         // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
@@ -207,22 +211,29 @@ async fn discovered(node: &Inner) -> Discovered {
         }
     };
     let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
-    Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone() }
+    // Read last: the status is set before the node stops being undecided, and before it has an identity.
+    let restore = node.peers.restore_status();
+    Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone(), restore }
 }
 
 async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     let form: Form = read(body)?;
     let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
     let mine = node.peers.transport().identity().cluster;
+    if mine != 0 && mine != cluster_id {
+        return Err(format!("this node already belongs to cluster {mine:032x}").into());
+    }
+    // Until it has read its data directory, it does not know whether it was restored.
+    if mine == 0 && !node.is_blank.load(Ordering::Acquire) {
+        return Err("the node is starting".into());
+    }
+    node.peers.restore_status().check(own_number(node).unwrap_or_default(), mine != 0, form.restore)?;
     if mine != 0 {
-        return if mine == cluster_id {
-            Ok(json(&()))
-        } else {
-            Err(format!("this node already belongs to cluster {mine:032x}").into())
-        };
+        return Ok(json(&()));
     }
     let (durable, made_durable) = oneshot::channel();
-    node.form.send(FormRequest { cluster_id, durable }).await.map_err(|_| "the node is stopping")?;
+    let request = FormRequest { cluster_id, lineage: form.restore.lineage, durable };
+    node.form.send(request).await.map_err(|_| "the node is stopping")?;
     made_durable.await.map_err(|_| "the node could not persist its identity")?;
     Ok(json(&()))
 }
@@ -233,5 +244,6 @@ async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, Serv
     // A joining node has no identity: whatever it had under a former id is lost.
     let admitted = running.cluster.admit(join).await;
     let cluster = format!("{:032x}", running.identity.cluster);
-    Ok(admitted.map(|id| Joined { cluster, node: id.0 }))
+    let lineage = node.peers.restore_status().lineage;
+    Ok(admitted.map(|id| Joined { cluster, node: id.0, lineage }))
 }

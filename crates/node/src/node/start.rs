@@ -14,7 +14,8 @@ use quorate_raft::{
     Components as RaftComponents, LeaderId, LogId, NodeId, PeerIdentity, Raft, RaftOptions, Vote,
 };
 use quorate_storage::{
-    ApplyTrace, DataDir, DataDirOptions, Disk, Executor, Identity, Log, LogOptions, RealDisk, WhenFull,
+    ApplyTrace, DataDir, DataDirOptions, DirLock, Disk, Executor, Identity, Log, LogOptions, RealDisk,
+    WhenFull,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -34,6 +35,7 @@ use crate::node::managed;
 use crate::node::memory_limit;
 use crate::node::options::NodeOptions;
 use crate::node::relay;
+use crate::node::restore::{self, PendingRestore};
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
 use crate::node::{departures, health, readiness, telemetry};
@@ -134,6 +136,7 @@ impl Startup {
         };
         managed::discovery::start(&self.inner).await;
         let (directory, remembered) = self.open_data_dir(&disk).await?;
+        restore::finish(&self.inner, &disk, &directory).await?;
         let reclaimer = match self.executor {
             Executor::Thread => Reclaimer::threaded().map_err(system("cannot start a thread"))?,
             Executor::Inline | Executor::Later(_) => Reclaimer::inline(),
@@ -149,7 +152,7 @@ impl Startup {
         DataDir::finish_quarantine(disk.as_ref()).map_err(storage)?;
         let known = Identity::load(disk.as_ref()).map_err(storage)?;
         if let Some(identity) = known.filter(|identity| identity.cluster_id.is_some()) {
-            let directory = self.open(disk, identity.node_id)?;
+            let directory = self.open(disk, identity.node_id, None)?;
             let recalled = match directory.data_loss() {
                 Some(why) => CheckResult { lost: Some(why), ..CheckResult::default() },
                 None => {
@@ -168,6 +171,7 @@ impl Startup {
             };
             let Some(why) = recalled.lost else {
                 let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.vote).unwrap_or_default();
+                restore::load_lineage(&self.inner, disk.as_ref())?;
                 restore_vote(&directory, recalled.vote.max(corrupt.leader)).await.map_err(Error::Storage)?;
                 self.inner.peers.transport().set_identity(identity_of(&directory));
                 return Ok((directory, recalled.committed));
@@ -183,12 +187,16 @@ impl Startup {
             let source = Arc::new(std::io::Error::new(std::io::ErrorKind::InvalidInput, why));
             return Err(Error::System { what: "this node has no cluster", source });
         }
+        // The lock keeps `quorate restore` from staging a state that this node would not notice.
+        let lock = disk.folder().map(|_| DirLock::take(disk.as_ref())).transpose().map_err(storage)?;
+        let pending = PendingRestore::load(&self.inner, disk, lock.as_ref())?;
         // From here on, others may take this node into a new cluster, unless it belonged to one that may still hold its
         // data.
         let is_blank = !DataDir::has_quarantine(disk.as_ref());
         self.inner.is_blank.store(is_blank, Ordering::Release);
-        let (found, durable) = self.find_cluster(is_blank).await;
-        let mut directory = self.open(disk, found.node_id)?;
+        let (found, durable) = self.find_cluster(is_blank, pending).await;
+        let mut directory = self.open(disk, found.node_id, lock)?;
+        restore::store_lineage(&self.inner, disk.as_ref(), found.lineage)?;
         directory.set_cluster_id(found.cluster_id).map_err(storage)?;
         self.inner.peers.transport().set_identity(identity_of(&directory));
         if let Some(durable) = durable {
@@ -198,7 +206,7 @@ impl Startup {
         Ok((directory, None))
     }
 
-    fn open(&self, disk: &Arc<dyn Disk>, node_id: NodeId) -> Result<DataDir, Error> {
+    fn open(&self, disk: &Arc<dyn Disk>, node_id: NodeId, lock: Option<DirLock>) -> Result<DataDir, Error> {
         let options = DataDirOptions {
             node_id,
             log: LogOptions {
@@ -213,11 +221,19 @@ impl Startup {
             executor: self.executor,
             ledger: self.disk.is_none(),
         };
-        DataDir::open(disk.clone(), options).map_err(|error| Error::Storage(Arc::new(error)))
+        let opened = match lock {
+            Some(lock) => DataDir::open_locked(disk.clone(), options, lock),
+            None => DataDir::open(disk.clone(), options),
+        };
+        opened.map_err(|error| Error::Storage(Arc::new(error)))
     }
 
     /// Forms or joins a cluster. The caller must signal the returned sender once the identity is durable.
-    async fn find_cluster(&mut self, may_form: bool) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
+    async fn find_cluster(
+        &mut self,
+        may_form: bool,
+        mut restore: PendingRestore,
+    ) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
         let inner = self.inner.clone();
         let drawn = (u128::from((self.seeds)()) << 64 | u128::from((self.seeds)())).max(1);
         let new_cluster_id = may_form.then_some(drawn);
@@ -225,15 +241,22 @@ impl Startup {
             membership: &inner.options.membership,
             addresses: &inner.options.announce,
             feature_level: inner.options.feature_level,
+            requested: restore.requested,
         };
         let mut last = String::new();
-        let found =
-            formation::obtain_identity(&newcomer, &inner.peers, new_cluster_id, &mut self.formed, |why| {
+        let found = formation::obtain_identity(
+            &newcomer,
+            &inner.peers,
+            new_cluster_id,
+            &mut restore,
+            &mut self.formed,
+            |why| {
                 if why != last {
                     last.clone_from(&why);
                     inner.report_startup(why);
                 }
-            });
+            },
+        );
         found.await
     }
 
@@ -428,8 +451,11 @@ impl Startup {
         // A node with a log reports its members shortly. It must not form the cluster again: a peer that has lost its
         // disk would get its old id back and forget its vote.
         let has_log = inner.running.get().is_some_and(Running::has_log);
+        // A restored cluster forms with a snapshot, never with an empty state.
+        let is_restored = inner.peers.restore_status().lineage.is_some();
         while raft.members().nodes.is_empty() {
             if !has_log
+                && !is_restored
                 && let Membership::Static { number, peers } = &inner.options.membership
                 && formation::is_founder(*number, peers)
                 && inner.peers.transport().identity().node == rules::first_id(*number)

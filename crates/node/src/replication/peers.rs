@@ -47,6 +47,7 @@ use crate::apply::divergence::Check;
 use crate::host::memory::ClusterMemory;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
 use crate::membership::introductions::Introductions;
+use crate::membership::lineage::{Lineage, RestoreStatus};
 use crate::replication::read_index::ReadIndex;
 
 pub(crate) const PING: u8 = USER_KIND_MIN;
@@ -159,6 +160,9 @@ pub(crate) struct Discovered {
     pub(crate) undecided: bool,
     /// Where it listens.
     pub(crate) addresses: Addresses,
+    /// Its part in a restore.
+    #[serde(skip_serializing_if = "RestoreStatus::is_unused")]
+    pub(crate) restore: RestoreStatus,
 }
 
 /// The new cluster's id, sent by the node with the lowest number.
@@ -166,6 +170,9 @@ pub(crate) struct Discovered {
 pub(crate) struct Form {
     /// The cluster's id in hexadecimal.
     pub(crate) cluster: String,
+    /// The sender's part in a restore.
+    #[serde(default, skip_serializing_if = "RestoreStatus::is_unused")]
+    pub(crate) restore: RestoreStatus,
 }
 
 /// The request of a node without an identity to join.
@@ -187,6 +194,9 @@ pub(crate) struct Joined {
     pub(crate) cluster: String,
     /// The node's id.
     pub(crate) node: u64,
+    /// The cluster's origin, if it was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<Lineage>,
 }
 
 /// A member tells a node without an identity that the cluster expects a member at that node's address.
@@ -233,6 +243,8 @@ pub(crate) struct Peers {
     pub(crate) invitations: Arc<Mutex<BTreeMap<u32, String>>>,
     /// Empty unless the membership is managed.
     pub(crate) introductions: Arc<Mutex<Introductions>>,
+    /// This node's part in a restore, which formation exchanges with peers.
+    pub(crate) restore: Arc<Mutex<RestoreStatus>>,
     created: Instant,
     /// The memory pressure that nodes report in their pings.
     pub(crate) memory: Arc<ClusterMemory>,
@@ -251,6 +263,7 @@ impl Peers {
             leader_log: Arc::default(),
             invitations: Arc::default(),
             introductions: Arc::default(),
+            restore: Arc::default(),
             created: Instant::now(),
             memory: Arc::default(),
             own_address: own_address.to_owned(),
@@ -259,6 +272,10 @@ impl Peers {
 
     pub(crate) fn transport(&self) -> &Transport {
         &self.transport
+    }
+
+    pub(crate) fn restore_status(&self) -> RestoreStatus {
+        *self.restore.lock()
     }
 
     /// Returns whether a node has answered a ping within `LIVENESS_TIMEOUT`.

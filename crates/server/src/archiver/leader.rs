@@ -350,7 +350,12 @@ impl Leader<'_> {
 
     async fn register(&self) -> Result<(), Error> {
         let Archiver { node, archive, .. } = self.archiver;
-        Ok(archive.register(self.cluster, node.cluster_time_ms(), None).await?)
+        let parent = node.lineage().and_then(|lineage| {
+            let time_ms = lineage.time_ms.try_into().unwrap_or(i64::MAX);
+            let at = quorate_archive::Moment { index: lineage.index, time_ms };
+            Some(quorate_archive::Parent { cluster: lineage.parent?.into(), at })
+        });
+        Ok(archive.register(self.cluster, node.cluster_time_ms(), parent).await?)
     }
 
     fn add(&self, upload: Upload) {

@@ -38,9 +38,11 @@ impl RealDisk {
     /// Returns whether a directory is empty or missing.
     pub fn is_blank(dir: &Path) -> io::Result<bool> {
         match fs::read_dir(dir) {
-            // The root of a file system has `lost+found`.
+            // The root of a file system has `lost+found`, and a node that has found no cluster leaves its lock file.
             Ok(mut entries) => {
-                Ok(entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
+                let is_ignored =
+                    |name: std::ffi::OsString| name == "lost+found" || name == crate::data_dir::LOCK_PATH;
+                Ok(entries.all(|entry| entry.is_ok_and(|entry| is_ignored(entry.file_name()))))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
             Err(error) => Err(error),
