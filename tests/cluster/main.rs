@@ -37,6 +37,7 @@ mod quiet;
 mod recovery;
 mod replay;
 mod restart;
+mod restore;
 mod secrets;
 mod sentinel;
 mod slow;

@@ -4,10 +4,12 @@ A story starts with the cluster of deploy.md running on hosts a, b and c. It eit
 calls `Cluster.discard`.
 """
 
+import contextlib
 import re
 import shutil
 
-from pages import Block, Wrong
+import hosts
+from pages import Block
 from stories import SERVING, THREE, Reader
 
 DEPLOY = "docs/deploy.md"
@@ -144,30 +146,61 @@ def security(reader: Reader, cluster: Cluster):
     cluster.restart(reader)
 
 
-def steps(block: Block) -> list[tuple[str, str]]:
-    """Splits a block at its comment lines, into pairs of comment and commands."""
-    found = re.split(r"^# (.*)\n", block.text, flags=re.MULTILINE)
-    return list(zip(found[1::2], found[2::2], strict=True))
+ARCHIVE = "/var/lib/quorate-archive"
+# Waits until the archive holds every entry that this node has applied.
+ARCHIVED = """
+field() { curl -sf -H "Authorization: Bearer $(cat token)" "http://localhost:8379/v1/$1" | grep -oP "$2" | tail -1; }
+applied=$(field node '"applied":\\K\\d+')
+until [ "$(field archive '"last":{"index":\\K\\d+' || echo 0)" -ge "$applied" ]; do sleep 0.2; done
+"""
+LOSE_DISKS = "systemctl stop quorate; rm -rf /var/lib/quorate"
 
 
 def backup(reader: Reader, cluster: Cluster):
     site, a = reader.site, reader.site["a"]
-    a.sh("redis-cli SET greeting backed-up")
-    reader.run("Backup and restore", a)
-    reader.everywhere(THREE, "systemctl stop quorate; rm -rf /var/lib/quorate")
+    has_data = f"{SERVING}; redis-cli GET greeting | grep -x backed-up"
+    cluster.discard()
+    reader.everywhere(THREE, f"install -d -m 700 -o quorate -g quorate {ARCHIVE}")
+    with shared(site, ARCHIVE):
+        (archive,) = reader.take("Continuous backup")
+        reader.at = str(archive)
+        cluster.restart(reader, archive.text)
+        a.sh(f"redis-cli SET greeting backed-up; redis-cli FLUSHALL; {ARCHIVED}")
+
+        (restore,) = reader.take("Restore")
+        reader.at = str(restore)
+        reader.everywhere(THREE, LOSE_DISKS)
+        reader.everywhere(THREE, restore.text)
+        reader.everywhere(THREE, has_data)
+        a.sh(ARCHIVED)
+
+        (restore_from,) = reader.take("Restore at startup")
+        reader.at = str(restore_from)
+        reader.everywhere(THREE, LOSE_DISKS)
+        cluster.restart(reader, f"{archive.text}\n{restore_from.text}")
+        reader.everywhere(THREE, has_data)
+
+        reader.run("Backup files", a)
+        reader.everywhere(THREE, LOSE_DISKS)
+    cluster.configure()
     for name in "bc":
         shutil.copy(a.path("/backup/monday"), site[name].path("/backup/monday"))
-    (restore,) = reader.take("Restore")
-    where = {"On every host": THREE, "On the first host": ("a",), "On the other hosts": ("b", "c")}
-    reader.at, cluster_id = str(restore), ""
-    for comment, commands in steps(restore):
-        hosts = next((hosts for start, hosts in where.items() if comment.startswith(start)), None)
-        if hosts is None:
-            raise Wrong(f"the comment names no host: {comment}")
-        output = reader.everywhere(hosts, commands.replace("5e0c…", cluster_id))
-        cluster_id = cluster_id or next(iter(re.findall(r"\b[0-9a-f]{32}\b", output[0])), "")
-    reader.everywhere(THREE, f"{SERVING}; redis-cli GET greeting | grep -x backed-up")
+    (restore,) = reader.take("Restore a backup file")
+    reader.at = str(restore)
+    reader.everywhere(THREE, restore.text)
+    reader.everywhere(THREE, has_data)
     as_written(reader, cluster)
+    cluster.is_deployed = True
+
+
+@contextlib.contextmanager
+def shared(site, directory: str):
+    """Mounts a directory of host a on hosts b and c."""
+    with contextlib.ExitStack() as mounts:
+        for name in "bc":
+            hosts.run("mount", "--bind", site["a"].path(directory), site[name].path(directory))
+            mounts.callback(hosts.run, "umount", "--lazy", site[name].path(directory))
+        yield
 
 
 def disaster_recovery(reader: Reader, cluster: Cluster):

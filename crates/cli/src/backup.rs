@@ -1,6 +1,6 @@
-//! `quorate backup`, `quorate verify` and `quorate restore`.
+//! `quorate backup` and `quorate verify`.
 //!
-//! [`quorate::backup`] defines the format and the restore. This module downloads a backup over the admin API and
+//! [`quorate::backup`] defines the format. This module downloads a backup over the admin API and
 //! reports the results.
 //!
 //! Invariant: a file gets the requested name only once it is complete, verified and fsynced.
@@ -14,14 +14,12 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate::admin::Backup;
-use quorate::backup::{self, BackupError, Contents, Restore};
-use quorate_server::LogEngine;
+use quorate::backup::{self, BackupError, Contents};
 use serde_json::{Value, json};
 
 use crate::credentials::CredentialArgs;
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
-use crate::settings::{ServeArgs, environment, load};
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 use crate::{output, usage};
@@ -66,34 +64,6 @@ pub(crate) struct VerifyArgs {
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
-}
-
-/// Arguments of `quorate restore`.
-#[derive(Debug, Args)]
-pub(crate) struct RestoreArgs {
-    /// The backup file.
-    file: PathBuf,
-    /// The id of the new cluster, as printed when its first node was restored.
-    #[arg(long, value_name = "ID", value_parser = cluster_id)]
-    cluster: Option<u128>,
-    /// Do not restore users and passwords. The new cluster has no password until you set one.
-    #[arg(long)]
-    without_users: bool,
-    /// Do not restore settings changed with CONFIG SET, except requirepass and a raised number of databases.
-    #[arg(long)]
-    without_settings: bool,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
-    /// The new node, as `quorate serve` will be told: its number, peers, data directory and log.
-    #[command(flatten)]
-    node: ServeArgs,
-}
-
-fn cluster_id(text: &str) -> Result<u128, String> {
-    let is_id = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let id = u128::from_str_radix(text, 16).ok().filter(|_| is_id);
-    id.ok_or_else(|| "expected a cluster id of 32 hexadecimal digits".to_owned())
 }
 
 /// Creates, downloads and verifies a backup.
@@ -155,45 +125,6 @@ pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates a node's data directory from a backup.
-pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let settings = load(&args.node, &environment()).map_err(usage)?.settings;
-    let options = settings.options;
-    let number = options.node.filter(|_| options.join.is_empty());
-    let Some(number) = number else {
-        return Err(usage(
-            "restore requires --node and --peers, with the values that the node will run with, and does \
-             not accept --join",
-        ));
-    };
-    let restore = Restore {
-        data_dir: options.data_dir.clone(),
-        number,
-        peers: options.peers.clone(),
-        cluster: args.cluster,
-        users: !args.without_users,
-        settings: !args.without_settings,
-        log_engine: match options.log_engine {
-            LogEngine::Wal => quorate::LogEngineKind::Segments,
-            LogEngine::Sled => quorate::LogEngineKind::Sled,
-        },
-        segment_bytes: options.segment_bytes,
-    };
-    let restored = restore.from_file(&args.file).map_err(|e| backup_failure(&args.file, e))?;
-    let cluster = format!("{:032x}", restored.cluster);
-    print_contents(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
-    if !args.json {
-        output::line(&format!(
-            "restored node {number} of the new cluster {cluster} to {}",
-            options.data_dir.display()
-        ));
-        if args.cluster.is_none() && options.peers.len() > 1 {
-            output::line(&format!("restore the same file on the other nodes with --cluster {cluster}"));
-        }
-    }
-    Ok(())
-}
-
 /// Prints a backup's summary. The fields of `more` are added to the JSON.
 pub(crate) fn print_contents(as_json: bool, file: &Path, contents: &Contents, more: Value) {
     let Contents { id, index, time_ms, bytes, state } = contents;
@@ -217,7 +148,7 @@ pub(crate) fn print_contents(as_json: bool, file: &Path, contents: &Contents, mo
     ));
 }
 
-fn backup_failure(file: &Path, error: BackupError) -> Failure {
+pub(crate) fn backup_failure(file: &Path, error: BackupError) -> Failure {
     if error.is_other_file() {
         let found = identify_file(file).unwrap_or("expected a file written by `quorate backup`");
         return Failure::new(Code::Failed, anyhow!("{} is not a Quorate backup: {found}", file.display()));
@@ -225,6 +156,7 @@ fn backup_failure(file: &Path, error: BackupError) -> Failure {
     let code = match &error {
         BackupError::NotAPeer(_) => Code::Usage,
         BackupError::NotEmpty(_) | BackupError::OtherCluster { .. } => Code::Refused,
+        _ if error.is_in_use() => Code::Refused,
         BackupError::Storage(_) | BackupError::State { .. } => Code::Failed,
     };
     Failure::new(code, error.into())

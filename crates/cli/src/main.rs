@@ -32,6 +32,7 @@ mod password;
 mod progress;
 mod recover;
 mod replay;
+mod restore;
 mod serve;
 mod servers;
 mod settings;
@@ -83,8 +84,8 @@ enum Command {
     Export(export::ExportArgs),
     /// Back up a cluster to a file, from which `quorate restore` can create a new cluster.
     Backup(backup::BackupArgs),
-    /// Restore a backup as a node of a new cluster. The node must be stopped and its data directory empty.
-    Restore(Box<backup::RestoreArgs>),
+    /// Restore an archive or a backup file into a new cluster. The node must be stopped and its data directory empty.
+    Restore(Box<restore::RestoreArgs>),
     /// Bring back the keys that a FLUSHALL or another command destroyed, on a running cluster. Shows a preview first.
     Undo(Box<undo::UndoArgs>),
     /// Create a backup from the data directory of a stopped node, optionally only up to a log entry.
@@ -125,7 +126,7 @@ fn main() -> ExitCode {
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(&args),
         Command::Backup(args) => backup::backup(&args),
-        Command::Restore(args) => backup::restore(&args),
+        Command::Restore(args) => restore::run(&args),
         Command::Undo(args) => undo::run(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Verify(args) => backup::verify(&args),
@@ -223,6 +224,8 @@ mod tests {
             "import dump.rdb --dry-run",
             "import --from redis://:p@a:1 --to b:1 --cut-over-when-lag-below 1000 --no-fence",
             "export dump.rdb --from redis://:p@a:1 --json",
+            "restore s3://bucket/prefix --to before-flush --data-dir d",
+            "restore backup --stage --without-users",
             "recover data backup --before 7 --force --json",
             "verify s3://b/p --since yesterday --archive-endpoint http://a:1 --json",
             "history k --db 1 --since entry:7 --archive dir --full --json",
@@ -252,6 +255,7 @@ mod tests {
             "bench --profile P1 --mix set",
             "bench --size x",
             "export dump.rdb",
+            "restore archive --to soon",
             "recover data",
             "recover data backup --before x",
             "history",

@@ -6,6 +6,8 @@
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
+use quorate::backup::RestoreReport;
+
 use crate::output;
 
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(250);
@@ -13,6 +15,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The progress of an operation's current phase.
 pub(crate) struct Progress {
+    /// Takes the lines in place of standard error.
+    report: Option<RestoreReport>,
     is_terminal: bool,
     /// Whether the terminal shows a progress line.
     is_shown: bool,
@@ -26,6 +30,7 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) fn new() -> Progress {
         Progress {
+            report: None,
             is_terminal: io::stderr().is_terminal(),
             is_shown: false,
             printed: Instant::now(),
@@ -33,6 +38,20 @@ impl Progress {
             done: 0,
             total: 0,
             unit: "",
+        }
+    }
+
+    /// Returns the progress of work in a starting node, which goes to its log.
+    pub(crate) fn reporting_to(report: RestoreReport) -> Progress {
+        let mut progress = Progress::new();
+        (progress.report, progress.is_terminal) = (Some(report), false);
+        progress
+    }
+
+    /// Shows a phase that has no measure of progress.
+    pub(crate) fn announce(&mut self, label: &str) {
+        if self.is_terminal || self.report.is_some() {
+            self.show(label);
         }
     }
 
@@ -50,15 +69,25 @@ impl Progress {
         if self.printed.elapsed() < if self.is_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL } {
             return;
         }
+        self.show(&self.line());
+    }
+
+    fn show(&mut self, line: &str) {
         (self.printed, self.is_shown) = (Instant::now(), self.is_terminal);
+        if let Some(report) = &self.report {
+            return report(format!("restore: {line}"));
+        }
         let (start, end) = if self.is_terminal { ("\r\x1b[K", "") } else { ("quorate: ", "\n") };
-        output::note(&format!("{start}{}{end}", self.line()));
+        output::note(&format!("{start}{line}{end}"));
     }
 
     /// Prints a warning or a remark, on a line of its own.
     pub(crate) fn note(&mut self, text: &str) {
         self.clear();
-        output::note(&format!("quorate: {text}\n"));
+        match &self.report {
+            Some(report) => report(format!("restore: {text}")),
+            None => output::note(&format!("quorate: {text}\n")),
+        }
     }
 
     /// Removes the progress line. Call it before printing anything else.

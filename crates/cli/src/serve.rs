@@ -76,6 +76,7 @@ fn connection_threads(setting: u64) -> usize {
 }
 
 fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<Ending, Failure> {
+    let restore = crate::restore::at_start(&loaded.settings)?;
     let options = loaded.settings.options;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(connection_threads(options.threads))
@@ -96,6 +97,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
             memory: Arc::new(memory::allocator_stats),
             release_memory: memory::release,
             log: Some(Arc::new(level)),
+            restore,
             ..Hooks::default()
         };
         systemd::connect(&mut hooks, &shutdown).context("cannot start a thread")?;

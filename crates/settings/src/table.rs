@@ -264,6 +264,15 @@ settings! {
         /// How far back the archive stays restorable. Files that only older moments need are deleted. 0 keeps
         /// all files.
         ARCHIVE_RETENTION: Number = "archive-retention", 7 * 24 * 3_600_000, Millis.from(0);
+        /// Archive or backup file from which the cluster restores itself if the data directories of all peers
+        /// are empty. An empty archive gives a new cluster. Use the same value on all nodes, usually that of
+        /// archive. A bucket is reached with the archive-* settings.
+        RESTORE_FROM: Unset = "restore-from", ();
+        /// Moment that restore-from and quorate restore return to, such as "2026-03-14 09:26 UTC" or
+        /// before-flush. Defaults to the latest. Remove it after the restore.
+        RESTORE_TO: Unset = "restore-to", ();
+        /// Id of the cluster to restore, if the archive holds unrelated ones. Remove it after the restore.
+        RESTORE_CLUSTER: Unset = "restore-cluster", ();
         /// How long a node keeps the snapshot and the log that are needed to undo a FLUSHALL or FLUSHDB, while
         /// disk space allows. It needs no archive. 0 disables it.
         FLUSH_HOLD: Number = "flush-hold", 6 * 3_600_000, Millis.from(0);

@@ -16,6 +16,7 @@ use tokio::runtime::Runtime;
 
 use super::{Snapshot, Source, Span, Stop};
 use crate::exit::{Code, Failure};
+use crate::progress::Progress;
 
 /// The flags for reaching an archive. They have the names of the node's settings.
 #[derive(Debug, Args)]
@@ -140,6 +141,34 @@ impl ArchiveSource {
         Ok(())
     }
 
+    /// Downloads a snapshot's file, and keeps the part that `to` already has.
+    pub(crate) fn download(
+        &self,
+        span: &Span,
+        snapshot: &Snapshot,
+        to: &Path,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let (timeline, file) = self.snapshot_file(span, snapshot)?;
+        progress.phase(
+            format!("downloading the snapshot of entry {}", snapshot.index),
+            snapshot.bytes,
+            "bytes",
+        );
+        let download = self.archive.download_snapshot(timeline, file, to, |now| progress.set(now.done));
+        self.runtime.block_on(download).map_err(failure)
+    }
+
+    fn snapshot_file(
+        &self,
+        span: &Span,
+        snapshot: &Snapshot,
+    ) -> Result<(&Timeline, &quorate_archive::SnapshotFile), Failure> {
+        let timeline = self.timeline(span)?;
+        let file = timeline.snapshots().iter().find(|file| file.name() == snapshot.id);
+        Ok((timeline, file.with_context(|| format!("{} has no snapshot {}", self.name(), snapshot.id))?))
+    }
+
     fn record_digests(&self, cluster: u128, digests: &[quorate_archive::Digest]) {
         self.digests.borrow_mut().extend(digests.iter().map(|one| ((cluster, one.index), one.digest)));
     }
@@ -169,9 +198,7 @@ impl Source for ArchiveSource {
     }
 
     fn open_snapshot(&self, span: &Span, snapshot: &Snapshot) -> Result<Box<dyn Read + '_>, Failure> {
-        let timeline = self.timeline(span)?;
-        let file = timeline.snapshots().iter().find(|file| file.name() == snapshot.id);
-        let file = file.with_context(|| format!("{} has no snapshot {}", self.name(), snapshot.id))?;
+        let (timeline, file) = self.snapshot_file(span, snapshot)?;
         let reader = self.archive.read_snapshot(timeline, file);
         Ok(Box::new(SnapshotParts { runtime: &self.runtime, reader, part: io::Cursor::default() }))
     }

@@ -117,10 +117,20 @@ pub(crate) fn load_snapshot(
     snapshot: &Snapshot,
     progress: &mut Progress,
 ) -> Result<Replay, Failure> {
-    progress.phase(format!("loading the snapshot of entry {}", snapshot.index), snapshot.bytes, "bytes");
-    let mut file = SnapshotFile { input: source.open_snapshot(span, snapshot)?, progress, error: None };
     let name = format!("the snapshot {} of {}", snapshot.id, source.name());
-    let loaded = Replay::load(&name, &mut file);
+    load_from(source.open_snapshot(span, snapshot)?, &name, snapshot, progress)
+}
+
+/// Loads a snapshot from its open file.
+pub(crate) fn load_from(
+    input: Box<dyn Read + '_>,
+    name: &str,
+    snapshot: &Snapshot,
+    progress: &mut Progress,
+) -> Result<Replay, Failure> {
+    progress.phase(format!("loading the snapshot of entry {}", snapshot.index), snapshot.bytes, "bytes");
+    let mut file = SnapshotFile { input, progress, error: None };
+    let loaded = Replay::load(name, &mut file);
     if let Some(error) = file.error {
         return Err(read_failure(error));
     }
@@ -163,7 +173,20 @@ pub(crate) fn advance(
     span: &Span,
     replay: &mut Replay,
     stop: Stop,
+    observer: Option<&mut dyn Observer>,
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    advance_with_checkpoints(source, span, replay, stop, observer, &mut |_, _, _| (), progress)
+}
+
+/// Like [`advance`]. `checkpoint` sees the state between entries, and once more, with `true`, if the source fails.
+pub(crate) fn advance_with_checkpoints(
+    source: &dyn Source,
+    span: &Span,
+    replay: &mut Replay,
+    stop: Stop,
     mut observer: Option<&mut dyn Observer>,
+    checkpoint: &mut dyn FnMut(&Replay, bool, &mut Progress),
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let last = match stop {
@@ -179,7 +202,9 @@ pub(crate) fn advance(
         }
         _ => progress.phase("replaying", (last + 1).saturating_sub(*entries.start()), "entries"),
     }
-    for_each_entry(source, span, entries, |entry| {
+    let mut is_intact = true;
+    let result = for_each_entry(source, span, entries, |entry| {
+        checkpoint(replay, false, progress);
         let applied = match stop {
             Stop::Time(end_ms) if entry_time_ms(entry).is_some_and(|time_ms| time_ms > end_ms) => {
                 return Ok(ControlFlow::Break(()));
@@ -190,6 +215,7 @@ pub(crate) fn advance(
             _ => replay.apply(entry, observer.as_mut().map(|observer| &mut **observer as &mut dyn Observer)),
         };
         if let Err(error) = applied {
+            is_intact = false;
             let reached =
                 format!("{} (entry {})", format_time(replay.time_ms()), entry.id.index.saturating_sub(1));
             return Err(
@@ -201,7 +227,11 @@ pub(crate) fn advance(
             _ => progress.add(1),
         }
         Ok(ControlFlow::Continue(()))
-    })
+    });
+    if result.is_err() && is_intact {
+        checkpoint(replay, true, progress);
+    }
+    result
 }
 
 /// Visits consecutive entries of a span.

@@ -14,10 +14,11 @@ mod joined;
 mod moment;
 mod source;
 
-pub(crate) use self::archive::{ArchiveArgs, ArchiveSource, is_archive};
+pub(crate) use self::archive::{ArchiveArgs, ArchiveSource, failure as archive_failure, is_archive};
 pub(crate) use self::cluster::ClusterSource;
 pub(crate) use self::driver::{
-    advance, for_each_entry, load, load_oldest, load_snapshot, locate, read_failure, spans_since,
+    Target, advance, advance_with_checkpoints, for_each_entry, load, load_from, load_oldest, load_snapshot,
+    locate, read_failure, spans_since,
 };
 pub(crate) use self::joined::JoinedSource;
 pub(crate) use self::moment::{Moment, format_time};

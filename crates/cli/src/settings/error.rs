@@ -16,6 +16,8 @@ pub(crate) enum ValueError {
     DuplicatePeer(u32),
     #[error("{0}")]
     Archive(String),
+    #[error("invalid moment {text:?}: {reason}")]
+    Moment { text: String, reason: String },
     #[error(transparent)]
     Number(#[from] InvalidNumber),
     #[error(transparent)]

@@ -243,6 +243,45 @@ impl Kind for Archive {
     }
 }
 
+/// A moment in an archive, if it is set.
+pub(crate) struct Moment;
+
+impl Kind for Moment {
+    type Value = Option<String>;
+    fn placeholder(&self) -> &'static str {
+        "MOMENT"
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
+        if text.is_empty() {
+            return Ok(None);
+        }
+        match text.parse::<crate::replay::Moment>() {
+            Ok(_) => Ok(Some(text.to_owned())),
+            Err(error) => Err(ValueError::Moment { text: text.to_owned(), reason: error.to_string() }),
+        }
+    }
+    fn show(&self, value: &Option<String>) -> Option<String> {
+        value.clone()
+    }
+}
+
+/// A cluster's id, if it is set.
+pub(crate) struct ClusterId;
+
+impl Kind for ClusterId {
+    type Value = Option<u128>;
+    fn placeholder(&self) -> &'static str {
+        "ID"
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<u128>, ValueError> {
+        let id = Some(text).filter(|text| !text.is_empty()).map(crate::restore::cluster_id).transpose();
+        id.map_err(|_| invalid("cluster id", text, "32 hexadecimal digits"))
+    }
+    fn show(&self, value: &Option<u128>) -> Option<String> {
+        value.map(|id| format!("{id:032x}"))
+    }
+}
+
 /// The URL of an S3 service, if it is set.
 pub(crate) struct Endpoint;
 

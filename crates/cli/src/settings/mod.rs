@@ -33,6 +33,11 @@ pub(crate) struct ServeSettings {
     /// A level, or `tracing` directives.
     pub(crate) log_level: String,
     pub(crate) log_format: LogFormat,
+    /// An archive's location, or a backup file.
+    pub(crate) restore_from: Option<String>,
+    /// A moment, as it was given.
+    pub(crate) restore_to: Option<String>,
+    pub(crate) restore_cluster: Option<u128>,
 }
 
 impl Default for ServeSettings {
@@ -41,6 +46,9 @@ impl Default for ServeSettings {
             options: ServeOptions::default(),
             log_level: quorate_settings::LOG_LEVEL.default.into(),
             log_format: quorate_settings::LOG_FORMAT.default,
+            restore_from: None,
+            restore_to: None,
+            restore_cluster: None,
         }
     }
 }

@@ -122,6 +122,13 @@ impl BackupError {
     pub fn is_other_file(&self) -> bool {
         matches!(self, Self::Storage(quorate_storage::Error::Foreign { .. }))
     }
+
+    /// Returns whether another process has locked the data directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        matches!(self, Self::Storage(quorate_storage::Error::Locked { .. }))
+    }
 }
 
 /// An open backup file.

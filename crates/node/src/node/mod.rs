@@ -22,8 +22,8 @@ mod relay;
 #[cfg(test)]
 pub(crate) mod released;
 pub mod replay;
-pub mod retained;
 mod restore;
+pub mod retained;
 mod runtime;
 pub(crate) mod service;
 mod start;

@@ -1,0 +1,225 @@
+//! `quorate restore`, and the source of the setting `restore-from`.
+//!
+//! Both stage a state in an empty data directory, from which the node forms a new cluster ([`quorate::backup::Stage`]).
+//! Only `quorate restore FILE` without `--stage` writes a complete node.
+
+mod archive;
+mod checkpoint;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use quorate::backup::{Contents, Lineage, Restore, RestoreReport, RestoreSource, Stage};
+use quorate_server::{LogEngine, ServeOptions};
+use serde_json::{Value, json};
+
+use crate::backup::{backup_failure, print_contents};
+use crate::exit::Failure;
+use crate::progress::Progress;
+use crate::replay::{Moment, format_time, is_archive};
+use crate::settings::{ServeArgs, ServeSettings, environment, load};
+use crate::{output, usage};
+
+/// Arguments of `quorate restore`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// The archive (a directory or an s3:// URL), or a backup file.
+    #[arg(value_name = "SOURCE")]
+    file: PathBuf,
+    /// The moment of an archive to restore: a time such as "2026-03-14 09:26" or "10m ago", entry:INDEX,
+    /// before:POSITION, before-flush or latest [default: the setting restore-to, or latest].
+    #[arg(long, value_name = "MOMENT")]
+    to: Option<Moment>,
+    /// Restore a backup file without a cluster id: the nodes draw one at their first start. An archive is always
+    /// restored this way.
+    #[arg(long)]
+    stage: bool,
+    /// For an archive: the cluster to restore, if it holds several. For a backup file: the id of the new cluster, as
+    /// printed when its first node was restored.
+    #[arg(long, value_name = "ID", value_parser = cluster_id)]
+    cluster: Option<u128>,
+    /// Do not restore users and passwords. The new cluster has no password until you set one.
+    #[arg(long)]
+    without_users: bool,
+    /// Do not restore settings changed with CONFIG SET, except requirepass and a raised number of databases.
+    #[arg(long)]
+    without_settings: bool,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+    /// The new node, as `quorate serve` will be told: its number, peers, data directory and log.
+    #[command(flatten)]
+    node: ServeArgs,
+}
+
+pub(crate) fn cluster_id(text: &str) -> Result<u128, String> {
+    let is_id = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let id = u128::from_str_radix(text, 16).ok().filter(|_| is_id);
+    id.ok_or_else(|| "expected a cluster id of 32 hexadecimal digits".to_owned())
+}
+
+/// Prepares a node's data directory from an archive or a backup file.
+pub(crate) fn run(args: &RestoreArgs) -> Result<(), Failure> {
+    let settings = load(&args.node, &environment()).map_err(usage)?.settings;
+    // With a moment, a missing path was meant to be an archive.
+    let names_archive = |source: &&str| is_archive(source) || args.to.is_some() && !args.file.exists();
+    match args.file.to_str().filter(names_archive) {
+        Some(location) => from_archive(args, location, &settings),
+        None if args.to.is_some() => Err(usage(format!(
+            "--to applies only to an archive, and {} is a file, which holds a single moment",
+            args.file.display()
+        ))),
+        None if args.stage => stage_file(args, &settings.options),
+        None => write_node(args, &settings.options),
+    }
+}
+
+fn open_stage(args: &RestoreArgs, options: &ServeOptions) -> Result<Stage, Failure> {
+    let mut stage = Stage::open(&options.data_dir).map_err(|error| backup_failure(&args.file, error))?;
+    (stage.users, stage.settings) = (!args.without_users, !args.without_settings);
+    Ok(stage)
+}
+
+fn from_archive(args: &RestoreArgs, location: &str, settings: &ServeSettings) -> Result<(), Failure> {
+    let moment = args.to.clone().map_or_else(|| configured_moment(settings), Ok)?;
+    moment.announce();
+    let stage = open_stage(args, &settings.options)?;
+    let source = archive::open(location, &settings.options, args.cluster.or(settings.restore_cluster))?;
+    if source.is_empty() {
+        return Err(anyhow!("the archive holds no backup; expected the value of the setting archive").into());
+    }
+    let restored = archive::stage(&source, &moment, &stage, &mut Progress::new())?;
+    let more = json!({ "moment": restored.exact.to_string(), "resumed": restored.is_resumed });
+    print_staged(args, &settings.options, restored.lineage, &restored.contents, more);
+    if !args.json {
+        output::line(&format!("to restore exactly this state on another node, use --to {}", restored.exact));
+    }
+    Ok(())
+}
+
+fn stage_file(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure> {
+    if args.cluster.is_some() {
+        return Err(usage(
+            "--stage and --cluster are mutually exclusive: a staged backup file needs no cluster id",
+        ));
+    }
+    let staged = open_stage(args, options)?.stage_backup(&args.file);
+    let (lineage, contents) = staged.map_err(|error| backup_failure(&args.file, error))?;
+    print_staged(args, options, lineage, &contents, json!({}));
+    Ok(())
+}
+
+fn print_staged(
+    args: &RestoreArgs,
+    options: &ServeOptions,
+    lineage: Lineage,
+    contents: &Contents,
+    mut more: Value,
+) {
+    if args.json {
+        more["fingerprint"] = json!(format!("{:016x}", lineage.fingerprint));
+        more["parent"] = json!(lineage.parent.map(|parent| format!("{parent:032x}")));
+        return print_contents(true, &args.file, contents, more);
+    }
+    output::line(&summary(lineage, contents));
+    output::line(&format!(
+        "staged in {}; the new cluster forms when all its nodes have started, from the state on the \
+         lowest-numbered one",
+        options.data_dir.display()
+    ));
+}
+
+fn summary(lineage: Lineage, contents: &Contents) -> String {
+    let keys = contents.state.map_or(0, |counts| counts.keys);
+    let parent = lineage.parent.map(|parent| format!(" of cluster {parent:032x}")).unwrap_or_default();
+    format!("restored {keys} keys{parent} as of {}, {lineage}", format_time(lineage.time_ms))
+}
+
+/// Writes the data directory of a member of a new cluster, whose id the operator passes on.
+fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure> {
+    let Some(number) = options.node.filter(|_| options.join.is_empty() && !options.peers.is_empty()) else {
+        return Err(usage(
+            "restore requires --node and --peers, with the values that the node will run with, and does \
+             not accept --join; with --stage it needs neither",
+        ));
+    };
+    let restore = Restore {
+        data_dir: options.data_dir.clone(),
+        number,
+        peers: options.peers.clone(),
+        cluster: args.cluster,
+        users: !args.without_users,
+        settings: !args.without_settings,
+        log_engine: match options.log_engine {
+            LogEngine::Wal => quorate::LogEngineKind::Segments,
+            LogEngine::Sled => quorate::LogEngineKind::Sled,
+        },
+        segment_bytes: options.segment_bytes,
+    };
+    let restored = restore.from_file(&args.file).map_err(|e| backup_failure(&args.file, e))?;
+    let cluster = format!("{:032x}", restored.cluster);
+    print_contents(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
+    if !args.json {
+        output::line(&format!(
+            "restored node {number} of the new cluster {cluster} to {}",
+            options.data_dir.display()
+        ));
+        if args.cluster.is_none() && options.peers.len() > 1 {
+            output::line(&format!("restore the same file on the other nodes with --cluster {cluster}"));
+        }
+    }
+    Ok(())
+}
+
+fn configured_moment(settings: &ServeSettings) -> Result<Moment, Failure> {
+    Ok(settings.restore_to.as_deref().map_or(Ok(Moment::Latest), str::parse).context("restore-to")?)
+}
+
+/// Returns the source that a starting node restores from if its whole cluster is blank.
+pub(crate) fn at_start(settings: &ServeSettings) -> Result<Option<RestoreSource>, Failure> {
+    let Some(from) = settings.restore_from.clone() else { return Ok(None) };
+    // A relative time is fixed now, so that a retry restores the same moment.
+    let (moment, settings) = (configured_moment(settings)?, settings.clone());
+    Ok(Some(Arc::new(move |stage, report| {
+        stage_at_start(&from, &moment, &settings, stage, &report)
+            .map_err(|failure| failure.to_string().into())
+    })))
+}
+
+fn stage_at_start(
+    from: &str,
+    moment: &Moment,
+    settings: &ServeSettings,
+    stage: &Stage,
+    report: &RestoreReport,
+) -> Result<Option<Lineage>, Failure> {
+    let file = Path::new(from);
+    let is_whole = *moment == Moment::Latest && settings.restore_cluster.is_none();
+    let (lineage, contents) = if file.is_file() {
+        if !is_whole {
+            return Err(usage(format!(
+                "restore-to and restore-cluster apply only to an archive, and {from} is a file"
+            )));
+        }
+        report(format!("all nodes are empty; restoring the backup file {from}"));
+        stage.stage_backup(file).map_err(|error| backup_failure(file, error))?
+    } else {
+        let source = archive::open(from, &settings.options, settings.restore_cluster)?;
+        if source.is_empty() {
+            // An operator who names a moment or a cluster expects data.
+            return match is_whole {
+                true => Ok(None),
+                false => {
+                    Err(anyhow!("restore-to or restore-cluster is set, but the archive is empty").into())
+                }
+            };
+        }
+        report(format!("all nodes are empty; restoring the archive to {moment}"));
+        let restored = archive::stage(&source, moment, stage, &mut Progress::reporting_to(report.clone()))?;
+        (restored.lineage, restored.contents)
+    };
+    report(summary(lineage, &contents));
+    Ok(Some(lineage))
+}

@@ -1,0 +1,298 @@
+//! Restores without a cluster id: `quorate restore` from an archive or a file, and the restore at startup. No crash and
+//! no mistake may give an empty cluster.
+
+use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::time::Instant;
+
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
+use serde_json::Value as Json;
+use tempfile::TempDir;
+
+use crate::{QUORATE, calm, start_cluster};
+
+/// An archive and a backup file of a cluster that no longer exists.
+struct Past {
+    dir: TempDir,
+    cluster: String,
+    /// An entry at which `key` was "first". It was "second" at the `FLUSHALL`, and is "last" at the end.
+    first: u64,
+}
+
+impl Past {
+    fn new() -> Past {
+        let dir = TempDir::with_prefix("quorate-restore").expect("a directory");
+        let mut past = Past { dir, cluster: String::new(), first: 0 };
+        let mut old = prepare_cluster(1, &["--archive", &past.archive(), "--archive-interval", "20ms"]);
+        old.start_all();
+        set(&old, "first");
+        past.first = committed(&old);
+        past.cluster = cluster_id(&old);
+        let url = format!("http://{}", old.nodes[0].admin);
+        succeeded(
+            &old.binary_command().args(["backup", &past.file(), "--url", &url]).output().expect("it runs"),
+        );
+        wait_archived(&old);
+        // The entry that holds the flush should hold earlier requests too.
+        let mut client = old.client(0);
+        client.send(&[&["SET", "key", "second"], &["FLUSHALL"], &["SET", "key", "last"]]).expect("sent");
+        until("the pipeline has run", STARTUP_TIMEOUT, || (get(&old, 0)? == "last").then_some(()));
+        wait_archived(&old);
+        old.kill_all();
+        past
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
+    }
+
+    fn archive(&self) -> String {
+        self.path("archive")
+    }
+
+    fn file(&self) -> String {
+        self.path("backup")
+    }
+}
+
+/// Like the shared function of this name, for flags that hold paths.
+fn prepare_cluster(nodes: u32, flags: &[&str]) -> Cluster {
+    let mut all: Vec<&str> = calm(&[]);
+    all.extend(flags);
+    Cluster::prepare(QUORATE, nodes, &all)
+}
+
+fn set(cluster: &Cluster, value: &str) {
+    assert_eq!(cluster.client(0).text(&["SET", "key", value]).as_deref(), Some("OK"));
+}
+
+fn get(cluster: &Cluster, i: usize) -> Option<String> {
+    cluster.client(i).text(&["GET", "key"])
+}
+
+fn check_all(cluster: &Cluster, value: &str) {
+    cluster.wait_ready();
+    for i in 0..cluster.nodes.len() {
+        assert_eq!(get(cluster, i).as_deref(), Some(value), "node {}", i + 1);
+        assert!(!cluster.nodes[i].data.join("restore").exists(), "node {}", i + 1);
+    }
+}
+
+fn committed(cluster: &Cluster) -> u64 {
+    let status = cluster.nodes[cluster.leader()].get("/v1/node").expect("a report");
+    status["applied"].as_u64().expect("an index")
+}
+
+fn cluster_id(cluster: &Cluster) -> String {
+    cluster.nodes[0].get("/v1/cluster").expect("a status")["cluster"].as_str().expect("an id").to_owned()
+}
+
+fn wait_archived(cluster: &Cluster) {
+    // The report may lag behind a reply, but not behind the reply to a later write.
+    cluster.client(0).integer(&["INCR", "archived"]);
+    let index = committed(cluster);
+    until("the archive has caught up", STARTUP_TIMEOUT, || {
+        let status = cluster.nodes[0].get("/v1/archive").ok()?;
+        (status["restorable"].as_array()?.last()?["last"]["index"].as_u64()? >= index).then_some(())
+    });
+}
+
+fn restore(cluster: &Cluster, i: usize, arguments: &[&str]) -> Output {
+    let mut command = cluster.binary_command();
+    command.args(["restore", "--json"]).args(arguments).args(cluster.flags(i));
+    command.output().expect("it runs")
+}
+
+fn succeeded(output: &Output) -> Json {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).unwrap_or_default()
+}
+
+fn failed(output: &Output, code: i32, text: &str) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && stderr.contains(text), "{}: {stderr}", output.status);
+}
+
+fn spawn_all(cluster: &mut Cluster) {
+    (0..cluster.nodes.len()).for_each(|i| cluster.spawn(i));
+}
+
+fn lose_all_disks(cluster: &mut Cluster) {
+    cluster.kill_all();
+    (0..cluster.nodes.len()).for_each(|i| cluster.lose_disk(i));
+}
+
+/// Returns the files of a directory that have this extension, sorted.
+fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let all = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut found: Vec<_> =
+        all.filter(|path| path.extension().is_some_and(|found| found == extension)).collect();
+    found.sort();
+    found
+}
+
+#[test]
+fn every_node_restores_an_archive_with_the_same_command() {
+    let past = Past::new();
+    let archive = past.archive();
+    let mut new = prepare_cluster(3, &[]);
+    let reports = [0, 1, 2].map(|i| succeeded(&restore(&new, i, &[&archive, "--to", "before-flush"])));
+    assert!(reports.iter().all(|report| report["fingerprint"] == reports[0]["fingerprint"]), "{reports:?}");
+    assert_eq!(reports[0]["parent"].as_str(), Some(&past.cluster[..]));
+    new.start_all();
+    check_all(&new, "second");
+    assert_ne!(cluster_id(&new), past.cluster);
+
+    set(&new, "new");
+    new.kill_all();
+    failed(&restore(&new, 0, &[&archive]), 3, "is not empty");
+    new.start_all();
+    check_all(&new, "new");
+}
+
+#[test]
+fn nodes_that_were_restored_differently_wait_for_the_operator() {
+    let past = Past::new();
+    let (archive, first) = (past.archive(), format!("entry:{}", past.first));
+    let mut new = prepare_cluster(3, &[]);
+    succeeded(&restore(&new, 1, &[&archive, "--to", &first]));
+    spawn_all(&mut new);
+    new.wait_logged(0, "the lowest-numbered node has restored nothing");
+    failed(&restore(&new, 0, &[&archive]), 3, "in use");
+
+    new.kill(0);
+    succeeded(&restore(&new, 0, &[&archive]));
+    new.spawn(0);
+    new.wait_logged(0, "but the lowest-numbered node was restored to");
+
+    new.kill(0);
+    succeeded(&restore(&new, 0, &[&archive, "--to", &first]));
+    new.spawn(0);
+    check_all(&new, "first");
+}
+
+#[test]
+fn a_staged_backup_file_forms_a_cluster_but_joins_no_other() {
+    let past = Past::new();
+    let mut cluster = start_cluster(3, &[]);
+    set(&cluster, "other");
+    cluster.kill(0);
+    cluster.lose_disk(0);
+    succeeded(&restore(&cluster, 0, &[&past.file(), "--stage"]));
+    cluster.spawn(0);
+    cluster.wait_logged(0, "belongs to a cluster with other data");
+
+    cluster.kill_all();
+    for i in [1, 2] {
+        cluster.lose_disk(i);
+    }
+    cluster.start_all();
+    check_all(&cluster, "first");
+}
+
+#[test]
+fn a_failed_restore_blocks_the_start_and_resumes_from_its_checkpoint() {
+    let past = Past::new();
+    let archive = past.archive();
+    let segments = files(&Path::new(&archive).join(&past.cluster).join("log"), "log");
+    let last = segments.last().expect("a segment");
+    let intact = std::fs::read(last).expect("the segment");
+    std::fs::write(last, &intact[..intact.len() / 2]).expect("truncated");
+
+    let mut new = prepare_cluster(1, &[]);
+    let name = last.file_name().expect("a name").to_string_lossy();
+    failed(&restore(&new, 0, &[&archive]), 1, &name);
+    new.spawn(0);
+    new.wait_logged(0, "the data directory holds an unfinished restore");
+    new.kill(0);
+
+    // The checkpoint covers the first segment, so the second attempt does not read it.
+    std::fs::write(last, intact).expect("repaired");
+    let first = std::fs::read(&segments[0]).expect("the segment");
+    std::fs::write(&segments[0], vec![0; first.len()]).expect("overwritten");
+    let resumed = restore(&new, 0, &[&archive]);
+    assert_eq!(succeeded(&resumed)["resumed"], true);
+    new.start_all();
+    check_all(&new, "last");
+}
+
+#[test]
+fn a_cluster_restores_itself_only_after_it_has_lost_all_disks() {
+    let dir = TempDir::with_prefix("quorate-restore").expect("a directory");
+    let archive = dir.path().join("archive").display().to_string();
+    let mut cluster = prepare_cluster(
+        3,
+        &["--archive", &archive, "--archive-interval", "20ms", "--restore-from", &archive],
+    );
+    // A missing directory may be a missing mount, so it does not count as an empty archive.
+    spawn_all(&mut cluster);
+    cluster.wait_logged(0, "cannot restore from restore-from");
+    assert!(cluster.nodes.iter().all(|node| !node.data.join("identity").exists()));
+    std::fs::create_dir(&archive).expect("an empty archive");
+    cluster.wait_ready();
+
+    set(&cluster, "one");
+    wait_archived(&cluster);
+    let first = cluster_id(&cluster);
+    lose_all_disks(&mut cluster);
+    cluster.start_all();
+    check_all(&cluster, "one");
+    let second = cluster_id(&cluster);
+    assert_ne!(second, first);
+
+    set(&cluster, "two");
+    cluster.kill(0);
+    cluster.lose_disk(0);
+    cluster.start_node(0);
+    check_all(&cluster, "two");
+    assert_eq!(cluster_id(&cluster), second, "a node that lost its disk rejoins");
+    let lineage = |i: usize| std::fs::read(cluster.nodes[i].data.join("lineage")).expect("a lineage");
+    assert_eq!(lineage(0), lineage(1));
+
+    // The archive now holds a cluster and its child.
+    wait_archived(&cluster);
+    lose_all_disks(&mut cluster);
+    cluster.start_all();
+    check_all(&cluster, "two");
+}
+
+/// Kills the nodes as soon as each step of formation shows on a disk, and restarts them.
+fn crash_at_every_step(cluster: &mut Cluster, after_kill: impl Fn(&mut Cluster)) {
+    let [one, two] = [0, 1].map(|i| cluster.nodes[i].data.clone());
+    let has_snapshot = |data: &Path| !files(&data.join("snapshots"), "snap").is_empty();
+    let steps: [&dyn Fn() -> bool; 5] = [
+        &|| one.join("restore/staged").exists() || has_snapshot(&one),
+        &|| one.join("lineage").exists(),
+        &|| two.join("lineage").exists(),
+        &|| has_snapshot(&one),
+        &|| has_snapshot(&two),
+    ];
+    for (step, is_reached) in steps.iter().enumerate() {
+        spawn_all(cluster);
+        // Polls faster than `until`, because the steps are milliseconds apart.
+        let began = Instant::now();
+        while !is_reached() {
+            assert!(began.elapsed() < STARTUP_TIMEOUT, "step {step}\n{}", cluster.log_tail(1));
+            std::thread::sleep(std::time::Duration::from_micros(500));
+        }
+        cluster.kill_all();
+        after_kill(cluster);
+    }
+    cluster.start_all();
+}
+
+#[test]
+fn a_restore_at_startup_survives_a_crash_at_every_step() {
+    let past = Past::new();
+    let mut new = prepare_cluster(3, &["--restore-from", &past.archive(), "--restore-to", "before-flush"]);
+    crash_at_every_step(&mut new, |_| {});
+    check_all(&new, "second");
+}
+
+#[test]
+fn a_restore_at_startup_survives_the_loss_of_the_founder_at_every_step() {
+    let past = Past::new();
+    let mut new = prepare_cluster(3, &["--restore-from", &past.file()]);
+    crash_at_every_step(&mut new, |cluster| cluster.lose_disk(0));
+    check_all(&new, "first");
+}
