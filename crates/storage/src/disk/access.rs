@@ -11,7 +11,7 @@ use std::{
 use super::private;
 
 /// The entries that a node cannot run without.
-const ENTRIES: [&str; 3] = ["lock", "log", "snapshots"];
+const ENTRIES: [&str; 4] = ["lock", "log", "snapshots", "restore"];
 
 /// A path of the data directory that the process may not write to. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
