@@ -180,6 +180,10 @@ def backup(reader: Reader, cluster: Cluster):
         cluster.restart(reader, f"{archive.text}\n{restore_from.text}")
         reader.everywhere(THREE, has_data)
 
+        a.sh("redis-cli FLUSHALL")
+        reader.run("Undo", a)
+        reader.everywhere(THREE, has_data)
+
         reader.run("Backup files", a)
         reader.everywhere(THREE, LOSE_DISKS)
     cluster.configure()
