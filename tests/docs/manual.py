@@ -184,6 +184,9 @@ def backup(reader: Reader, cluster: Cluster):
         reader.run("Undo", a)
         reader.everywhere(THREE, has_data)
 
+        a.sh(ARCHIVED)
+        reader.run("History of a key", a)
+        reader.run("Verify an archive", a)
         reader.run("Backup files", a)
         reader.everywhere(THREE, LOSE_DISKS)
     cluster.configure()
