@@ -133,6 +133,16 @@ fn files_that_change_at_different_moments_take_effect_once() {
 }
 
 #[test]
+fn settings_and_users_are_applied_before_a_new_cluster_serves() {
+    let mut cluster = prepare_cluster(1, &[]);
+    declare(&mut cluster, 0, USERS, "user app on >app-secret ~* +@all");
+    declare(&mut cluster, 0, SETTINGS, "timeout 600");
+    cluster.start_all();
+    let mut client = login(&cluster, 0, "app", "app-secret").expect("the user exists");
+    assert_eq!(setting(&mut client, "timeout"), "600");
+}
+
+#[test]
 fn a_rolling_restart_introduces_a_password_file() {
     let mut cluster = start_cluster(3, &[]);
     cluster.stop(2);

@@ -134,7 +134,8 @@ struct Pending {
     fingerprint: String,
     /// When to warn that no majority has it; `None` after the warning.
     warn_at: Option<Instant>,
-    retry_at: Instant,
+    /// When to try again after a rejection.
+    retry_at: Option<Instant>,
 }
 
 /// Why the commands of a plan were not applied.
@@ -171,7 +172,7 @@ impl Reconciler {
             return true;
         }
         let (Some(running), now) = (inner.running.get(), Instant::now()) else { return false };
-        if now < self.pending(file).retry_at {
+        if self.pending(file).retry_at.is_some_and(|at| now < at) {
             return false;
         }
         let reports: Reports<Fingerprints> =
@@ -203,7 +204,7 @@ impl Reconciler {
             }
             Err(NotApplied::Rejected(error)) => {
                 tracing::warn!(error, "{setting}: the cluster rejected a change; correct the file");
-                self.pending(file).retry_at = Instant::now() + REJECTION_BACKOFF;
+                self.pending(file).retry_at = Some(Instant::now() + REJECTION_BACKOFF);
             }
             Err(NotApplied::Unavailable) => {}
         }
@@ -216,7 +217,7 @@ impl Reconciler {
         self.pending.entry(file.kind()).or_insert_with(|| Pending {
             fingerprint: file.fingerprint().to_owned(),
             warn_at: Some(Instant::now() + MINORITY_TIMEOUT),
-            retry_at: Instant::now(),
+            retry_at: None,
         })
     }
 
