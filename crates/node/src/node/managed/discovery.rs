@@ -81,17 +81,18 @@ async fn run(inner: &Inner, managed: &ManagedMembership) {
     // Rounds overlap, so that a dead address delays no other. Each ends within `RPC_TIMEOUT`.
     let mut rounds = FuturesUnordered::new();
     let (mut started, mut completed) = (0_u32, 0_u32);
-    let (mut next, mut seed_rejection) = (Instant::now(), None);
+    let (mut next, mut rejected) = (Instant::now(), 0_u32);
     loop {
         tokio::select! {
             biased;
             Some(rejection) = rounds.next() => {
                 completed = completed.saturating_add(1);
                 inner.peers.introductions.lock().is_searching = completed < SEARCH_ROUNDS;
-                if let Some(error) = &rejection && seed_rejection.is_none() {
+                // A proxy whose backend is restarting closes the connection, which looks like a rejection too.
+                rejected = if rejection.is_some() { rejected.saturating_add(1) } else { 0 };
+                if let Some(error) = rejection.filter(|_| rejected == SEARCH_ROUNDS) {
                     tracing::warn!("peer-seed: {error}");
                 }
-                seed_rejection = seed_rejection.or(rejection);
             }
             Ok(()) = wanted_voters.changed() => next = Instant::now(),
             () = sleep_until(next) => {
@@ -118,7 +119,7 @@ async fn run(inner: &Inner, managed: &ManagedMembership) {
     }
 }
 
-/// Exchanges introductions with `targets` and the seed address. Returns the error if the latter rejects this node.
+/// Exchanges introductions with `targets` and the seed address. Returns a rejection if no seed call succeeds.
 async fn round(
     inner: &Inner,
     managed: &ManagedMembership,
@@ -129,7 +130,8 @@ async fn round(
     let seeds = managed.seed.iter().cycle().take(SEED_CALLS);
     let by_seed = join_all(seeds.map(|address| exchange(inner, managed, &own, address)));
     let (_, results) = tokio::join!(by_name, by_seed);
-    results.into_iter().filter_map(Result::err).find(|error| matches!(error, CallError::Rejected { .. }))
+    let errors: Vec<CallError> = results.into_iter().map(Result::err).collect::<Option<_>>()?;
+    errors.into_iter().find(|error| matches!(error, CallError::Rejected { .. }))
 }
 
 async fn exchange(
