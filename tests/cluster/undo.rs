@@ -188,7 +188,7 @@ fn one_command_or_a_pattern_is_undone_while_a_node_is_down() {
 fn the_archive_reaches_back_further_than_the_nodes() {
     let dir = TempDir::with_prefix("quorate-undo").expect("a directory");
     let archive = dir.path().to_str().expect("the path is text");
-    let flags = ["--archive", archive, "--archive-interval", "100ms", "--flush-hold", "0"];
+    let flags = ["--archive", archive, "--archive-interval", "100ms", "--flush-hold", "0s"];
     let cluster = Cluster::start(QUORATE, 1, &[&calm(&SHORT_LOG)[..], &flags].concat());
     let (url, mut client) = (all_urls(&cluster), cluster.client(0));
     fill(&mut client, 100);

@@ -91,7 +91,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
         None => build_plan(args, &cluster, &mut progress)?,
     };
     write_back::follow(&cluster, &mut replay, &mut plan, cluster.committed()?)?;
-    plan.review(replay.data());
+    plan.review(replay.time_ms().max(cluster.span().end_ms));
     progress.clear();
 
     let mut report = Report::new(args);

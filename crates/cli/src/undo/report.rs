@@ -90,6 +90,7 @@ impl<'a> Report<'a> {
             if self.heading(plan, Fate::Written, "written since, left alone") && !is_listed {
                 self.list(plan, Fate::Written);
             }
+            self.heading(plan, Fate::Expired, "expired since");
             self.heading(plan, Fate::Pending, "not yet restored");
             for (fate, heading) in
                 [(Fate::Raced, "restored just after a client's write"), (Fate::Failed, "failed")]

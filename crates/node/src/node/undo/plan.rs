@@ -10,7 +10,7 @@ use std::mem;
 
 use bytes::Bytes;
 use quorate_commands::{State, glob, rdb};
-use quorate_keyspace::{Blob, DbIndex, Entry};
+use quorate_keyspace::{Blob, DbIndex, Entry, Millis};
 
 use super::restore::{KeyRestore, REQUEST_BYTES_MAX};
 use crate::node::replay::{Call, Cause, Data, Dataset, Observer, OwnedCall, Position, Step};
@@ -210,11 +210,12 @@ impl Plan {
         self.queue.len()
     }
 
-    /// Completes the plan for a preview. `data` is the replay's current state.
-    pub fn review(&mut self, data: Data<'_>) {
+    /// Completes the plan for a preview at this cluster time. On an idle cluster, the last entry's time is much older.
+    pub fn review(&mut self, now_ms: u64) {
         self.finish_request();
+        let now = Millis(i64::try_from(now_ms).unwrap_or(i64::MAX));
         for key in &mut self.keys {
-            if key.fate != Fate::Restored && key.entry.is_expired(data.0.clock) {
+            if key.fate != Fate::Restored && key.entry.is_expired(now) {
                 key.fate = Fate::Expired;
             }
         }

@@ -54,7 +54,7 @@ impl Cluster {
         let mut plan = Plan::for_request(Position { index, request }, Scope::default());
         let mut replay = Replay::empty();
         self.log.iter().for_each(|entry| replay.apply(entry, Some(&mut plan)).unwrap());
-        plan.review(replay.data());
+        plan.review(replay.time_ms());
         self.plan = Some(plan);
     }
 
@@ -75,7 +75,7 @@ impl Cluster {
 
     fn start(&mut self, overwrites: bool) {
         let plan = self.plan.as_mut().unwrap();
-        plan.review(self.replay.data());
+        plan.review(self.replay.time_ms());
         plan.start(overwrites);
     }
 
