@@ -115,7 +115,12 @@ impl Leader<'_> {
                 break if first == 0 { 0 } else { self.restart_from_snapshot(&end, 0).await? };
             };
             if self.archiver.has_other_history(&end).await {
-                break self.restart_from_snapshot(&end, node.applied().max(next)).await?;
+                // The gap that separates the two histories needs at least one entry.
+                let applied = node.applied();
+                if applied < next {
+                    return Err(Error::Ahead { archived: next - 1, applied });
+                }
+                break self.restart_from_snapshot(&end, applied).await?;
             } else if next >= first {
                 break next;
             } else if Instant::now() >= deadline || !self.select_helper(next).await {
@@ -203,6 +208,8 @@ impl Leader<'_> {
             let time_ms = self.archiver.node.cluster_time_ms();
             self.archiver.state.lock().status.add_gap(ArchiveGap { first, last: gap.last, time_ms });
             self.add(Upload::Gap(gap));
+            // The new range needs a digest of its own, however recent the last check is.
+            self.archiver.node.request_state_check();
         }
         self.archiver.state.lock().status.advance(at);
         Ok(at.index + 1)
