@@ -261,7 +261,7 @@ settings! {
         /// How often a snapshot is uploaded. One is also uploaded when the log since the last one exceeds both
         /// its size and snapshot-log-bytes.
         ARCHIVE_SNAPSHOT_INTERVAL: Number = "archive-snapshot-interval", 6 * 3_600_000, Millis.from(1_000);
-        /// How far back the archive stays restorable. Files that only older moments need are deleted. 0 keeps
+        /// How far back the archive stays restorable. Files that only older moments need are deleted. 0s keeps
         /// all files.
         ARCHIVE_RETENTION: Number = "archive-retention", 7 * 24 * 3_600_000, Millis.from(0);
         /// Archive or backup file from which the cluster restores itself if the data directories of all peers
@@ -274,7 +274,7 @@ settings! {
         /// Id of the cluster to restore, if the archive holds unrelated ones. Remove it after the restore.
         RESTORE_CLUSTER: Unset = "restore-cluster", ();
         /// How long a node keeps the snapshot and the log that are needed to undo a FLUSHALL or FLUSHDB, while
-        /// disk space allows. It needs no archive. 0 disables it.
+        /// disk space allows. It needs no archive. 0s disables it.
         FLUSH_HOLD: Number = "flush-hold", 6 * 3_600_000, Millis.from(0);
         /// Maximum amount of log that a node keeps because it is not archived yet, or because it follows a
         /// flush. A node keeps less when disk space is short.
