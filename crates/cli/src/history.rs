@@ -57,7 +57,13 @@ pub(crate) struct HistoryArgs {
 /// Prints the writes to a key, oldest first.
 pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let source: Box<dyn Source> = match &args.archive {
-        Some(location) => Box::new(args.store.open(location)?),
+        Some(location) => {
+            let archive = args.store.open(location)?;
+            for error in archive.timelines().flat_map(|timeline| timeline.missing()) {
+                output::note(&format!("quorate: warning: {error}\n"));
+            }
+            Box::new(archive)
+        }
         None => Box::new(replay::ClusterSource::open(&args.url, &args.credentials, &args.tls)?),
     };
     let (source, progress) = (&*source, &mut Progress::new());
