@@ -140,6 +140,11 @@ fn summary(lineage: Lineage, contents: &Contents) -> String {
 /// Writes the data directory of a member of a new cluster, whose id the operator passes on.
 fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure> {
     let Some(number) = options.node.filter(|_| options.join.is_empty() && !options.peers.is_empty()) else {
+        if !args.file.exists() {
+            // It may be a mistyped archive, which needs neither setting.
+            let source = args.file.display();
+            return Err(usage(format!("{source} does not exist; expected an archive or a backup file")));
+        }
         return Err(usage(
             "restore requires --node and --peers, with the values that the node will run with, and does \
              not accept --join; with --stage it needs neither",
