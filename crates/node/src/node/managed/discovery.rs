@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use quorate_raft::{CallError, NodeId};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -79,7 +79,7 @@ pub(in crate::node) async fn respond(inner: &Inner, theirs: &Introduction) -> Op
 async fn run(inner: &Inner, managed: &ManagedMembership) {
     let mut wanted_voters = managed.wanted_voters.clone();
     // Rounds overlap, so that a dead address delays no other. Each ends within `RPC_TIMEOUT`.
-    let mut rounds = FuturesUnordered::new();
+    let mut rounds = FuturesUnordered::<BoxFuture<'_, Option<CallError>>>::new();
     let (mut started, mut completed) = (0_u32, 0_u32);
     let (mut next, mut rejected) = (Instant::now(), 0_u32);
     loop {
@@ -113,7 +113,7 @@ async fn run(inner: &Inner, managed: &ManagedMembership) {
                 }
                 targets.remove(&own.address);
                 started = started.saturating_add(1);
-                rounds.push(round(inner, managed, own, targets));
+                rounds.push(Box::pin(round(inner, managed, own, targets)));
             }
         }
     }
