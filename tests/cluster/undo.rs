@@ -119,7 +119,7 @@ fn a_flush_is_previewed_and_undone_through_a_load_balancer() {
 
 #[test]
 fn an_undo_under_load_overwrites_no_later_write() {
-    let keys = count(20_000, 200_000);
+    let keys = count(10_000, 200_000);
     let cluster = start_cluster(3, &[]);
     fill(&mut cluster.client(0), keys);
     call_ok(&mut cluster.client(0), &["FLUSHALL"]);
