@@ -20,7 +20,7 @@ from common import QUORATE, Bench, leader, quorate, require, three_nodes
 from stores import STORES
 
 # Without the archiver's hold, nodes with these settings would purge their log several times during the outage.
-SMALL_LOG = ["--segment-bytes=1mb", "--snapshot-log-bytes=4mb", "--flush-hold=0"]
+SMALL_LOG = ["--segment-bytes=1mb", "--snapshot-log-bytes=4mb", "--flush-hold=0s"]
 # The load runs for this many seconds between two faults, outside the outage.
 PHASE_SECONDS = 8
 RESTORED_NUMBER = 4
@@ -51,7 +51,10 @@ def wait_for_archive(nodes):
 
 
 def run_faults(nodes, store, workload):
-    """Kills five leaders, one of them during the outage. Returns the outage's start and end in milliseconds."""
+    """Kills five leaders, one of them during the outage.
+
+    Returns the outage's start and end in milliseconds, and the archive's status at its end.
+    """
     for _ in range(2):
         time.sleep(PHASE_SECONDS)
         kill_leader(nodes)
@@ -65,7 +68,6 @@ def run_faults(nodes, store, workload):
         require(len(workload.acknowledged) > before, "writes stalled during the outage")
         act()
     status = leader(nodes).ask("/v1/archive")
-    require(status["error"] and status["lag_ms"] > 0, f"the outage is not reported: {status}")
     store.recover()
     ended = time.time()
 
@@ -75,7 +77,7 @@ def run_faults(nodes, store, workload):
     say(f"the store was down for {ended - started:.0f} s; the archive caught up {time.time() - ended:.1f} s later")
     kill_leader(nodes)
     time.sleep(PHASE_SECONDS)
-    return started * 1000, ended * 1000
+    return (started * 1000, ended * 1000), status
 
 
 def restore(work, store, *flags, succeeds=True):
@@ -141,7 +143,7 @@ def run(work, store):
     with three_nodes(work, *archiving, *SMALL_LOG) as nodes:
         workload = oracle.Workload(OPTIONS.seed)
         bench = Bench(OPTIONS.rate, "--db=2", "--size=400", "--keys=5000", "--command=SET __key__ __data__ PX 2000")
-        outage = run_faults(nodes, store, workload)
+        outage, in_outage = run_faults(nodes, store, workload)
         background = bench.stop()["total"]["ok"]
         workload.stop()
         status = wait_for_archive(nodes)
@@ -173,6 +175,7 @@ def run(work, store):
     else:
         logs = "".join(path.read_text() for path in work.glob("*.log"))
         require(store.key_id not in logs and store.secret_key not in logs, "a node has logged an S3 key")
+    require(in_outage["error"] and in_outage["lag_ms"] > 0, f"the outage was not reported: {in_outage}")
 
 
 parser = argparse.ArgumentParser(prog="tests/backup/run", description=__doc__)
