@@ -159,6 +159,8 @@ def scale(suite):
         release.apply("upgrade", {"replicas": replicas})
         release.wait_for_members()
         print(f"    {replicas} voters after {time.time() - start:.0f} s", flush=True)
+        # The limit allows for elections: a terminating leader may transfer leadership to the other terminating pod.
+        suite.limit(f"longest pause while scaling to {replicas}", suite.workload.longest_pause(start), 5)
         expect_no_restart(release, before)
     expect_failure("five to one", Failed, "would lose its quorum", lambda: release.apply("upgrade", {"replicas": 1}))
 
