@@ -75,6 +75,7 @@ backup:
   existingSecret: ""
   # A Secret with the key ca.crt, if the endpoint's certificate is from a private CA.
   caSecret: ""
+  # 0s keeps everything.
   retention: 168h
 
 # Restore from the archive when all volumes are empty. It never changes a cluster that has data.
