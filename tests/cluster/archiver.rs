@@ -1,6 +1,7 @@
 //! Continuous backup to a directory, and the log holds. Renaming the directory is an outage of the store.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use quorate_archive::{Archive, Options, Segment, Timeline};
@@ -196,6 +197,26 @@ fn a_follower_uploads_the_entries_that_a_new_leader_lacks() {
     let status = wait_archived(&cluster, 2);
     assert_eq!(status["gaps"], json!([]), "{status}");
     assert!(has_text(&read_archive(&cluster).1, "during the outage"));
+}
+
+#[test]
+fn a_corrupt_snapshot_is_replaced_instead_of_archived() {
+    let mut cluster = prepare_cluster(1, &[]);
+    // The store is unreachable until its parent directory exists.
+    let mount = cluster.dir().join("mount");
+    cluster.add_args(0, &["--archive", &mount.join("archive").display().to_string()]);
+    cluster.start_all();
+    call_ok(&mut cluster.client(0), &["SET", "page", &"x".repeat(100_000)]);
+    let corrupt =
+        cluster.nodes[0].request("POST", "/v1/backups", None).expect("a snapshot")["index"].as_u64();
+    for path in snapshot_files(&cluster) {
+        let file = fs::OpenOptions::new().write(true).open(path).expect("a snapshot file");
+        let middle = file.metadata().expect("its length").len() / 2;
+        file.write_all_at(b"corrupt", middle).expect("a write");
+    }
+    fs::create_dir(mount).expect("a directory");
+    let status = wait_archived(&cluster, 0);
+    assert!(status["snapshot"]["index"].as_u64() > corrupt, "{status}");
 }
 
 #[test]

@@ -135,6 +135,12 @@ impl BackupError {
 pub struct BackupFile(SnapshotReader);
 
 impl BackupFile {
+    /// Verifies every checksum. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn verify(&self) -> std::io::Result<()> {
+        self.0.verify().map_err(std::io::Error::other)
+    }
+
     /// Returns the file's length.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -61,6 +61,8 @@ enum Error {
     Ahead { archived: u64, applied: u64 },
     #[error("the upload of snapshot {0} was too slow, and its disk space was needed")]
     SnapshotDeleted(String),
+    #[error("cannot read this node's snapshot: {0}")]
+    Snapshot(#[source] std::io::Error),
 }
 
 impl Error {

@@ -102,8 +102,7 @@ impl Archiver {
         cluster: ClusterId,
         snapshot: &StoredSnapshot,
     ) -> Result<SnapshotFile, Error> {
-        let (node, id) = (self.node.clone(), snapshot.id.clone());
-        let file = SnapshotReader { file: blocking(move || node.open_backup(&id)).await?, offset: 0 };
+        let file = SnapshotReader { file: self.open_verified(snapshot).await?, offset: 0 };
         let at = Moment { index: snapshot.index, time_ms: snapshot.time_ms };
         let space_is_needed = async {
             while self
@@ -126,6 +125,20 @@ impl Archiver {
             "snapshot archived"
         );
         Ok(uploaded)
+    }
+
+    /// Opens a snapshot unless it is corrupt: retention would delete the intact ones before it. A corrupt snapshot is
+    /// superseded by a new one, for the next attempt.
+    async fn open_verified(&self, snapshot: &StoredSnapshot) -> Result<BackupFile, Error> {
+        let (node, id) = (self.node.clone(), snapshot.id.clone());
+        let verified =
+            blocking(move || node.open_backup(&id).map(|file| file.verify().map(|()| file))).await?;
+        if verified.is_err() {
+            // A new snapshot needs a new entry, which an idle cluster may not write for a minute.
+            self.node.request_state_check();
+            self.node.backup().await?;
+        }
+        verified.map_err(Error::Snapshot)
     }
 }
 
