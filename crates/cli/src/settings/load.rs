@@ -303,7 +303,10 @@ mod tests {
         let rows: std::collections::BTreeSet<String> = SETTINGS
             .iter()
             .map(|s| s.name.to_owned())
-            .filter(|name| !matches!(name.as_str(), "log-level" | "log-format"))
+            // The binary handles these itself.
+            .filter(|name| {
+                !matches!(name.as_str(), "log-level" | "log-format") && !name.starts_with("restore-")
+            })
             .collect();
         let fields = options.as_table().expect("a table").keys().map(|name| plain(name)).collect();
         assert_eq!(rows, fields);

@@ -152,7 +152,7 @@ fn a_wrong_path_or_file_is_named() {
     let gone: &[&str] = &["missing", "No such file or directory"];
     check(&[
         (format!("verify {missing}"), 1, gone),
-        (format!("verify {folder}"), 1, &["Is a directory"]),
+        (format!("verify {folder}"), 1, &["holds no backup"]),
         (
             format!("verify {rdb}"),
             1,

@@ -163,7 +163,7 @@ pub struct Extensions {
     /// The files that declare the cluster's password, users and settings.
     pub declared: DeclaredFiles,
     /// The source of the state with which a cluster starts if all of its nodes are blank.
-    pub restore: Option<crate::backup::RestoreSource>,
+    pub restore: Option<crate::node::backup::RestoreSource>,
 }
 
 /// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.

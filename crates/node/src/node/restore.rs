@@ -25,7 +25,7 @@ use crate::cluster::formation::{self, Membership};
 use crate::membership::lineage::{Lineage, RestoreStatus};
 use crate::membership::rules;
 use crate::node::backup::{FirstSnapshot, RestoreReport, RestoreSource, Stage};
-use crate::node::{Error, Inner, Node};
+use crate::node::{Error, Inner, Node, Phase};
 
 /// The pause after the first failure to read the source. It doubles with each failure.
 const SOURCE_BACKOFF: Duration = Duration::from_millis(500);
@@ -124,7 +124,7 @@ impl formation::Restorer for PendingRestore {
             Err(error) => {
                 let why = format!("cannot restore from restore-from; retrying: {error}");
                 tracing::error!("{why}");
-                inner.set_phase(crate::Phase::Starting(why));
+                inner.set_phase(Phase::Starting(why));
                 tokio::time::sleep(self.backoff).await;
                 self.backoff = (self.backoff * 2).min(SOURCE_MAX_BACKOFF);
             }
