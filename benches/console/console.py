@@ -157,7 +157,9 @@ def throughput(servers: Servers, args: argparse.Namespace) -> str:
     for name, rates in results.items():
         ratios = [rate / first for rate, first in zip(rates, reference, strict=True)]
         error = statistics.stdev(ratios) / len(ratios) ** 0.5
-        rows.append([name, f"{statistics.median(rates):,.0f}", f"{statistics.geometric_mean(ratios):.3f} ± {error:.3f}"])
+        rows.append(
+            [name, f"{statistics.median(rates):,.0f}", f"{statistics.geometric_mean(ratios):.3f} ± {error:.3f}"]
+        )
     return f"{summary}\n\n{table(['', 'median ops/s', 'ratio to the first row, ± standard error'], rows)}"
 
 
