@@ -3,7 +3,7 @@
 mod extremes;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, wait_until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
 use crate::{call_line, prepare_cluster, start_cluster};
 
@@ -17,6 +17,8 @@ const GROWTH_MAX: u64 = 190 * MIB;
 struct Capped {
     cluster: Cluster,
     idle: Vec<u64>,
+    /// The resident code of each node at its start. The kernel may reclaim some of it after a peak.
+    code: Vec<u64>,
 }
 
 impl std::ops::Deref for Capped {
@@ -29,18 +31,16 @@ impl std::ops::Deref for Capped {
 
 fn capped(nodes: u32) -> Capped {
     let cluster = start_cluster(nodes, &["--process-memory-max", CAP.0]);
-    let idle = (0..cluster.nodes.len()).map(|node| peak_anonymous_bytes(&cluster, node)).collect();
-    Capped { cluster, idle }
+    let code: Vec<u64> = (0..cluster.nodes.len()).map(|node| cluster.file_memory_bytes(node)).collect();
+    let idle = code.iter().enumerate().map(|(node, code)| cluster.peak_memory_bytes(node) - code).collect();
+    Capped { cluster, idle, code }
 }
 
-/// Leaves out the code, whose size depends on the build profile, and which the kernel can reclaim.
-fn peak_anonymous_bytes(cluster: &Cluster, node: usize) -> u64 {
-    cluster.peak_memory_bytes(node) - cluster.file_memory_bytes(node)
-}
-
+/// Leaves out the code, whose size depends on the build profile.
 fn assert_within_cap(cluster: &Capped, after: &str) {
     for (node, idle) in cluster.idle.iter().enumerate() {
-        let (peak, peak_max) = (peak_anonymous_bytes(cluster, node), CAP.1.min(idle + GROWTH_MAX));
+        let peak = cluster.peak_memory_bytes(node) - cluster.file_memory_bytes(node).max(cluster.code[node]);
+        let peak_max = CAP.1.min(idle + GROWTH_MAX);
         assert!(peak <= peak_max, "node {node} grew from {} to {} MiB after {after}", idle / MIB, peak / MIB);
     }
 }
@@ -54,9 +54,18 @@ fn is_oom(reply: &Value) -> bool {
     reply.as_error().is_some_and(|text| text.starts_with(b"OOM "))
 }
 
+/// Repeats a request while it is rejected for memory pressure. A node that has measured a short peak of its resident
+/// memory reports pressure until its next measurement.
+fn after_pressure(mut request: impl FnMut() -> Value) -> Value {
+    let is_pressure = |text: &[u8]| String::from_utf8_lossy(text).contains("nearly out of memory");
+    until("the end of the memory pressure", STARTUP_TIMEOUT, || {
+        Some(request()).filter(|reply| !reply.as_error().is_some_and(|text| is_pressure(text)))
+    })
+}
+
 /// Returns whether a node accepts a string of this size, which is deleted again.
 fn takes_string(client: &mut Client, mebibytes: u64) -> bool {
-    let reply = call_line(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1));
+    let reply = after_pressure(|| call_line(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1)));
     assert!(is_oom(&reply) || reply.as_integer().is_some(), "{reply:?}");
     client.integer(&["DEL", "probe"]) == 1
 }
@@ -66,7 +75,9 @@ fn fill(client: &mut Client) {
     call_line(client, &format!("SETRANGE zeros {} x", 70 * MIB - 1));
     assert_eq!(client.integer(&["BITOP", "NOT", "large", "zeros"]), 70 << 20);
     call_line(client, "DEL zeros");
-    (0..20).for_each(|key| drop(call_line(client, &format!("SETRANGE filler{key} {} x", MIB - 1))));
+    for key in 0..20 {
+        after_pressure(|| call_line(client, &format!("SETRANGE filler{key} {} x", MIB - 1)));
+    }
 }
 
 /// A payload for `RESTORE` of a few megabytes that unpacks to a string of 264 MB.
@@ -159,7 +170,8 @@ fn script_memory_counts_towards_the_ceiling() {
     }
     let ordinary =
         "local t = {} for i = 1, 100000 do t[i] = 'key:' .. i end return redis.call('INCRBY', 'n', #t)";
-    assert_eq!(client.integer(&["EVAL", ordinary, "0"]), 100_000);
+    let reply = after_pressure(|| client.call(&["EVAL", ordinary, "0"]).expect("a reply"));
+    assert_eq!(reply.as_integer(), Some(100_000), "{reply:?}");
     for node in 0..3 {
         assert_eq!(cluster.client(node).integer(&["DBSIZE"]), keys + 2);
     }
@@ -171,9 +183,12 @@ fn commands_add_up_in_a_transaction() {
     let cluster = capped(3);
     let mut client = cluster.client(0);
     let mut transaction = |lines: &[String]| {
-        call_line(&mut client, "MULTI");
-        lines.iter().for_each(|line| drop(call_line(&mut client, line)));
-        let reply = call_line(&mut client, "EXEC");
+        let reply = after_pressure(|| {
+            call_line(&mut client, "MULTI");
+            let queued: Vec<Value> = lines.iter().map(|line| call_line(&mut client, line)).collect();
+            let reply = call_line(&mut client, "EXEC");
+            queued.into_iter().find(|reply| reply.as_error().is_some()).unwrap_or(reply)
+        });
         let Value::Array(replies) = reply else { panic!("the transaction did not run: {reply:?}") };
         replies.iter().filter(|reply| is_oom(reply)).count()
     };
