@@ -181,6 +181,10 @@ fn script_memory_counts_towards_the_ceiling() {
 #[test]
 fn commands_add_up_in_a_transaction() {
     let cluster = capped(3);
+    // Queued first: at the ceiling, a debug build also reports memory pressure, under which no command is queued.
+    let mut reader = cluster.client(0);
+    call_line(&mut reader, "MULTI");
+    (0..300).for_each(|_| drop(call_line(&mut reader, "GET k0")));
     let mut client = cluster.client(0);
     let mut transaction = |lines: &[String]| {
         let reply = after_pressure(|| {
@@ -199,7 +203,9 @@ fn commands_add_up_in_a_transaction() {
     let fill: Vec<String> = (0..400).map(|key| format!("SETRANGE k{key} {} x", MIB - 1)).collect();
     let rejected = transaction(&fill);
     assert!((215..245).contains(&rejected), "{rejected} of 400");
-    assert!(transaction(&vec!["GET k0".to_owned(); 300]) > 280);
+    let reply = call_line(&mut reader, "EXEC");
+    let Value::Array(replies) = reply else { panic!("the reads did not run: {reply:?}") };
+    assert!(replies.iter().filter(|reply| is_oom(reply)).count() > 280);
     assert_within_cap(&cluster, "the transactions");
 }
 

@@ -149,7 +149,7 @@ def security(reader: Reader, cluster: Cluster):
 ARCHIVE = "/var/lib/quorate-archive"
 # Waits until the archive holds every entry that this node has applied.
 ARCHIVED = """
-field() { curl -sf -H "Authorization: Bearer $(cat token)" "http://localhost:8379/v1/$1" | grep -oP "$2" | tail -1; }
+field() { curl -s -H "Authorization: Bearer $(cat token)" "http://localhost:8379/v1/$1" | grep -oP "$2" | tail -1; }
 applied=$(field node '"applied":\\K\\d+')
 until [ "$(field archive '"last":{"index":\\K\\d+' || echo 0)" -ge "$applied" ]; do sleep 0.2; done
 """
