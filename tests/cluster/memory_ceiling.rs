@@ -59,7 +59,7 @@ fn is_oom(reply: &Value) -> bool {
 fn after_pressure(mut request: impl FnMut() -> Value) -> Value {
     let is_pressure = |text: &[u8]| String::from_utf8_lossy(text).contains("nearly out of memory");
     until("the end of the memory pressure", STARTUP_TIMEOUT, || {
-        Some(request()).filter(|reply| !reply.as_error().is_some_and(|text| is_pressure(text)))
+        Some(request()).filter(|reply| !reply.as_error().is_some_and(is_pressure))
     })
 }
 
