@@ -53,13 +53,18 @@ async fn log_entries(
     State(backend): State<SharedBackend>,
     Query(FirstEntry { from }): Query<FirstEntry>,
 ) -> Result<impl IntoResponse, Problem> {
+    // OpenAPI's integers are signed.
+    if i64::try_from(from).is_err() {
+        let detail = format!("invalid from {from}: expected at most {}", i64::MAX);
+        return Err(Problem::new(ProblemKind::Invalid, detail));
+    }
     Ok(([(CONTENT_TYPE, "application/octet-stream")], backend.log_entries(from).await?))
 }
 
 /// Restore keys, each only if it still has the given version. `quorate undo` builds the body, which docs/formats.md
 /// describes. After an error, some of the keys may have been restored.
 #[utoipa::path(post, path = "/v1/undo", tag = "operation",
-    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    request_body(content = Option<Vec<u8>>, content_type = "application/octet-stream"),
     responses((status = 200, description = "The result.", body = doc::RestoreOutcome)))]
 async fn restore_keys(
     State(backend): State<SharedBackend>,
