@@ -12,7 +12,7 @@
 # Variables, from the shell or from a .env file in this directory:
 #   QUORATE_IMAGE    the image
 #   QUORATE_PUBLISH  the host address on which the client ports are published
-#   QUORATE_SECRETS  the path of a directory with your own files peer-secret and admin-token, readable by user 6379
+#   QUORATE_SECRETS  a directory with your own files peer-secret and admin-token; default: ./secrets
 
 x-container: &container
   image: ${QUORATE_IMAGE:-quorate:latest}
@@ -61,15 +61,21 @@ x-environment: &environment
   QUORATE_PROTECTED_MODE: "no"
 
 services:
-  # Creates the secrets that do not exist yet, and exits. The kernel's UUIDs have 122 random bits each.
+  # Copies your own secrets, generates the missing ones, and exits. The kernel's UUIDs have 122 random bits each.
   generate-secrets:
     <<: *container
+    # Your directory may be private to another user.
+    user: "0"
+    cap_add: [DAC_OVERRIDE]
     entrypoint:
       - /bin/sh
       - -ec
       - |
-        umask 077
+        umask 222
         for name in peer-secret admin-token; do
+          if [ -s /own/$$name ]; then
+            while IFS= read -r line || [ -n "$$line" ]; do printf '%s\n' "$$line"; done </own/$$name >$$name
+          fi
           [ ! -s $$name ] || continue
           read -r first </proc/sys/kernel/random/uuid
           read -r second </proc/sys/kernel/random/uuid
@@ -79,7 +85,7 @@ services:
     healthcheck:
       disable: true
     # A new volume takes its owner from this directory of the image.
-    volumes: ["${QUORATE_SECRETS:-secrets}:/var/lib/quorate"]
+    volumes: ["secrets:/var/lib/quorate", "${QUORATE_SECRETS:-./secrets}:/own:ro"]
 
   node1:
     <<: *node
@@ -87,7 +93,7 @@ services:
     environment:
       <<: *environment
       QUORATE_NODE: 1
-    volumes: ["node1:/var/lib/quorate", "${QUORATE_SECRETS:-secrets}:/run/secrets:ro"]
+    volumes: ["node1:/var/lib/quorate", "secrets:/run/secrets:ro"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7001:6379"]
 
   node2:
@@ -96,7 +102,7 @@ services:
     environment:
       <<: *environment
       QUORATE_NODE: 2
-    volumes: ["node2:/var/lib/quorate", "${QUORATE_SECRETS:-secrets}:/run/secrets:ro"]
+    volumes: ["node2:/var/lib/quorate", "secrets:/run/secrets:ro"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7002:6379"]
 
   node3:
@@ -105,7 +111,7 @@ services:
     environment:
       <<: *environment
       QUORATE_NODE: 3
-    volumes: ["node3:/var/lib/quorate", "${QUORATE_SECRETS:-secrets}:/run/secrets:ro"]
+    volumes: ["node3:/var/lib/quorate", "secrets:/run/secrets:ro"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7003:6379"]
 
 # Replace only one node's volume at a time. `docker compose down` keeps the volumes; `down -v` deletes them.

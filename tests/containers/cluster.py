@@ -20,6 +20,7 @@ NODES = ("node1", "node2", "node3")
 PORTS = dict(zip(NODES, (7001, 7002, 7003)))
 ADMIN_PORT = 8379
 TOKEN_FILE = "/run/secrets/admin-token"
+OWN_TOKEN = "the-token-of-the-container-tests"
 
 
 class Cluster:
@@ -32,7 +33,12 @@ class Cluster:
         self.logs.mkdir(parents=True)
         self.hidden = {}
         os.environ["QUORATE_IMAGE"] = image
-        os.environ.pop("QUORATE_SECRETS", None)
+        # One secret is the user's own, in a private directory. The other has to be generated.
+        own = self.logs / "secrets"
+        own.mkdir(mode=0o700)
+        (own / "admin-token").write_text(OWN_TOKEN)
+        os.chown(own, 1000, 1000)
+        os.environ["QUORATE_SECRETS"] = str(own.resolve())
 
     def __enter__(self):
         return self

@@ -14,7 +14,7 @@ import time
 import traceback
 
 import image
-from cluster import NODES, TOKEN_FILE, Cluster
+from cluster import NODES, OWN_TOKEN, TOKEN_FILE, Cluster
 from daemon import Daemon, docker
 from resp import Closed, Counters, Failed, Late, Refused, expect, until
 
@@ -73,6 +73,8 @@ def faults_for_chaos_take_effect_and_are_undone(cluster: Cluster):
 
 
 def keeps_its_secrets(cluster: Cluster):
+    if OWN_TOKEN not in cluster.hidden.values():
+        raise Failed("the nodes do not use the user's own admin-token")
     for node in NODES:
         seen = {
             "log": cluster.log(node),
