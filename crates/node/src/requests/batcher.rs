@@ -8,7 +8,8 @@
 //!
 //! The next batch fills while one is in flight, so a single client never waits and a busy node amortises each round
 //! (group commit). A round is mostly waiting for disks, peers and threads, so a further batch is sent as soon as the
-//! queue is as large as everything in flight. The first group also waits for all other ready connections
+//! queue is as large as everything in flight, or at once if rounds are slow and writers few
+//! ([`crate::requests::pacing`]). The first group also waits for all other ready connections
 //! ([`crate::requests::coalesce`]).
 //!
 //! A batch in flight is resent, under the same number, to each new leader until this node has applied it. The
@@ -38,6 +39,7 @@ use crate::clients::blocked::delivery_acks::DeliveryAcks;
 use crate::log::batch::{BatchBuilder, Origin, REQUESTS_MAX};
 use crate::requests::coalesce;
 use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::pacing::Pacing;
 
 /// The limits of a node's write queues.
 #[derive(Debug, Clone)]
@@ -75,10 +77,6 @@ impl Default for Limits {
         }
     }
 }
-
-/// A batch is sent alongside others once it has as many groups as they have together, and at least this many. A smaller
-/// one costs more than it gains.
-const CONCURRENT_GROUPS_MIN: usize = 4;
 
 /// The reply to a request that never entered the log because there was no leader. Clients retry it.
 pub(crate) const NO_LEADER: &str =
@@ -162,6 +160,7 @@ struct Inner {
     /// A connection has yielded so that other ready ones can add their groups, and will flush afterwards.
     is_coalescing: bool,
     in_flight: VecDeque<InFlightBatch>,
+    pacing: Pacing,
     /// How many batches at the front of `in_flight` were sent over the current link.
     sent: usize,
     sequence: u64,
@@ -170,6 +169,12 @@ struct Inner {
     rejection: Option<&'static str>,
     /// A larger group does not fit on this node's disk.
     storable_bytes: u64,
+}
+
+impl Inner {
+    fn groups_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|open| open.groups.len()).sum()
+    }
 }
 
 /// Counters for metrics.
@@ -206,6 +211,7 @@ impl Batcher {
             queued_bytes: 0,
             is_coalescing: false,
             in_flight: VecDeque::new(),
+            pacing: Pacing::default(),
             sent: 0,
             sequence: 0,
             link: None,
@@ -318,9 +324,12 @@ impl Batcher {
     }
 
     fn should_seal(&self, inner: &Inner) -> bool {
-        let in_flight: usize = inner.in_flight.iter().map(|open| open.groups.len()).sum();
-        let enough = if inner.in_flight.is_empty() { 1 } else { in_flight.max(CONCURRENT_GROUPS_MIN) };
-        inner.queued.len() >= enough || inner.queued_bytes >= self.limits.batch_bytes_eager
+        let is_enough = if inner.in_flight.is_empty() {
+            !inner.queued.is_empty()
+        } else {
+            inner.pacing.should_overlap(inner.queued.len(), inner.groups_in_flight())
+        };
+        is_enough || inner.queued_bytes >= self.limits.batch_bytes_eager
     }
 
     /// Seals the oldest queued groups into a batch, up to the limits. A single group may exceed them.
@@ -369,7 +378,10 @@ impl Batcher {
         };
         inner.sent = inner.sent.saturating_sub(1);
         self.acks.on_batch_applied(open.sealed);
-        self.flush(&mut inner, Instant::now());
+        let now = Instant::now();
+        let outstanding = open.groups.len() + inner.groups_in_flight() + inner.queued.len();
+        inner.pacing.record_round(now - open.sealed, outstanding);
+        self.flush(&mut inner, now);
         if Mutation::RepliesSwapped.is_on() {
             open.groups.reverse();
         }

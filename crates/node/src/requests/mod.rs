@@ -6,4 +6,5 @@ pub(crate) mod batcher;
 pub(crate) mod coalesce;
 pub mod group;
 pub(crate) mod internal_requests;
+mod pacing;
 pub(crate) mod transaction;

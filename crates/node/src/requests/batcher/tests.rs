@@ -11,6 +11,7 @@ use quorate_resp::Protocol;
 use super::*;
 use crate::log::batch::{EntryData, REQUESTS_MAX};
 use crate::requests::group::Style;
+use crate::requests::pacing::{CONCURRENT_GROUPS_MIN, STREAK_MIN};
 
 #[derive(Clone, Default)]
 struct RecordingLeader {
@@ -87,6 +88,28 @@ async fn all_answered(tasks: impl IntoIterator<Item = Task>) {
     for task in tasks {
         task.await.unwrap().unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn eight_writers_do_not_wait_for_each_other_when_rounds_are_slow() {
+    let batcher = batcher(Limits::default());
+    batcher.connect(Some(Box::new(RecordingLeader::default())));
+    let rounds = u64::from(STREAK_MIN);
+    for sequence in 1..=rounds {
+        let task = write(&batcher, 8).await;
+        tokio::time::advance(Duration::from_millis(3)).await;
+        assert_eq!(apply(&batcher, sequence), 1);
+        all_answered([task]).await;
+    }
+    let mut tasks = Vec::new();
+    for _ in 0..8 {
+        tasks.push(write(&batcher, 8).await);
+    }
+    assert_eq!(batcher.gauges(), Gauges { waiting: 0, waiting_bytes: 0, open: 8 });
+    for sequence in rounds + 1..=rounds + 8 {
+        assert_eq!(apply(&batcher, sequence), 1);
+    }
+    all_answered(tasks).await;
 }
 
 #[tokio::test]
