@@ -33,6 +33,7 @@ mod messages;
 mod metrics;
 mod minority;
 mod moving;
+mod priority;
 mod quiet;
 mod recovery;
 mod replay;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use quorate::admin::ClusterStatus;
-use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind};
+use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind, StatusResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{HeaderValue, Request, Response, header};
@@ -129,15 +129,22 @@ impl AdminClient {
         }
     }
 
+    /// Returns the library's part of [`Self::full_status`].
+    pub(crate) fn status(&self) -> Result<ClusterStatus, CallError> {
+        self.full_status().map(|full| full.status)
+    }
+
     /// Returns the status from the first node that sees a leader and a quorum, or else from the node with the highest
     /// commit index. A node that has just started knows nothing yet.
-    pub(crate) fn status(&self) -> Result<ClusterStatus, CallError> {
-        let mut best: Option<Result<ClusterStatus, CallError>> = None;
+    pub(crate) fn full_status(&self) -> Result<StatusResponse, CallError> {
+        let mut best: Option<Result<StatusResponse, CallError>> = None;
         for url in &self.urls {
-            let answer = self.send_to::<(), ClusterStatus>(url, "GET", "/v1/cluster", None);
+            let answer = self.send_to::<(), StatusResponse>(url, "GET", "/v1/cluster", None);
             best = match (best, answer) {
-                (_, Ok(status)) if status.quorum && status.leader.is_some() => return Ok(status),
-                (Some(Ok(best)), Ok(status)) if best.committed >= status.committed => Some(Ok(best)),
+                (_, Ok(full)) if full.status.quorum && full.status.leader.is_some() => return Ok(full),
+                (Some(Ok(best)), Ok(full)) if best.status.committed >= full.status.committed => {
+                    Some(Ok(best))
+                }
                 (Some(Ok(best)), Err(_)) => Some(Ok(best)),
                 (_, answer) => Some(answer),
             };

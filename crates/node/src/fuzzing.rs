@@ -67,6 +67,7 @@ pub fn message(bytes: &[u8]) -> bool {
         round_trips::<Call>,
         round_trips::<Result<Done, Refusal>>,
         round_trips::<NodeReport>,
+        round_trips::<peers::PeerReport>,
         round_trips::<HistoryQuery>,
         round_trips::<NodeHistory>,
         round_trips::<Introduction>,

@@ -73,6 +73,10 @@ impl AdminBackend for NodeAdmin {
         self.node.status().boxed()
     }
 
+    fn leader_priorities(&self) -> BTreeMap<u64, u64> {
+        self.node.leader_priorities()
+    }
+
     fn doctor(&self) -> BoxFuture<'_, doctor::Report> {
         doctor::examine(&self.node).boxed()
     }

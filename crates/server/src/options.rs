@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 mod archive;
 mod binds;
+mod bounds;
 mod pattern;
 mod tls;
 
@@ -156,6 +157,9 @@ pub struct ServeOptions {
     /// How long a graceful shutdown waits for in-flight requests, in milliseconds.
     pub drain_ms_max: u64,
 
+    /// Preference for this node as the leader; the highest wins.
+    pub leader_priority: u64,
+
     /// Requests in one batch, at most.
     pub batch_requests_max: u64,
     /// Bytes of requests in one batch, at most; a single larger request is a batch of its own.
@@ -281,6 +285,7 @@ impl Default for ServeOptions {
             hold_bytes_max: settings::HOLD_BYTES_MAX.default,
             shutdown_delay_ms: settings::SHUTDOWN_DELAY.default,
             drain_ms_max: settings::DRAIN_MAX.default,
+            leader_priority: settings::LEADER_PRIORITY.default,
             batch_requests_max: settings::BATCH_REQUESTS_MAX.default,
             batch_bytes_max: settings::BATCH_BYTES_MAX.default,
             batches_in_flight_max: settings::BATCHES_IN_FLIGHT_MAX.default,
@@ -543,41 +548,6 @@ impl ServeOptions {
                 "requirepass-file and default-password-file are mutually exclusive: remove requirepass-file"
                     .into(),
             ));
-        }
-        Ok(())
-    }
-
-    fn check_bounds(&self) -> Result<(), OptionsError> {
-        let numbers = [
-            (settings::STALENESS_MAX, self.staleness_ms_max),
-            (settings::HEARTBEAT, self.heartbeat_ms),
-            (settings::ELECTION, self.election_ms),
-            (settings::HOLD_MAX, self.hold_ms_max),
-            (settings::SHUTDOWN_DELAY, self.shutdown_delay_ms),
-            (settings::DRAIN_MAX, self.drain_ms_max),
-            (settings::HOLD_BYTES_MAX, self.hold_bytes_max),
-            (settings::BATCH_REQUESTS_MAX, self.batch_requests_max),
-            (settings::BATCH_BYTES_MAX, self.batch_bytes_max),
-            (settings::BATCHES_IN_FLIGHT_MAX, self.batches_in_flight_max),
-            (settings::CLUSTER_ANNOUNCE_TLS_PORT, self.cluster_announce_tls_port),
-            (settings::THREADS, self.threads),
-            (settings::PROCESS_MEMORY_MAX, self.process_memory_max),
-            (settings::SEGMENT_BYTES, self.segment_bytes),
-            (settings::SNAPSHOT_LOG_BYTES, self.snapshot_log_bytes),
-            (settings::LOG_KEPT_BYTES_MAX, self.log_kept_bytes_max),
-            (settings::SNAPSHOT_SEND_BYTES_PER_SECOND, self.snapshot_send_bytes_per_second),
-            (settings::ARCHIVE_INTERVAL, self.archive_interval_ms),
-            (settings::ARCHIVE_SNAPSHOT_INTERVAL, self.archive_snapshot_interval_ms),
-        ];
-        for (setting, value) in numbers {
-            setting.check(value).map_err(|error| OptionsError(error.to_string()))?;
-        }
-        // Fewer than three heartbeats in an election timeout turn one lost packet into an election.
-        if self.election_ms < self.heartbeat_ms.saturating_mul(3) {
-            return Err(OptionsError(format!(
-                "election: {} ms is less than three heartbeats of {} ms; raise election or lower heartbeat",
-                self.election_ms, self.heartbeat_ms
-            )));
         }
         Ok(())
     }

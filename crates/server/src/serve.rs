@@ -192,6 +192,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let components = Components { tls: tls.peers.clone(), ..Components::real() };
     let mut extensions = Extensions::default();
     extensions.holds = options.holds();
+    extensions.leader_priority = options.leader_priority;
     extensions.restore = hooks.restore.clone();
     if let Some(file) = &voters_file {
         node_options.membership = file.membership(&options).unwrap_or(node_options.membership);

@@ -204,6 +204,11 @@ settings! {
         /// How long a graceful shutdown waits for in-flight requests.
         DRAIN_MAX: Number = "drain-max", 10_000, Millis.from(0);
     }
+    "Leadership" {
+        /// Preference for this node as the leader. The leader transfers leadership to a healthy voter with a
+        /// higher priority.
+        LEADER_PRIORITY: Number = "leader-priority", 0, Count.from(0).to(100);
+    }
     "Limits" {
         /// Maximum total size of requests waiting to be batched. Above it, new requests wait, and fail with
         /// CLUSTERDOWN after hold-max.

@@ -203,12 +203,13 @@ impl From<ClusterError> for Failure {
 }
 
 fn status(client: &AdminClient, json: bool) -> Result<(), ClusterError> {
-    let status = client.status()?;
+    let full = client.full_status()?;
     if json {
-        print_json(&status)
+        print_json(&full)
     } else {
-        output::text(&table::render(&status))
+        output::text(&table::render_full(&full))
     }
+    let status = full.status;
     if status.quorum && status.leader.is_some() { Ok(()) } else { Err(ClusterError::NoQuorum) }
 }
 

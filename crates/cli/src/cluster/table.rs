@@ -2,12 +2,22 @@
 
 use quorate::admin::{ClusterStatus, NodeReport, NodeStatus, Role};
 use quorate::clock::APART_MAX;
+use quorate_server::admin::StatusResponse;
 
 const COLUMNS: [&str; 12] =
     ["ID", "NODE", "ROLE", "STATE", "RESP", "PEER", "APPLIED", "LAG", "KEYS", "MEMORY", "CLIENTS", "UP"];
 
+/// Renders the table, followed by the leader priorities above 0.
+pub(super) fn render_full(full: &StatusResponse) -> String {
+    let mut text = render(&full.status);
+    for (id, priority) in &full.leader_priorities {
+        text.push_str(&format!("node {id}: leader-priority {priority}\n"));
+    }
+    text
+}
+
 /// Renders a headline and one row per node.
-pub(super) fn render(status: &ClusterStatus) -> String {
+fn render(status: &ClusterStatus) -> String {
     let mut text = headline(status);
     text.push_str(&aligned(COLUMNS, status.nodes.values().map(|node| row(status, node))));
     text.push_str(&format!("failures tolerated: {}\n", status.failures_tolerated()));

@@ -12,7 +12,7 @@ use crate::output;
 pub(super) fn run(client: &AdminClient, interval: Duration, json: bool) -> Result<(), ClusterError> {
     let terminal = std::io::stdout().is_terminal();
     loop {
-        let status = client.status();
+        let status = client.full_status();
         match status {
             Ok(status) if json => print_json(&status),
             Err(error) if json => {
@@ -20,7 +20,7 @@ pub(super) fn run(client: &AdminClient, interval: Duration, json: bool) -> Resul
             }
             status => {
                 let text = match status {
-                    Ok(status) => table::render(&status),
+                    Ok(status) => table::render_full(&status),
                     Err(error) => format!("{}\n", Failure::from(error)),
                 };
                 // Overwrite from the top left and clear the rest afterwards, to avoid flicker.

@@ -89,6 +89,7 @@ pub(crate) const SETTINGS: &[Field] = fields! {
     HOLD_MAX => options.hold_ms_max;
     SHUTDOWN_DELAY => options.shutdown_delay_ms;
     DRAIN_MAX => options.drain_ms_max;
+    LEADER_PRIORITY => options.leader_priority;
     HOLD_BYTES_MAX => options.hold_bytes_max;
     BATCH_REQUESTS_MAX => options.batch_requests_max;
     BATCH_BYTES_MAX => options.batch_bytes_max;

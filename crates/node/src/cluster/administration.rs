@@ -8,6 +8,7 @@
 
 mod reconciler;
 mod snapshots;
+mod successor;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,8 @@ pub(crate) struct Cluster {
     pub(crate) local: Arc<dyn LocalNode>,
     pub(crate) leader: Arc<Leader>,
     pub(crate) batcher: Arc<Batcher>,
+    /// This node's `leader-priority`.
+    pub(crate) priority: u64,
     /// Serialises membership changes.
     pub(crate) change_lock: tokio::sync::Mutex<()>,
 }
@@ -279,26 +282,6 @@ impl Cluster {
         self.transfer_to(successor).await?;
         // The new leader makes the change.
         Err(reject(RefusalKind::Busy, HANDED_OVER))
-    }
-
-    /// Picks the remaining voter with the least lag. A node that has just stopped still counts as alive, so each is
-    /// queried.
-    async fn pick_successor(
-        &self,
-        members: &Members,
-        view: &LeaderView,
-        leaving: &[NodeId],
-    ) -> Result<NodeId, Refusal> {
-        let voters = rules::voters(members).into_iter().filter(|id| !leaving.contains(id));
-        let alive = voters.filter_map(|id| Some((*view.lag.get(&id)?, id)));
-        let queries = alive.map(|(lag, id)| async move {
-            let report = self.peers.report(id, REPORT_TIMEOUT).await?;
-            (!report.draining).then_some((lag, id))
-        });
-        let successor = join_all(queries).await.into_iter().flatten().min();
-        let nobody =
-            || reject(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
-        successor.map(|(_, successor)| successor).ok_or_else(nobody)
     }
 
     /// Resolves when a node reports that it is draining, or stops accepting connections.

@@ -73,7 +73,7 @@ pub enum Call {
     },
     /// Transfers leadership.
     Transfer {
-        /// The node to lead, or `None` for the voter that is furthest ahead.
+        /// The node to lead, or `None` for the voter with the highest `leader-priority` that is furthest ahead.
         to: Option<u64>,
     },
     /// Takes a snapshot on a node, or on all.

@@ -6,6 +6,7 @@ pub mod admin;
 pub(crate) mod introductions;
 pub mod level;
 pub(crate) mod lineage;
+pub(crate) mod priority;
 pub(crate) mod rules;
 pub(crate) mod validation;
 pub(crate) mod voters;

@@ -17,6 +17,7 @@ mod health;
 pub(crate) mod managed;
 mod memory_limit;
 pub(crate) mod options;
+mod priorities;
 mod readiness;
 mod relay;
 #[cfg(test)]

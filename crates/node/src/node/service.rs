@@ -24,8 +24,8 @@ use crate::node::{Inner, Node, cluster_log, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
     BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
-    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, Pong,
-    READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
+    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, PeerReport,
+    Pong, READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
 };
 use crate::session::remote_clients;
 
@@ -105,7 +105,10 @@ impl PeerService for Service {
                     };
                     Ok(json(&done))
                 }
-                REPORT => Ok(json(&node.report())),
+                REPORT => {
+                    let leader_priority = node.extensions.leader_priority;
+                    Ok(json(&PeerReport { node: node.report(), leader_priority }))
+                }
                 SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
                 LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, from, &body).await),
                 HISTORY => {

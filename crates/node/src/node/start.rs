@@ -332,6 +332,7 @@ impl Startup {
             leader: leader.clone(),
             batcher: batcher.clone(),
             change_lock: tokio::sync::Mutex::new(()),
+            priority: inner.extensions.leader_priority,
         });
         let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.critical_tasks);
         let driver = Forwarder {
@@ -346,6 +347,7 @@ impl Startup {
         tasks.spawn("leader", leading);
         tasks.spawn("batches", driver.run(stop.clone()));
         tasks.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
+        tasks.spawn("leader priority", cluster.clone().follow_priorities(stop.clone()));
         managed::follow_voters(&inner, &cluster);
         if self.disk.is_none() {
             let keeping = ledger::run(directory.ledger.clone(), raft.clone(), stop.clone());

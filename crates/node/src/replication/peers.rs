@@ -16,7 +16,7 @@
 //! Admin    81 form         JSON Form                         JSON null, once durable
 //! Admin    82 join         JSON Join                         JSON Result<Joined, Refusal>
 //! Admin    83 call         JSON admin::Call                  JSON Result<Done, Refusal>
-//! Admin    84 report       –                                 JSON admin::NodeReport
+//! Admin    84 report       –                                 JSON PeerReport
 //! Admin    85 history      JSON HistoryQuery                 JSON NodeHistory
 //! Admin    86 clients      type, or –                        lines of CLIENT LIST
 //! Admin    87 client ops   requests for remote clients       i64 each
@@ -209,6 +209,15 @@ pub(crate) struct Invitation {
     pub(crate) through: String,
 }
 
+/// A node's report to its peers: the public report, and further fields that older versions neither send nor read.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PeerReport {
+    #[serde(flatten)]
+    pub(crate) node: NodeReport,
+    #[serde(default)]
+    pub(crate) leader_priority: u64,
+}
+
 /// Whether another node keeps up with the log.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
@@ -237,6 +246,7 @@ pub(crate) struct Peers {
     /// Nodes whose process has ended, until they reply again (`node::departures`).
     dead: watch::Sender<BTreeSet<NodeId>>,
     paces: Arc<Mutex<BTreeMap<NodeId, Pace>>>,
+    priorities: Arc<Mutex<BTreeMap<NodeId, u64>>>,
     /// The last node that reported itself as the leader, its term, and the end of its log.
     leader_log: Arc<Mutex<Option<(NodeId, u64, u64)>>>,
     /// Peer addresses, by node number, of members that have invited this node (`cluster::former_cluster`).
@@ -260,6 +270,7 @@ impl Peers {
             unready: Arc::default(),
             dead: watch::Sender::default(),
             paces: Arc::default(),
+            priorities: Arc::default(),
             leader_log: Arc::default(),
             invitations: Arc::default(),
             introductions: Arc::default(),
@@ -421,10 +432,17 @@ impl Peers {
         parse::<Result<Done, Refusal>>(&answer).map_err(unreachable)?
     }
 
-    /// Fetches a node's status report.
+    /// Returns the `leader-priority` in a node's last report, or 0.
+    pub(crate) fn leader_priority(&self, node: NodeId) -> u64 {
+        self.priorities.lock().get(&node).copied().unwrap_or(0)
+    }
+
+    /// Fetches a node's status report, and records its priority.
     pub(crate) async fn report(&self, node: NodeId, within: Duration) -> Option<NodeReport> {
         let answer = self.transport.call(node, Channel::Admin, REPORT, Bytes::new(), within).await.ok()?;
-        parse(&answer).ok()
+        let report: PeerReport = parse(&answer).ok()?;
+        self.priorities.lock().insert(node, report.leader_priority);
+        Some(report.node)
     }
 
     /// Lists a node's clients, optionally of one type.
@@ -537,5 +555,15 @@ mod tests {
                 assert_eq!(Pong::decode(&bytes[..torn]), None, "{torn}");
             }
         }
+    }
+
+    #[test]
+    fn reports_with_and_without_a_priority_are_compatible() {
+        let node = NodeReport { applied: 7, leader: Some(2), ..NodeReport::default() };
+        let from_older: PeerReport = parse(&json(&node)).expect("a report");
+        assert_eq!((from_older.node.applied, from_older.leader_priority), (7, 0));
+        let sent = json(&PeerReport { node, leader_priority: 50 });
+        assert_eq!(parse::<PeerReport>(&sent).expect("a report").leader_priority, 50);
+        assert_eq!(parse::<NodeReport>(&sent).expect("a report").leader, Some(2));
     }
 }

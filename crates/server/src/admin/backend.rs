@@ -29,6 +29,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the cluster status, including the reports of the peers that respond in time.
     fn status(&self) -> BoxFuture<'_, ClusterStatus>;
 
+    /// Returns the last reported `leader-priority` of each member that has one above 0, by id.
+    fn leader_priorities(&self) -> BTreeMap<u64, u64> {
+        BTreeMap::new()
+    }
+
     /// Diagnoses the cluster. The default uses only [`Self::status`], and lists every member as unchecked.
     fn doctor(&self) -> BoxFuture<'_, Report> {
         Box::pin(async { doctor::examine_status(&self.status().await) })

@@ -26,6 +26,7 @@ mod problem;
 mod routes;
 mod schema;
 mod slow;
+mod status;
 #[cfg(test)]
 mod tests;
 mod undo;
@@ -49,6 +50,7 @@ pub use self::connections::run;
 pub(crate) use self::connections::run_port;
 pub use self::problem::{PROBLEM_JSON, Problem, ProblemKind};
 pub use self::schema::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
+pub use self::status::StatusResponse;
 use crate::Secrets;
 use crate::multi_listener::MultiListener;
 

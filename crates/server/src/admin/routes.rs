@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, VARY};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use quorate::admin::{Call, ClusterStatus, Done, NodeReport};
+use quorate::admin::{Call, Done, NodeReport};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -18,6 +18,7 @@ use super::schema::{
     AddNode, Force, NewAddresses, Nodes, Object, Offset, RemoveMany, Replacement, SettingChanges,
     TakeSnapshot, Transfer, change_texts, doc,
 };
+use super::status::StatusResponse;
 use crate::ArchiveStatus;
 
 type JsonResult<T> = Result<Json<T>, Problem>;
@@ -76,8 +77,9 @@ fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
 /// Get the cluster status as seen by this node. Works without a quorum; `quorum` is then false.
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
     responses((status = 200, description = "The cluster status.", body = doc::ClusterStatus)))]
-async fn cluster(State(backend): State<SharedBackend>) -> Json<ClusterStatus> {
-    Json(backend.status().await)
+async fn cluster(State(backend): State<SharedBackend>) -> Json<StatusResponse> {
+    let status = backend.status().await;
+    Json(StatusResponse { status, leader_priorities: backend.leader_priorities() })
 }
 
 /// Get this node's own status, without contacting other nodes.

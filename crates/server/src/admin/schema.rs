@@ -99,7 +99,8 @@ pub struct Replacement {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transfer {
-    /// The id of the new leader. Defaults to the most up-to-date voter.
+    /// The id of the new leader. Defaults to the most up-to-date voter among those with the highest
+    /// `leader-priority`.
     #[serde(default)]
     pub to: Option<u64>,
 }
@@ -260,6 +261,9 @@ pub(super) mod doc {
         pub(crate) failures_tolerated: u32,
         /// The members, by id.
         pub(crate) nodes: BTreeMap<String, NodeStatus>,
+        /// The last reported `leader-priority` of each member that has one above 0, by id. Absent if none has.
+        #[serde(default)]
+        pub(crate) leader_priorities: BTreeMap<String, u64>,
     }
 
     /// One member of the cluster.

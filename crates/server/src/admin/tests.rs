@@ -517,7 +517,8 @@ fn check_references(document: &Value, part: &Value) {
 async fn responses_match_the_openapi_schemas() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     let document = send(&api, "GET /openapi.json", &[], "").await.json();
-    let real = serde_json::to_value(status()).expect("JSON");
+    let real = super::StatusResponse { status: status(), leader_priorities: [(1, 100)].into() };
+    let real = serde_json::to_value(real).expect("JSON");
     let done =
         serde_json::to_value(Done { changed: true, message: String::new(), nodes: vec![] }).expect("JSON");
     let backup = Backup { id: "00-aa".into(), index: 9, time_ms: 8, bytes: 7 };

@@ -1,0 +1,115 @@
+//! The choice of the next leader: when the leader leaves, and when a voter has a higher `leader-priority`.
+//!
+//! Priorities travel in the reports that all nodes poll anyway, so equal priorities cause no further message.
+//! [`crate::membership::priority`] decides when leadership moves.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_raft::{Members, NodeId};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{Cluster, REPORT_TIMEOUT};
+use crate::membership::admin::{Refusal, RefusalKind};
+use crate::membership::priority::{Preference, TRANSFER_BACKOFF};
+use crate::membership::rules::{self, LeaderView, reject};
+
+/// How often the leader checks voters with a higher priority. A voter that lags by more than this is not fit.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Picks the remaining voter with the highest priority, and then the least lag. A priority counts only if the voter
+    /// is ready and caught up. A node that has just stopped still counts as alive, so each is queried.
+    pub(super) async fn pick_successor(
+        &self,
+        members: &Members,
+        view: &LeaderView,
+        leaving: &[NodeId],
+    ) -> Result<NodeId, Refusal> {
+        let voters = rules::voters(members).into_iter().filter(|id| !leaving.contains(id));
+        let alive = voters.filter_map(|id| Some((*view.lag.get(&id)?, id)));
+        let queries = alive.map(|(lag, id)| async move {
+            let report = self.peers.report(id, REPORT_TIMEOUT).await?;
+            let is_fit = report.ready && lag <= rules::LAG_ENTRIES_MAX;
+            let priority = if is_fit { self.priority_of(id) } else { 0 };
+            (!report.draining).then_some((Reverse(priority), lag, id))
+        });
+        let successor = join_all(queries).await.into_iter().flatten().min();
+        let nobody =
+            || reject(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
+        successor.map(|(_, _, successor)| successor).ok_or_else(nobody)
+    }
+
+    /// Returns a node's last reported priority, or 0 if it has reported none.
+    pub(crate) fn priority_of(&self, node: NodeId) -> u64 {
+        if node == self.me { self.priority } else { self.peers.leader_priority(node) }
+    }
+
+    /// Moves leadership to voters with a higher priority, until `stop`.
+    pub(crate) async fn follow_priorities(self: Arc<Cluster>, stop: CancellationToken) {
+        let mut ticker = self.peers.transport().ticker().every(CHECK_INTERVAL);
+        let mut leadership = self.raft.leadership();
+        let mut preference = Preference::default();
+        // The commit index at the previous check.
+        let mut committed = 0;
+        loop {
+            let is_tick = tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                Ok(()) = leadership.changed() => false,
+                _ = ticker.tick() => true,
+            };
+            let current = *leadership.borrow();
+            if let Some(leader) = current.leader {
+                preference.observe_leader(Instant::now(), leader, |node| self.priority_of(node));
+            }
+            if is_tick && current.leader_is_me {
+                let latest = self.raft.metrics().committed.map_or(0, |id| id.index);
+                stop.run_until_cancelled(self.check_priorities(&mut preference, committed)).await;
+                committed = latest;
+            }
+        }
+    }
+
+    async fn check_priorities(&self, preference: &mut Preference, committed: u64) {
+        let fit = self.fit_voters(committed).await;
+        let Some(successor) = preference.choose(Instant::now(), self.priority, &fit) else { return };
+        // After a longer wait for a membership change, the reports would be stale.
+        let Ok(_one_at_a_time) = tokio::time::timeout(CHECK_INTERVAL, self.change_lock.lock()).await else {
+            return;
+        };
+        let leads = self.raft.leadership().borrow().leader_is_me;
+        if !leads || rules::check_not_joint(&self.raft.members()).is_err() {
+            return;
+        }
+        tracing::info!(to = successor.0, "transferring leadership to a voter with a higher leader-priority");
+        let outcome = self.transfer_to(successor).await;
+        // Another voter may have won the election.
+        if self.raft.leadership().borrow().leader != Some(successor) {
+            preference.record_failure(Instant::now(), successor);
+            let reason = outcome.err().map_or_else(|| "it is not the leader".into(), |why| why.detail);
+            tracing::warn!(to = successor.0, reason, "cannot transfer leadership to the preferred voter");
+        }
+    }
+
+    /// Returns the priorities of the voters that outrank this node, are ready, and have fsynced and applied `committed`.
+    async fn fit_voters(&self, committed: u64) -> BTreeMap<NodeId, u64> {
+        let voters = rules::voters(&self.raft.members());
+        let preferred = voters.into_iter().filter(|id| self.priority_of(*id) > self.priority);
+        let queries = preferred.map(|id| async move {
+            let report = self.peers.report(id, REPORT_TIMEOUT).await?;
+            let matched = self.raft.metrics().replication.get(&id).copied().flatten();
+            let durable = matched.map_or(0, |last| last.index);
+            // The uptime reveals a restart between two checks.
+            let is_steady = report.uptime_seconds >= TRANSFER_BACKOFF.as_secs();
+            let is_fit =
+                is_steady && report.ready && !report.draining && report.applied.min(durable) >= committed;
+            is_fit.then(|| (id, self.priority_of(id)))
+        });
+        join_all(queries).await.into_iter().flatten().collect()
+    }
+}
