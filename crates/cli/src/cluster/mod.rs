@@ -82,7 +82,8 @@ enum Action {
     },
     /// Transfer leadership to another voter.
     Transfer {
-        /// The id of the new leader. Defaults to the most up-to-date voter.
+        /// The id of the new leader. Defaults to the most up-to-date voter among those with the highest
+        /// leader-priority.
         to: Option<u64>,
     },
     /// Prepare a node for a graceful shutdown: stop accepting clients, finish in-flight requests and transfer
