@@ -17,7 +17,7 @@ mod tests {
     use quorate_fuzzing::{Allocator, Parser};
 
     use super::*;
-    use crate::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step};
+    use crate::{Action, Fault, History, KeyOp, Operation, Outcome, POWER_CUT, Reply, Step};
 
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
@@ -26,6 +26,7 @@ mod tests {
     fn sample() -> History {
         let name = |name: &str| name.to_owned();
         let entry = || Reply::List(vec![Reply::List(vec![Reply::text("1-0"), Reply::text("v")])]);
+        let pair = |first, second| Reply::List(vec![Reply::Integer(first), Reply::Integer(second)]);
         let key = |ask| Action::Key { key: name("k"), ask };
         let [stream, group, queue, channel, lock] = ["s", "g", "q", "c", "l"].map(str::to_owned);
         let exchanges = [
@@ -57,6 +58,10 @@ mod tests {
             (Action::Publish { channel: channel.clone(), message: name("m") }, Reply::Integer(1)),
             (Action::Receive { channel: channel.clone() }, Reply::text("m")),
             (Action::Announce { channel, messages: vec![name("n"), name("o")] }, Reply::Integer(1)),
+            (Action::Append { list: name("a"), element: name("lost") }, pair(1, 7)),
+            (Action::Append { list: name("a"), element: name("kept") }, pair(1, 9)),
+            (Action::LossReport, pair(6, 8)),
+            (Action::ReadAppends { list: name("a") }, Reply::List(vec![Reply::text("kept")])),
         ];
         let operations = (0_u32..).zip(exchanges).map(|(number, (action, reply))| {
             let called = 10 * u64::from(number);
@@ -73,7 +78,10 @@ mod tests {
             title: name("all"),
             servers: vec![name("127.0.0.1:7001")],
             operations: operations.collect(),
-            faults: vec![Fault { name: name("kill 1"), from: 1, to: 2, lasting: true }],
+            faults: vec![
+                Fault { name: name("kill 1"), from: 1, to: 2, lasting: true },
+                Fault { name: name(POWER_CUT), from: 226, to: 227, lasting: false },
+            ],
         }
     }
 

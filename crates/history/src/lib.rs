@@ -23,6 +23,7 @@ mod keys;
 mod locks;
 mod messages;
 mod operation;
+mod power_cuts;
 mod queues;
 mod redelivery;
 mod streams;
@@ -31,6 +32,7 @@ mod verdict;
 
 pub use file::{FileError, read, write};
 pub use operation::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step};
+pub use power_cuts::{POWER_CUT, PowerCuts};
 pub use verdict::{Anomaly, AnomalyKind, Undecided, Verdict};
 
 /// Timing tolerances of the store under test.
@@ -60,5 +62,6 @@ pub fn check_history(history: &History, tolerances: &Tolerances) -> Verdict {
     locks::check(operations, tolerances, &mut verdict);
     streams::check(operations, &mut verdict);
     messages::check(operations, &mut verdict);
+    power_cuts::check(history, &mut verdict);
     verdict
 }

@@ -197,6 +197,22 @@ pub enum Action {
         /// The channel.
         channel: String,
     },
+    /// Appends to the one list whose end a power cut may lose. The reply has two integers: the element's position,
+    /// counted from 1, and the cluster time of the write in milliseconds.
+    Append {
+        /// The list.
+        list: String,
+        /// The element.
+        element: String,
+    },
+    /// Reads all elements of the list of `Append`, after the last fault.
+    ReadAppends {
+        /// The list.
+        list: String,
+    },
+    /// Queries the latest loss report. The reply has two cluster times in milliseconds: the time from which writes may
+    /// be missing, and the time of the report. Both are 0 if there is no report.
+    LossReport,
 }
 
 /// An operation on one key.
@@ -357,6 +373,9 @@ impl fmt::Display for Action {
             Self::Announce { channel, messages } => write!(f, "{channel}: publish {}", messages.join(" ")),
             Self::Subscribe { channel } => write!(f, "{channel}: subscribe"),
             Self::Receive { channel } => write!(f, "{channel}: receive"),
+            Self::Append { list, element } => write!(f, "{list}: append {element}"),
+            Self::ReadAppends { list } => write!(f, "{list}: read all elements"),
+            Self::LossReport => f.write_str("query the loss report"),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{History, Outcome};
+use crate::{History, Outcome, PowerCuts};
 
 /// The number of anomalies of each kind that are described. All are counted.
 const DESCRIBED_MAX: usize = 10;
@@ -46,6 +46,12 @@ pub enum AnomalyKind {
     Late,
     /// Two clients held a lock at the same time.
     HeldByTwo,
+    /// A power cut lost a write, but kept a later one.
+    LossNotSuffix,
+    /// The writes that a power cut lost span more time than the bound allows.
+    LossTooLong,
+    /// No loss report covers the writes that a power cut lost.
+    LossUnreported,
 }
 
 /// Behaviour that no correct store shows.
@@ -85,6 +91,9 @@ pub struct Verdict {
     pub anomalies: Vec<Anomaly>,
     /// The keys that could not be checked.
     pub undecided: Vec<Undecided>,
+    /// The power cuts and their effects, if the history has the workload that measures them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub power_cuts: Option<PowerCuts>,
 }
 
 impl Verdict {
@@ -150,6 +159,9 @@ impl fmt::Display for Verdict {
             f,
             "{all} operations: {answered} succeeded, {refused} rejected, {unknown} of unknown outcome"
         )?;
+        if let Some(power_cuts) = &self.power_cuts {
+            writeln!(f, "{power_cuts}")?;
+        }
         for undecided in &self.undecided {
             writeln!(
                 f,
@@ -186,6 +198,9 @@ impl fmt::Display for AnomalyKind {
             Self::Early => "expired early",
             Self::Late => "expired late",
             Self::HeldByTwo => "lock held by two clients",
+            Self::LossNotSuffix => "loss that is not a suffix",
+            Self::LossTooLong => "loss beyond the bound",
+            Self::LossUnreported => "unreported loss",
         })
     }
 }
