@@ -10,6 +10,7 @@ mod archiver;
 mod backup;
 mod bench;
 mod blocking;
+mod chaos;
 mod cluster_mode;
 mod compat;
 mod conversations;

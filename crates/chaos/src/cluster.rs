@@ -256,6 +256,16 @@ impl Cluster {
         }
     }
 
+    /// Kills all nodes at once, and returns when all have exited.
+    pub(crate) fn kill_all(&mut self) {
+        (0..self.len()).for_each(|node| self.signal(node, Signal::KILL));
+        (0..self.len()).for_each(|node| self.kill(node));
+    }
+
+    pub(crate) fn spawn_all(&mut self) -> io::Result<()> {
+        (0..self.len()).try_for_each(|node| self.spawn(node))
+    }
+
     /// Shuts a node down gracefully.
     pub(crate) fn stop(&mut self, node: usize) {
         self.signal(node, Signal::TERM);

@@ -43,6 +43,11 @@ const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 const COMPARE: &str = "local now = redis.call('GET', KEYS[1]) \
      if now == ARGV[1] or (not now and ARGV[1] == '') then redis.call('SET', KEYS[1], ARGV[2]) return 1 end return 0";
+/// In a script, `TIME` returns the timestamp of the log entry.
+const APPEND: &str = "local time = redis.call('TIME') \
+     return {redis.call('RPUSH', KEYS[1], ARGV[1]), time[1] * 1000 + math.floor(time[2] / 1000)}";
+/// The `INFO` fields of the latest loss report.
+const LOSS_FIELDS: [&str; 2] = ["quorate_loss_after_ms:", "quorate_loss_reported_ms:"];
 
 /// Executes an action, and returns the reply in the form that the checkers expect.
 ///
@@ -77,6 +82,12 @@ pub async fn execute(connection: &mut impl Transport, action: &Action) -> Result
         }
         Action::Subscribe { channel } => call(connection, &["SUBSCRIBE", channel]).await,
         Action::Receive { .. } => Ok(Reply::Nil),
+        Action::Append { list, element } => call(connection, &["EVAL", APPEND, "1", list, element]).await,
+        Action::ReadAppends { list } => call(connection, &["LRANGE", list, "0", "-1"]).await,
+        Action::LossReport => {
+            let info = call(connection, &["INFO", "quorate"]).await?;
+            Ok(loss_report(info.as_text().unwrap_or_default()))
+        }
         _ => stream_command(connection, action).await,
     }
 }
@@ -225,6 +236,12 @@ async fn create_group(
         Err(RequestError::Lost(error)) => Err(RequestError::Lost(error)),
         _ => Ok(()),
     }
+}
+
+/// Extracts the loss report from the text of `INFO`. A missing field counts as no report.
+fn loss_report(info: &str) -> Reply {
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<i64>().ok());
+    Reply::List(LOSS_FIELDS.into_iter().map(|name| Reply::Integer(field(name).unwrap_or(0))).collect())
 }
 
 /// Converts stream entries to pairs of id and value.

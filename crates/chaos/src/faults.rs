@@ -8,17 +8,19 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use quorate_history::Fault;
+use quorate_history::{Fault, POWER_CUT};
 use rand_xoshiro::SplitMix64;
 use rustix::process::Signal;
 
 use crate::Run;
+use crate::client::Client;
 use crate::cluster::{Cluster, run_command};
 use crate::network::Partition;
+use crate::power_cut;
 use crate::random::Draw;
 
 /// Time for all servers to recover from a fault.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Offsets of a skewed clock.
 const CLOCK_SKEWS_SECONDS: [i64; 6] = [-100_000_000, -3_600, -3, 3, 3_600, 100_000_000];
@@ -52,6 +54,8 @@ pub enum FaultKind {
     Loss,
     /// A node's disk is full.
     FullDisk,
+    /// Like `KillAll`, but acknowledged writes may be lost. Only [`crate::Workload::Appends`] tolerates that.
+    PowerCut,
 }
 
 /// A fault's prerequisite, besides the node processes.
@@ -67,9 +71,10 @@ pub enum Requirement {
 
 impl FaultKind {
     /// All kinds, with their names and requirements.
-    pub const ALL: [(&str, FaultKind, Requirement); 13] = [
+    pub const ALL: [(&str, FaultKind, Requirement); 14] = [
         ("kill", FaultKind::Kill, Requirement::Nothing),
         ("kill-all", FaultKind::KillAll, Requirement::Nothing),
+        (POWER_CUT, FaultKind::PowerCut, Requirement::Nothing),
         ("pause", FaultKind::Pause, Requirement::Nothing),
         ("restart", FaultKind::Restart, Requirement::Nothing),
         ("transfer", FaultKind::Transfer, Requirement::Nothing),
@@ -98,8 +103,10 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Injects one fault after another until the workload's duration is over.
-    pub(crate) fn inject_all(&mut self, run: &Run, rng: &mut SplitMix64) -> Vec<Fault> {
+    /// Injects one fault after another until the workload's duration is over. `observer` records the requests that
+    /// belong to a fault.
+    pub(crate) fn inject_all(&mut self, observer: &mut Client<'_>, rng: &mut SplitMix64) -> Vec<Fault> {
+        let run = observer.run;
         let mut injected = Vec::new();
         let end = run.options.duration;
         let kind_count = self.kinds.len() + self.commands.len();
@@ -119,19 +126,16 @@ impl Faults {
             let kind = bag.swap_remove(rng.index(bag.len()));
             let from = run.micros();
             let result = match kind.checked_sub(self.kinds.len()) {
-                None => self.inject(self.kinds[kind], run, rng),
+                None => self.inject(self.kinds[kind], observer, rng),
                 Some(command) => {
                     let (name, line) = &self.commands[command];
                     run.set_activity(name);
-                    run_command("/bin/sh", ["-c", line].map(OsString::from)).map(|_| name.clone())
+                    run_command("/bin/sh", ["-c", line].map(OsString::from))
+                        .map(|_| ended_now(run, name.clone(), from))
                 }
             };
-            let (failed, name) = match result {
-                Ok(name) => (false, name),
-                Err(error) => (true, format!("failed: {error}")),
-            };
-            let now = run.micros();
-            injected.push(Fault { name, from, to: now, lasting: false });
+            let failed = result.is_err();
+            injected.push(result.unwrap_or_else(|error| ended_now(run, format!("failed: {error}"), from)));
             // A fault that failed halfway may leave a node down. Otherwise, a node that is down has exited by itself.
             let gone = self.cluster.as_mut().map(Cluster::restart_exited);
             if let Some(Ok(gone)) = gone.filter(|_| !failed) {
@@ -163,13 +167,20 @@ impl Faults {
         }
     }
 
-    fn inject(&mut self, kind: FaultKind, run: &Run, rng: &mut SplitMix64) -> io::Result<String> {
+    fn inject(
+        &mut self,
+        kind: FaultKind,
+        observer: &mut Client<'_>,
+        rng: &mut SplitMix64,
+    ) -> io::Result<Fault> {
+        let run = observer.run;
+        let started = run.micros();
         let Some(cluster) = &mut self.cluster else { return Err(io::ErrorKind::Unsupported.into()) };
         let node = victim(cluster, rng);
         let names = FaultKind::ALL.iter().find(|(_, known, _)| *known == kind);
         let name = names.map_or("", |(name, ..)| name);
         let name = match kind {
-            FaultKind::KillAll | FaultKind::Transfer => name.to_owned(),
+            FaultKind::KillAll | FaultKind::PowerCut | FaultKind::Transfer => name.to_owned(),
             _ => format!("{name} {}", node + 1),
         };
         run.set_activity(&name);
@@ -181,10 +192,10 @@ impl Faults {
                 cluster.spawn(node)?;
             }
             FaultKind::KillAll => {
-                (0..cluster.len()).for_each(|node| cluster.signal(node, Signal::KILL));
-                (0..cluster.len()).for_each(|node| cluster.kill(node));
-                (0..cluster.len()).try_for_each(|node| cluster.spawn(node))?;
+                cluster.kill_all();
+                cluster.spawn_all()?;
             }
+            FaultKind::PowerCut => return power_cut::inject(cluster, observer),
             FaultKind::Pause => {
                 cluster.signal(node, Signal::STOP);
                 wait(300, 6000);
@@ -230,7 +241,7 @@ impl Faults {
                 cluster.set_clock(node, ahead)?;
                 thread::sleep(Duration::from_millis(rng.between(3000, 8000)));
                 cluster.set_clock(node, 0)?;
-                return Ok(format!("{name} {ahead:+} s"));
+                return Ok(ended_now(run, format!("{name} {ahead:+} s"), started));
             }
             FaultKind::Cut | FaultKind::CutOneWay | FaultKind::Loss => {
                 let cut = match kind {
@@ -252,8 +263,13 @@ impl Faults {
                 fs::remove_file(ballast)?;
             }
         }
-        Ok(name)
+        Ok(ended_now(run, name, started))
     }
+}
+
+/// Returns the history record for a fault that has just ended.
+fn ended_now(run: &Run, name: String, from: u64) -> Fault {
+    Fault { name, from, to: run.micros(), lasting: false }
 }
 
 /// Returns the history record for servers that did not recover.

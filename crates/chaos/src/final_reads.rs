@@ -53,6 +53,9 @@ pub async fn read_all(client: &mut impl RecordingClient, operations: &[Operation
             FinalRead::List(list) => {
                 drop(perform_with_retries(client, &Action::Transaction(vec![Step::Read(list)])).await)
             }
+            FinalRead::Appends(list) => {
+                perform_with_retries(client, &Action::ReadAppends { list }).await;
+            }
             FinalRead::Queue(queue) => {
                 let pop = Action::Pop { queue, waits: false };
                 while perform_with_retries(client, &pop).await.is_some_and(|reply| reply != Reply::Nil) {}
@@ -94,6 +97,7 @@ fn last_unanswered_wait(operations: &[Operation]) -> Option<u64> {
 enum FinalRead {
     Key(String, usize),
     List(String),
+    Appends(String),
     Queue(String),
     Stream(String, String),
 }
@@ -119,6 +123,7 @@ fn final_reads_for(action: &Action) -> Vec<FinalRead> {
             };
             steps.iter().map(list).collect()
         }
+        Action::Append { list, .. } => vec![FinalRead::Appends(list.clone())],
         Action::Push { queue, .. } => vec![FinalRead::Queue(queue.clone())],
         Action::Deliver { stream, group, .. } => vec![FinalRead::Stream(stream.clone(), group.clone())],
         _ => Vec::new(),

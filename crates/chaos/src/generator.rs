@@ -40,10 +40,12 @@ pub enum Workload {
     Streams,
     /// `PUBLISH` and `SUBSCRIBE`.
     Messages,
+    /// Appends to one list, which show the writes that a power cut loses.
+    Appends,
 }
 
 impl Workload {
-    /// All workloads, with their names.
+    /// The general workloads, with their names. [`Workload::Appends`] runs only with power cuts.
     pub const ALL: [(&str, Workload); 7] = [
         ("keys", Workload::Keys),
         ("transactions", Workload::Transactions),
@@ -62,7 +64,7 @@ pub struct SharedState {
     /// Counter for unique values, elements and tokens.
     names: AtomicU64,
     /// Number of generated actions, by workload.
-    generated: [AtomicU64; Workload::ALL.len()],
+    generated: [AtomicU64; Workload::Appends as usize + 1],
     /// Keys with a TTL, newest last.
     expiring: Mutex<VecDeque<String>>,
 }
@@ -81,6 +83,11 @@ impl SharedState {
     /// Returns the channel of all messages.
     pub fn channel(&self) -> String {
         format!("{}news", self.prefix)
+    }
+
+    /// Returns a new action of [`Workload::Appends`].
+    pub(crate) fn next_append(&self) -> Action {
+        Action::Append { list: format!("{}appends", self.prefix), element: self.unique() }
     }
 }
 
@@ -126,6 +133,7 @@ impl<'a> Generator<'a> {
             Workload::Locks => self.locks(name("lock")),
             Workload::Streams => Some(self.stream(name("stream"))),
             Workload::Messages => Some(self.message()),
+            Workload::Appends => Some(shared.next_append()),
         }
     }
 

@@ -25,6 +25,7 @@ mod final_reads;
 mod generator;
 mod network;
 mod page;
+mod power_cut;
 mod random;
 mod subscriber;
 mod target;
@@ -37,7 +38,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_history::{Fault, History, Operation};
+use quorate_history::{Fault, History};
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::SeedableRng;
 
@@ -99,6 +100,8 @@ pub(crate) struct Run {
     pub(crate) is_over: AtomicBool,
     /// The final reads are done, and subscribers stop.
     pub(crate) final_reads_done: AtomicBool,
+    /// A power cut is imminent, and the clients do not pause between requests.
+    pub(crate) is_bursting: AtomicBool,
     pub(crate) counts: [AtomicU64; 3],
     pub(crate) connections: AtomicU64,
     pub(crate) shared: SharedState,
@@ -153,6 +156,7 @@ pub fn run(
         started: Instant::now(),
         is_over: AtomicBool::new(false),
         final_reads_done: AtomicBool::new(false),
+        is_bursting: AtomicBool::new(false),
         counts: Default::default(),
         connections: AtomicU64::new(0),
         activity: Mutex::default(),
@@ -177,12 +181,14 @@ pub fn run(
             }
         }
         let injector = scope.spawn(|| {
-            let done = faults.inject_all(run, &mut SplitMix64::seed_from_u64(run.options.seed));
+            // The workload's clients are numbered from 1.
+            let mut observer = Client::new(run, 0, &run.is_over);
+            let done = faults.inject_all(&mut observer, &mut SplitMix64::seed_from_u64(run.options.seed));
             // The servers must have recovered before the clients learn that the run is over.
             run.set_activity("waiting for all servers");
             let healed = faults.wait_recovered(run, FINAL_RECOVERY_TIMEOUT);
             run.is_over.store(true, Ordering::Relaxed);
-            (done, healed)
+            (done, healed, observer.into_operations())
         });
         let wait = |on_progress: &mut dyn FnMut(&Progress), is_done: &dyn Fn() -> bool| {
             let mut next = Instant::now() + PROGRESS_INTERVAL;
@@ -197,9 +203,8 @@ pub fn run(
         wait(&mut on_progress, &|| {
             injector.is_finished() && clients.iter().all(|client| client.is_finished())
         });
-        let (faults, healed) =
+        let (faults, healed, mut operations) =
             injector.join().map_err(|_| io::Error::other("the fault injector exited unexpectedly"))?;
-        let mut operations: Vec<Operation> = Vec::new();
         for client in clients {
             operations.extend(client.join().map_err(|_| io::Error::other("a client exited unexpectedly"))?);
         }

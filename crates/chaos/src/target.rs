@@ -2,7 +2,8 @@
 
 use std::io;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use quorate_client::Connection;
 use quorate_resp::Value;
@@ -13,6 +14,7 @@ use crate::connection::{call, open};
 use crate::lock;
 
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(2);
+const CONFIGURE_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Credentials and TLS settings.
 #[derive(Clone, Default)]
@@ -59,6 +61,22 @@ impl Target {
     /// Targets the master that the Sentinels currently name.
     pub fn master(sentinels: Sentinels, login: Login, timeout: Duration) -> Self {
         Self { login, timeout, sentinels: Some(sentinels), known: Arc::default() }
+    }
+
+    /// Changes a setting with `CONFIG SET`. It retries, because a new cluster rejects a setting until it has reached the
+    /// setting's feature level.
+    ///
+    /// # Errors
+    /// The last attempt's error, if none succeeds within `timeout`.
+    pub fn configure(&self, name: &str, value: &str, timeout: Duration) -> io::Result<()> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let result = self.call_server(0, &["CONFIG", "SET", name, value]);
+            if result.is_ok() || Instant::now() > deadline {
+                return result;
+            }
+            thread::sleep(CONFIGURE_BACKOFF);
+        }
     }
 
     /// Returns the servers' addresses, indexed by their number in the history.
@@ -132,8 +150,13 @@ impl Target {
 
     /// Checks that a server answers a read.
     pub(crate) fn check_server(&self, index: usize) -> io::Result<()> {
+        self.call_server(index, &["EXISTS", "quorate-chaos"])
+    }
+
+    /// Sends one request on a new connection, and checks that it succeeds.
+    fn call_server(&self, index: usize, words: &[&str]) -> io::Result<()> {
         let (mut connection, _) = self.connect(index)?;
-        match call(&mut connection, &["EXISTS", "quorate-chaos"]) {
+        match call(&mut connection, words) {
             Ok(_) => Ok(()),
             Err(RequestError::Rejected(text)) => Err(io::Error::other(text)),
             Err(RequestError::Lost(error)) => Err(error),

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use quorate_chaos::{
     Cluster, ClusterOptions, FaultKind, Faults, Login, Options, Progress, Requirement, Sentinels, Target,
     Workload,
@@ -62,9 +62,13 @@ pub(crate) struct ChaosArgs {
     /// With --start: the quorate binary that the nodes run. Defaults to this binary.
     #[arg(long, value_name = "FILE", requires = "start")]
     program: Option<PathBuf>,
-    /// With --start: the faults to inject: kill, kill-all, pause, restart, transfer, membership, image, wipe,
-    /// clock, cut, cut-one-way, loss, full-disk, none. clock requires libfaketime; cut, cut-one-way, loss and
-    /// full-disk require --own-hosts [default: all available].
+    /// With --start: the cluster's `acknowledge` setting [default: disk].
+    #[arg(long, value_name = "LEVEL", requires = "start")]
+    acknowledge: Option<Acknowledge>,
+    /// With --start: the faults to inject: kill, kill-all, power-cut, pause, restart, transfer, membership, image,
+    /// wipe, clock, cut, cut-one-way, loss, full-disk, none. clock requires libfaketime; cut, cut-one-way, loss and
+    /// full-disk require --own-hosts. With --acknowledge memory, power-cut replaces kill-all and runs its own
+    /// workload [default: all available, except power-cut].
     #[arg(long, requires = "start", value_delimiter = ',', value_parser = parse_fault)]
     faults: Vec<FaultArg>,
     /// A shell command that injects a fault and exits when the fault is over. Can be repeated.
@@ -111,6 +115,12 @@ pub(crate) struct ChaosArgs {
     /// With --start: additional flags for every `quorate serve`.
     #[arg(last = true, value_name = "SERVE FLAGS", requires = "start")]
     serve_flags: Vec<OsString>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Acknowledge {
+    Disk,
+    Memory,
 }
 
 #[derive(Debug, Clone)]
@@ -213,6 +223,12 @@ fn report(args: &ChaosArgs, history: &History, verdict: &Verdict) -> Result<(), 
             anyhow!("some servers did not recover after a fault: {}", fault.name),
         ));
     }
+    if verdict.answered > 0 && verdict.power_cuts.is_some_and(|power_cuts| power_cuts.lost_writes.is_none()) {
+        return Err(failure(
+            Code::Unavailable,
+            anyhow!("cannot check for lost writes: the final read failed"),
+        ));
+    }
     if verdict.answered == 0 {
         return Err(failure(Code::Unavailable, anyhow!("no request succeeded")));
     }
@@ -226,6 +242,7 @@ fn write(path: &Path, write: impl FnOnce(BufWriter<File>) -> std::io::Result<()>
 
 fn record(args: &ChaosArgs) -> Result<History, Failure> {
     let fault_kinds = selected_faults(args)?;
+    let workloads = selected_workloads(args, &fault_kinds)?;
     if args.own_hosts {
         quorate_chaos::enter_own_network().context("cannot create a network namespace")?;
     }
@@ -242,13 +259,16 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
         (None, None) if named.is_empty() => Target::servers(addresses(args)?, login, args.timeout),
         (None, None) => Target::servers(named, login, args.timeout),
     };
-    let loads =
-        if args.load.is_empty() { Workload::ALL.map(|(_, load)| load).to_vec() } else { args.load.clone() };
+    if args.acknowledge == Some(Acknowledge::Memory) {
+        target
+            .configure("acknowledge", "memory", START_TIMEOUT)
+            .context("cannot set acknowledge to memory")?;
+    }
     let stop = Arc::new(AtomicBool::new(false));
     stop_on_interrupt(Arc::clone(&stop)).context("cannot listen for signals")?;
     let options = Options {
         target,
-        workloads: loads,
+        workloads,
         clients: args.clients,
         rate: args.rate,
         duration: args.duration,
@@ -289,24 +309,39 @@ fn selected_faults(args: &ChaosArgs) -> Result<Vec<FaultKind>, Failure> {
     if args.start.is_none() {
         return Ok(Vec::new());
     }
-    let lacks = |need: Requirement| match need {
-        Requirement::Nothing => None,
-        Requirement::Faketime => {
+    let is_memory = args.acknowledge == Some(Acknowledge::Memory);
+    let lacks = |kind: FaultKind, need: Requirement| match (kind, need) {
+        (FaultKind::KillAll, _) => is_memory.then_some("--acknowledge disk; use power-cut instead"),
+        (FaultKind::PowerCut, _) => (!is_memory).then_some("--acknowledge memory; use kill-all instead"),
+        (_, Requirement::Nothing) => None,
+        (_, Requirement::Faketime) => {
             quorate_chaos::find_faketime().is_none().then_some("the libfaketime package")
         }
-        Requirement::OwnHosts => (!args.own_hosts).then_some("--own-hosts and root"),
+        (_, Requirement::OwnHosts) => (!args.own_hosts).then_some("--own-hosts and root"),
     };
     if args.faults.is_empty() {
-        let possible = FaultKind::ALL.iter().filter(|(.., need)| lacks(*need).is_none());
+        let possible = FaultKind::ALL
+            .iter()
+            .filter(|(_, kind, need)| *kind != FaultKind::PowerCut && lacks(*kind, *need).is_none());
         return Ok(possible.map(|(_, trick, _)| *trick).collect());
     }
     let wanted: Vec<FaultKind> = args.faults.iter().filter_map(|FaultArg(trick)| *trick).collect();
-    for (name, _, need) in FaultKind::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
-        if let Some(lacking) = lacks(*need) {
+    for (name, kind, need) in FaultKind::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
+        if let Some(lacking) = lacks(*kind, *need) {
             return Err(usage(format!("--faults {name} requires {lacking}")));
         }
     }
     Ok(wanted)
+}
+
+/// Returns the requested workloads, or by default all that suit the faults.
+fn selected_workloads(args: &ChaosArgs, fault_kinds: &[FaultKind]) -> Result<Vec<Workload>, Failure> {
+    match (fault_kinds.contains(&FaultKind::PowerCut), args.load.is_empty()) {
+        (true, true) => Ok(vec![Workload::Appends]),
+        (true, false) => Err(usage("--faults power-cut runs its own workload; remove --load".to_owned())),
+        (false, true) => Ok(Workload::ALL.map(|(_, load)| load).to_vec()),
+        (false, false) => Ok(args.load.clone()),
+    }
 }
 
 fn start(args: &ChaosArgs, nodes: u16, fault_kinds: &[FaultKind]) -> Result<Cluster, Failure> {
