@@ -89,6 +89,14 @@ impl State {
         }
     }
 
+    /// Whether the settings allow this key to be evicted, however much memory is free now.
+    #[doc(hidden)]
+    pub fn may_evict(&self, entry: &Entry) -> bool {
+        self.settings.maxmemory() > 0
+            && policy(&self.settings)
+                .is_some_and(|(among, _)| among == Candidates::All || entry.expires().is_some())
+    }
+
     /// Evicts before a command, as Redis does, but only to offset this entry's growth so far. Older excess is left to
     /// [`State::evict`]. `before_bytes` is [`State::used_bytes`] before the entry.
     pub fn make_room(

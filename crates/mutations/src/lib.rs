@@ -51,6 +51,7 @@ mutations! {
 
     PromiseBroken "promise-broken" "a node votes for a candidate during the vote embargo"
     ReaderOverlooked "reader-overlooked" "a write is acknowledged before a lease holder has received it"
+    PendingWriteIgnored "pending-write-ignored" "a lease read does not wait for a received write to its key"
 
     // Votes and the log.
     VoteUnsaved "vote-unsaved" "a vote is granted without being written to disk"

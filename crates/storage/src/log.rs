@@ -259,6 +259,13 @@ impl Log {
         self.handle.read(range, bytes_max)
     }
 
+    /// Like [`Log::read`], but does no I/O: it returns nothing unless the first entry of `range` is in memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_recent(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
+        self.handle.read_recent(&range, bytes_max)
+    }
+
     /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> LogState {

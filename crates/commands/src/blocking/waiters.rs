@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use quorate_keyspace::{CowTree, DbIndex, Keyspace, Millis, TreeItem};
+use quorate_keyspace::{CowTree, DbIndex, Entry, Keyspace, Millis, TreeItem, Value};
 use quorate_resp::Request;
 
 use super::codec::{put_bytes, put_len, put_time, take_array, take_bytes, take_len, take_time, take_u64};
@@ -40,6 +40,8 @@ pub struct Waiter {
 
 /// The minimum interval between periodic retries.
 const RETRY_INTERVAL_MILLIS_MIN: i64 = 100;
+/// The most arguments that [`Waiters::may_change`] compares with a key.
+const SEARCHED_ARGUMENTS_MAX: usize = 512;
 
 impl Waiter {
     /// Returns the retry interval if time alone can satisfy the request.
@@ -91,6 +93,19 @@ impl Waiters {
     /// Iterates in ticket order.
     pub fn iter(&self) -> impl Iterator<Item = (Ticket, &Waiter)> {
         self.queue.iter().map(|queued| (queued.ticket, &*queued.waiter))
+    }
+
+    /// Whether serving a blocked request might change a key whose current value is `entry`. It searches all arguments,
+    /// since `BLMOVE` writes a key that it does not wait for. If they are too many, the answer is yes.
+    #[doc(hidden)]
+    pub fn may_change(&self, key: &[u8], entry: Option<&Entry>) -> bool {
+        let has_blocking_type =
+            |entry: &Entry| matches!(entry.value(), Value::List(_) | Value::SortedSet(_) | Value::Stream(_));
+        if self.is_empty() || !entry.is_none_or(has_blocking_type) {
+            return false;
+        }
+        let args = self.iter().flat_map(|(_, waiter)| waiter.request.args());
+        args.enumerate().any(|(searched, arg)| searched == SEARCHED_ARGUMENTS_MAX || arg == key)
     }
 
     /// Returns the earliest timeout or periodic retry.

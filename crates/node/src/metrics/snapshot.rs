@@ -63,6 +63,10 @@ pub struct NodeMetrics {
     pub unsupported_commands: BTreeMap<String, u64>,
     /// Scripts of the node's clients that were aborted at a limit.
     pub script_aborts: u64,
+    /// Lease reads that needed no read index. The reads of one pipeline count as one.
+    pub lease_reads_local: u64,
+    /// Lease reads that requested a read index: the node had no lease, or a pending write could affect them.
+    pub lease_reads_fallback: u64,
     /// The node's clients that wait in a blocking command.
     pub blocked_clients: u64,
     /// The node's clients that have a Pub/Sub subscription.

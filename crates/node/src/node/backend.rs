@@ -24,7 +24,7 @@ use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
 use crate::replication::health::NotReady;
 use crate::replication::read_index::BEHIND;
-use crate::requests::group::{Failure, RequestGroup};
+use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests;
 use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
 use crate::state::internal;
@@ -95,15 +95,7 @@ impl Backend for Node {
         let with_cause = |failure| running.with_cause(failure);
         match mode {
             ReadMode::Index => running.read_index.wait(false).await.map_err(with_cause),
-            ReadMode::Lease => match running.lease_read() {
-                Some(lease) if lease.is_committed || running.shared.applied() >= lease.index => {
-                    running.shared.wait_applied(lease.index).await;
-                    Ok(running.shared.clock())
-                }
-                // A follower does not wait for its received entries: they may never commit, and applying them may take
-                // longer than obtaining a read index.
-                _ => running.read_index.wait(true).await.map_err(with_cause),
-            },
+            ReadMode::Lease => running.lease_barrier(None).await,
             ReadMode::Local => {
                 let leadership = *running.raft.leadership().borrow();
                 let bound = self.inner.options.staleness_max;
@@ -121,6 +113,14 @@ impl Backend for Node {
                 }
             }
         }
+    }
+
+    async fn barrier_for(&self, mode: ReadMode, reads: &[Slot]) -> Result<Millis, Failure> {
+        if mode != ReadMode::Lease {
+            return self.barrier(mode).await;
+        }
+        let running = self.serving_parts()?;
+        running.lease_barrier(Some(reads)).await
     }
 
     fn due_by(&self) -> Option<Millis> {
@@ -338,14 +338,29 @@ impl Backend for Node {
 }
 
 impl Running {
-    /// Returns the index that this node must have applied to serve a lease read. Renews a lease that is about to
-    /// expire.
-    fn lease_read(&self) -> Option<LeaseRead> {
-        let lease = self.source.lease_read()?;
-        if lease.expires_soon {
-            self.read_index.renew_lease();
+    /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
+    /// about to expire.
+    async fn lease_barrier(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {
+        let (lease, lease_reads) = (self.source.lease_read(), &self.source.lease_reads);
+        if let Some(LeaseRead { index, is_committed, expires_soon }) = lease {
+            if expires_soon {
+                self.read_index.renew_lease();
+            }
+            if is_committed {
+                self.shared.wait_applied(index).await;
+            }
+            if self.shared.applied() >= index
+                || reads
+                    .is_some_and(|reads| lease_reads.are_unaffected(&self.raft, &self.shared, index, reads))
+            {
+                lease_reads.local.fetch_add(1, Ordering::Relaxed);
+                return Ok(self.shared.clock());
+            }
         }
-        Some(lease)
+        lease_reads.fallback.fetch_add(1, Ordering::Relaxed);
+        // A follower does not wait for its received entries: they may never commit, and applying them may take longer
+        // than obtaining a read index. It keeps a valid lease, because a new one may start at an entry that it lacks.
+        self.read_index.wait(lease.is_none()).await.map_err(|failure| self.with_cause(failure))
     }
 
     /// Returns the last entry that this node has both applied and fsynced.

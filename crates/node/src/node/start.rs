@@ -321,6 +321,7 @@ impl Startup {
             lease_unanswered: Arc::default(),
             wall: inner.clock.clone(),
             lease_ends: Arc::default(),
+            lease_reads: Arc::default(),
         };
         let cluster = Arc::new(Cluster {
             me,

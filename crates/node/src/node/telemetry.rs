@@ -96,6 +96,8 @@ impl Inner {
         let healthy = voters.iter().filter(is_healthy).count();
         metrics.node = me.0;
         metrics.committed = raft.committed.map_or(0, |id| id.index);
+        metrics.lease_reads_local = running.source.lease_reads.local.load(Relaxed);
+        metrics.lease_reads_fallback = running.source.lease_reads.fallback.load(Relaxed);
         metrics.voter = voters.contains(&me);
         metrics.voters = voters.len() as u64;
         metrics.voters_reachable = voters.iter().filter(is_reachable).count() as u64;

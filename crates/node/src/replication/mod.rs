@@ -5,6 +5,7 @@ pub(crate) mod forwarding;
 pub(crate) mod health;
 pub(crate) mod leader;
 pub(crate) mod leader_probe;
+pub(crate) mod lease_reads;
 pub(crate) mod ledger;
 pub(crate) mod peers;
 pub(crate) mod progress;

@@ -18,7 +18,8 @@
 //! - The leader commits no entry that a follower with a lease has not received.
 //!
 //! So every acknowledged write is already in the holder's log, and a read is linearizable once the holder has applied
-//! all that it has received (on the leader: all that is committed). This module adds the holder's side:
+//! all that it has received (on the leader: all that is committed), or if the rest [cannot change its
+//! keys](super::lease_reads). This module adds the holder's side:
 //! - The lease is counted from *before* the request was sent, so before any promise was made, and it ends before they
 //!   do.
 //! - The lease also ends by the wall clock. The monotonic clock stops while a host is suspended, but the wall clock is
@@ -47,6 +48,7 @@ use crate::apply::shared::SharedState;
 use crate::host::clock::{self, SharedClock};
 use crate::membership::level::{EXPIRY_BY_LOG, LEASES};
 use crate::replication::leader::Leader;
+use crate::replication::lease_reads::LeaseReads;
 use crate::replication::peers::Peers;
 use crate::requests::batcher::{NO_LEADER, STOPPING};
 use crate::requests::coalesce;
@@ -255,10 +257,11 @@ pub(crate) struct ReadIndexSource {
     pub(crate) wall: Arc<SharedClock>,
     /// The wall-clock time at which this node's lease ends.
     pub(crate) lease_ends: Arc<AtomicI64>,
+    pub(crate) lease_reads: Arc<LeaseReads>,
 }
 
 impl ReadIndexSource {
-    /// Returns the index to apply before a local read that starts now, if the lease is valid by both clocks.
+    /// Returns the condition for a local read that starts now, if the lease is valid by both clocks.
     pub(crate) fn lease_read(&self) -> Option<LeaseRead> {
         // Loaded before the lease and stored after it, so that a new lease's end never extends an old lease.
         let ends = self.lease_ends.load(Ordering::Acquire);

@@ -19,7 +19,7 @@ use super::context::ServerContext;
 use crate::clients::blocked::Reader;
 use crate::membership::admin::Role;
 use crate::replication::health::NotReady;
-use crate::requests::group::{Failure, RequestGroup};
+use crate::requests::group::{Failure, RequestGroup, Slot};
 
 /// A node, as its sessions see it.
 pub trait Backend: Send + Sync + 'static {
@@ -33,6 +33,17 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// Fails only with [`Failure::Refused`], since a read has no effect that could be unknown.
     fn barrier(&self, mode: ReadMode) -> impl Future<Output = Result<Millis, Failure>> + Send;
+
+    /// Like [`Backend::barrier`], but only for these reads: the state may still lack writes that cannot change their
+    /// replies.
+    #[doc(hidden)]
+    fn barrier_for(
+        &self,
+        mode: ReadMode,
+        _reads: &[Slot],
+    ) -> impl Future<Output = Result<Millis, Failure>> + Send {
+        self.barrier(mode)
+    }
 
     /// Returns an upper bound of the leader's time, if a key may have expired by then without the log saying so yet. A
     /// read that touches such a key calls [`Backend::stamp`] first.

@@ -407,7 +407,7 @@ impl<B: Backend> Session<B> {
         let barrier = match self.reading_at.take() {
             Some(now) => Ok(now),
             None if self.pending.iter().any(needs_read_index) => {
-                let barrier = self.backend.barrier(self.read_mode).await;
+                let barrier = self.backend.barrier_for(self.read_mode, &self.pending).await;
                 if barrier.is_ok()
                     && self.needs_timestamp(|state, by| any_reads_due_key(&self.pending, state, by))
                 {

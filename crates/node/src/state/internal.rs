@@ -103,6 +103,15 @@ pub(super) fn apply<F: Frontend>(
     None
 }
 
+/// Returns whether an internal request is known to change nothing that a read of a key depends on.
+pub(super) fn leaves_keys_unchanged(args: &[&[u8]]) -> bool {
+    match *args {
+        [DELIVERY_ACKS, _, lost, _] => lost.is_empty(),
+        [COUNT | COMPARE | FORGET, ..] => true,
+        _ => false,
+    }
+}
+
 fn tickets(list: &[u8]) -> impl Iterator<Item = Ticket> {
     list.as_chunks().0.iter().map(|ticket| Ticket(u64::from_le_bytes(*ticket)))
 }

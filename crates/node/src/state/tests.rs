@@ -11,6 +11,8 @@ use super::machine::Replicated;
 use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 use crate::membership::level::LEVEL;
 
+mod footprint;
+
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
 
 /// Describes the effects that concern clients.

@@ -8,7 +8,7 @@ use quorate::{Node, NodeOptions};
 use crate::site::{Site, in_memory};
 
 /// Nodes that read in this mode, and serve.
-async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
+pub(crate) async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
     let site = Site::new(name);
     let mut nodes = Vec::new();
     for number in 1..=3 {

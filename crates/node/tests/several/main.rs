@@ -5,6 +5,7 @@ mod critical_tasks;
 mod expiry;
 mod full_disk;
 mod idle;
+mod leases;
 mod levels;
 mod site;
 mod stopping;

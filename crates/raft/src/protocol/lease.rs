@@ -22,16 +22,35 @@
 //!
 //! # The holder knows of every committed write
 //!
-//! - **Earlier terms.** A leader grants no lease until it has committed an entry of its own term. The index that a
-//!   holder must apply is at least that entry's, so it covers the commits of all earlier leaders.
-//! - **The leader** records each commit before a peer or client can learn of it, and reads once it has applied that.
-//! - **Lease holders.** The leader commits no entry that a follower with a lease has not acknowledged
-//!   ([`super::lease_holders`]). This holds for [`VOTE_EMBARGO`] after the grant, which outlasts the lease. The
-//!   follower learns of each commit only after the leader, so it reads locally only if it has applied all that it
-//!   has received. Otherwise it falls back to a read index. Only committed entries are applied, so a read never sees
-//!   an uncommitted write.
-//! - Acknowledgements from before the grant may commit entries that the follower lacks, so it must also have applied
-//!   the log up to [`Lease::from`].
+//! When a read begins, no entry above [`LeaseRead::index`] is committed.
+//!
+//! - **Earlier terms.** A leader grants no lease until it has committed an entry of its own term, which follows the
+//!   commits of all earlier leaders.
+//! - **The leader** records each commit before a peer or client can learn of it. Its index is the last such commit.
+//! - **Lease holders.** The leader commits no entry that a follower with a lease has not received
+//!   ([`super::lease_holders`]). This holds for [`VOTE_EMBARGO`] after the grant, which outlasts the lease. The holder
+//!   reports an entry with a receipt, or with its response after the fsync. It records its last index before either, and
+//!   its index for a read is at least that.
+//! - **Receipts need not be durable.** The read consults the log in memory, and a restart ends the lease.
+//! - **Entries from before the grant** may commit although the follower lacks them: on acknowledgements that were
+//!   counted already, or on receipts that it sent before a restart. So its index is also at least [`Lease::from`], the
+//!   leader's last index at the grant.
+//!
+//! # The read reflects those writes
+//!
+//! Only committed entries are applied, so a read never sees an uncommitted write. It misses no committed one if the node
+//! has applied the log up to the index. A follower learns of each commit after the leader, so under writes it rarely has.
+//! It may then read ahead of its *pending* entries, those after the last applied one up to the index, on two conditions.
+//!
+//! - **They are the leader's entries.** A stale suffix of an earlier term can reach the index too. So the entry at the
+//!   index must be from the leader that has this node's vote: the lease's leader or a later one. By the Log Matching and
+//!   Leader Completeness properties, the pending entries then include every unapplied entry that was committed when the
+//!   read began. An entry whose index is recorded but that is not readable yet fails this condition.
+//! - **None of them can change the reply.** The node decides this by key. Whichever prefix of them is committed, the
+//!   state after it gives the same reply as the applied state. So the read is linearized after that prefix, or after the
+//!   last entry that is applied when it runs, if that is later.
+//!
+//! Otherwise the read requests a read index.
 //!
 //! # Limit
 //!
@@ -51,14 +70,14 @@ pub(crate) const LEASE_DURATION: Duration = Duration::from_millis(VOTE_EMBARGO.a
 pub struct Lease {
     /// The duration, counted from before the request.
     pub duration: Duration,
-    /// The index that the holder must apply first.
+    /// The leader's last index at the grant. Entries up to it may commit without the holder.
     pub from: u64,
 }
 
 /// The condition for a read under a lease that begins now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRead {
-    /// The index that must be applied first.
+    /// The read must reflect the committed entries up to this index.
     pub index: u64,
     /// Whether that entry is known to be committed. A follower only knows that it has received it.
     pub is_committed: bool,

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::Range,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
@@ -15,12 +16,12 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::{LeaderId, NodeId, Vote};
+use quorate_storage::{LeaderId, LogId, NodeId, Vote};
 use tokio::time::{Instant, sleep};
 
 use super::{Raft, with_leader_hint};
 use crate::{
-    Channel, LeaderRejection,
+    Channel, Committed, LeaderRejection, Payload,
     adapters::now,
     protocol::{
         lease::{LEASE_DURATION, Lease, LeaseRead},
@@ -65,7 +66,7 @@ pub(crate) struct ReadState {
     started: Instant,
     /// When the lease expires, in nanoseconds; 0 while it is being replaced.
     until: AtomicU64,
-    /// The index that must be applied first, or [`LEADER_LEASE`].
+    /// [`Lease::from`], or [`LEADER_LEASE`].
     from: AtomicU64,
 }
 
@@ -181,6 +182,28 @@ impl Raft {
         };
         let expires_soon = left < LEASE_DURATION.as_nanos() as u64 / 2;
         Some(LeaseRead { index, is_committed: from == LEADER_LEASE, expires_soon })
+    }
+
+    /// Returns the id of the entry at `index`, if the leader that has this node's vote created it. The log then matches
+    /// that leader's up to there.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entry_of_current_leader(&self, index: u64) -> Option<LogId> {
+        let log = &self.raft.storage.log;
+        let leader = log.state().vote?.leader;
+        log.log_id_at(index).filter(|id| id.leader == leader)
+    }
+
+    /// Returns a prefix of the entries in `range`, committed or not, as the log held them at one moment. Does no I/O,
+    /// so the prefix may be empty. Stops at `bytes_max`, but not before the first entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recent_entries(&self, range: Range<u64>, bytes_max: usize) -> Vec<(LogId, Payload)> {
+        let entries = self.raft.storage.log.read_recent(range, bytes_max).into_iter();
+        entries
+            .map_while(|entry| Committed::try_from(entry).ok())
+            .map(|entry| (entry.id, entry.payload))
+            .collect()
     }
 
     async fn openraft_read_index(&self) -> Result<u64, LeaderRejection> {

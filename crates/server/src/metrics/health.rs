@@ -35,6 +35,16 @@ impl Writer<'_> {
             metrics.blocked_clients,
         )?;
         self.gauge("subscribers", "Clients with a Pub/Sub subscription", None, metrics.subscribers)?;
+        self.counter(
+            "lease_reads_local",
+            "Lease reads that needed no read index",
+            metrics.lease_reads_local,
+        )?;
+        self.counter(
+            "lease_reads_fallback",
+            "Lease reads that requested a read index",
+            metrics.lease_reads_fallback,
+        )?;
         self.counter("script_aborts", "Scripts aborted at a limit", metrics.script_aborts)
     }
 

@@ -204,6 +204,14 @@ impl Handle {
         }
     }
 
+    pub(super) fn read_recent(&self, range: &Range<u64>, bytes_max: usize) -> Vec<Entry> {
+        let (state, mut entries) = (self.shared.state.lock(), Vec::new());
+        if !range.is_empty() && range.start >= state.tail_start() {
+            state.read_tail(range, bytes_max, 0, &mut entries);
+        }
+        entries
+    }
+
     pub(super) fn state(&self) -> LogState {
         self.shared.state.lock().log_state()
     }
