@@ -19,6 +19,7 @@ mod declared;
 mod deliveries;
 mod disk;
 mod doctor;
+mod durability;
 mod eviction;
 mod failover;
 mod golden;

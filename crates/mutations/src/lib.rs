@@ -66,6 +66,10 @@ mutations! {
     OldDisk "old-disk" "a node keeps running on a disk that was rolled back"
     RememberedIgnored "remembered-ignored" "a node whose log has lost committed entries elects a leader without them"
 
+    LossUnreported "loss-unreported" "a leader that may have lost acknowledged writes does not report it"
+    WaitaofCountsReceipts "waitaof-counts-receipts" "WAITAOF takes every committed write for fsynced on a majority"
+    DoubtEndsAtStart "doubt-ends-at-start" "a node that crashed with unsynced entries trusts its log at once"
+
     // Snapshots.
     SnapshotAhead "snapshot-ahead" "a snapshot claims entries that were applied after its capture"
     OldSnapshot "old-snapshot" "the oldest snapshot is taken for the newest"

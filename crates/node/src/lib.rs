@@ -4,8 +4,8 @@
 //! send it Redis commands through a [`Client`]. The client runs in the same process, so the node listens only on its
 //! peer port.
 //!
-//! Any node accepts reads and writes. A write is acknowledged once a quorum has fsynced it, and reads are linearizable
-//! by default. After an error, [`ClientError::had_no_effect`] reports whether the command is safe to retry.
+//! Any node accepts reads and writes. By default, a write is acknowledged once a quorum has fsynced it, and reads are
+//! linearizable. After an error, [`ClientError::had_no_effect`] reports whether the command is safe to retry.
 //!
 //! ```no_run
 //! use quorate::{Components, Membership, Node, NodeOptions};

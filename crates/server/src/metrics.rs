@@ -169,6 +169,7 @@ impl Collector for Scrape {
             metrics.unsupported_commands.values().sum(),
         )?;
         w.health(&metrics, &facts.cluster)?;
+        w.durability(self.node.durability())?;
         if let Some(archiver) = &self.archiver {
             w.archive(&archiver.status(), archiver.totals(), self.node.cluster_time_ms())?;
         }

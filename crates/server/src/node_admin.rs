@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
-use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind};
 use quorate::cluster_log::LogRange;
 use quorate::metrics::SlowRequests;
 use quorate::session::{Backend as _, ReadMode};
@@ -75,6 +75,14 @@ impl AdminBackend for NodeAdmin {
 
     fn leader_priorities(&self) -> BTreeMap<u64, u64> {
         self.node.leader_priorities()
+    }
+
+    fn durability(&self) -> Option<Durability> {
+        Some(self.node.durability())
+    }
+
+    fn accept_loss(&self) -> bool {
+        self.node.accept_loss()
     }
 
     fn doctor(&self) -> BoxFuture<'_, doctor::Report> {

@@ -102,6 +102,9 @@ enum Action {
         /// The node id. Defaults to all nodes.
         node: Option<u64>,
     },
+    /// Resume without an absent voter after all voters crashed with acknowledge = memory. Acknowledged writes that
+    /// only the absent voter has are lost. Send it to one running voter.
+    AcceptLoss,
 }
 
 #[derive(Debug, Args)]
@@ -250,6 +253,7 @@ fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), Clust
         Action::Undrain { node } => {
             call::<()>(client, "DELETE", &format!("/v1/nodes/{node}/drain"), None, &[], &none)?
         }
+        Action::AcceptLoss => call::<()>(client, "POST", "/v1/node/accept-loss", None, &[], &none)?,
         Action::Snapshot { node } => {
             call(client, "POST", "/v1/snapshots", Some(&TakeSnapshot { node: *node }), &[], &none)?
         }

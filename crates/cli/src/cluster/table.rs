@@ -1,17 +1,33 @@
 //! Renders the cluster status as a text table.
 
-use quorate::admin::{ClusterStatus, NodeReport, NodeStatus, Role};
+use quorate::admin::{ClusterStatus, Durability, NodeReport, NodeStatus, Role};
 use quorate::clock::APART_MAX;
+use quorate_archive::format_time;
 use quorate_server::admin::StatusResponse;
 
 const COLUMNS: [&str; 12] =
     ["ID", "NODE", "ROLE", "STATE", "RESP", "PEER", "APPLIED", "LAG", "KEYS", "MEMORY", "CLIENTS", "UP"];
 
-/// Renders the table, followed by the leader priorities above 0.
+/// Renders the table, followed by the leader priorities above 0 and the durability.
 pub(super) fn render_full(full: &StatusResponse) -> String {
     let mut text = render(&full.status);
     for (id, priority) in &full.leader_priorities {
         text.push_str(&format!("node {id}: leader-priority {priority}\n"));
+    }
+    text.extend(full.durability.map(|durability| render_durability(durability, full.status.answered_by)));
+    text
+}
+
+fn render_durability(durability: Durability, node: u64) -> String {
+    let mut text = format!("acknowledge: {}\n", durability.acknowledge.name());
+    if durability.in_doubt {
+        text.push_str(&format!("node {node} is in doubt: it may have lost entries in a crash\n"));
+    }
+    if let Some(loss) = durability.loss {
+        let (after, reported) = (format_time(loss.after_ms), format_time(loss.reported_ms));
+        text.push_str(&format!(
+            "writes acknowledged after {after} may be missing (reported at {reported})\n"
+        ));
     }
     text
 }

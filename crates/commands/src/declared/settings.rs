@@ -11,6 +11,8 @@ use crate::settings::{Kind, Scope, SettingId, Value, check_level};
 
 const DECLARED: SettingId = SettingId::of("declared-settings");
 const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
+const LOSS_AFTER: SettingId = SettingId::of("loss-after-ms");
+const LOSS_REPORTED: SettingId = SettingId::of("loss-reported-ms");
 const REQUIREPASS: SettingId = SettingId::of("requirepass");
 
 /// The declared values, by the setting's name.
@@ -70,7 +72,7 @@ fn find(name: &str) -> Result<SettingId, String> {
     match SettingId::find(name.as_bytes()) {
         None => Err(format!("unknown cluster setting {name:?}: expected a name that CONFIG SET accepts")),
         Some(REQUIREPASS) => Err("requirepass cannot be declared here; use default-password-file".into()),
-        Some(DECLARED | FIRST_PASSWORD_SET) => {
+        Some(DECLARED | FIRST_PASSWORD_SET | LOSS_AFTER | LOSS_REPORTED) => {
             Err(format!("{name} is maintained by Quorate; remove the line"))
         }
         Some(id) if id.row().scope == Scope::Node => {

@@ -34,6 +34,15 @@ Setting::new("max-new-tls-connections-per-cycle", Cluster, Integer(1, 1000), "1"
 Setting::new("undo-until", Cluster, Integer(0, i64::MAX), "0",
     "Set by `quorate undo`. Until this cluster time, in milliseconds since the Unix epoch, deleting a missing key counts \
      as a change for `WATCH`. Needs feature level 5.").since(State::UNDO_GUARD),
+Setting::new("acknowledge", Cluster, Choice(&["disk", "memory"]), "disk",
+    "When a write is acknowledged. `disk`: a majority of voters has fsynced it. `memory`: that, or all voters hold it in \
+     memory; a crash of all voters can then lose the writes of the last 100 ms. Needs feature level 5.").since(State::MEMORY_COMMITS),
+Setting::new("loss-after-ms", Cluster, Integer(0, i64::MAX), "0",
+    "Set by Quorate after a crash of all voters: writes acknowledged after this cluster time, in milliseconds since the \
+     Unix epoch, may be missing. Needs feature level 5.").since(State::MEMORY_COMMITS),
+Setting::new("loss-reported-ms", Cluster, Integer(0, i64::MAX), "0",
+    "The cluster time at which Quorate set `loss-after-ms`. Set it to 0 to clear the report. Needs feature level \
+     5.").since(State::MEMORY_COMMITS),
 ];
 
 /// A row of the settings table, and the feature level from which it can be set.

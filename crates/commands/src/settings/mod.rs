@@ -5,6 +5,7 @@
 //! `Debug`.
 
 mod cluster;
+mod durability;
 mod gated;
 mod kind;
 mod node;

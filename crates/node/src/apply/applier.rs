@@ -11,6 +11,7 @@ use quorate_keyspace::Millis;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, Payload, StateMachine};
 
 use super::divergence::Divergence;
+use super::durability::Configuration;
 use super::flush_holds::FlushHolds;
 use super::frontend::ClientFrontend;
 use super::long_commands::run_each;
@@ -98,7 +99,9 @@ impl Applier {
                 let mut replicated = self.shared.write();
                 let mut frontend = ClientFrontend::new(self, id.index);
                 let flushed_keys = replicated.state.keyspace.flushed_keys();
+                let before = Configuration::of(&replicated.state);
                 replicated.apply(id.index, data, &mut frontend).map_err(malformed)?;
+                self.shared.durability.record_entry(id.index, &before, &replicated.state);
                 if replicated.state.keyspace.flushed_keys() > flushed_keys
                     && let Some(holds) = &self.flush_holds
                 {
@@ -179,6 +182,7 @@ impl StateMachine for Applier {
             let mut replicated = self.shared.replace(load)?;
             self.context.memory.publish(&replicated.state);
             self.shared.publish(&replicated);
+            self.shared.durability.publish(&replicated.state.settings);
             // Sessions use a copy of the settings and users.
             self.context.refresh(&replicated.state);
             let State { waiters, hand_overs, keyspace, .. } = &mut replicated.state;

@@ -3,6 +3,7 @@
 
 pub(crate) mod applier;
 pub(crate) mod divergence;
+pub(crate) mod durability;
 pub(crate) mod first_password;
 pub(crate) mod flush_holds;
 mod frontend;

@@ -17,6 +17,7 @@ use quorate_raft::{LeaderId, LogId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::apply::durability::AppliedDurability;
 use crate::apply::long_commands::run_blocking;
 use crate::log::batch::Origin;
 use crate::state::effects::EntryStats;
@@ -54,6 +55,7 @@ pub(crate) struct SharedState {
     pub(crate) applied: watch::Sender<u64>,
     /// The members after the last applied entry.
     pub(crate) members: Mutex<BTreeSet<NodeId>>,
+    pub(crate) durability: AppliedDurability,
     proposers: Mutex<Proposers>,
     clock: AtomicI64,
     next_due: AtomicI64,
@@ -80,6 +82,7 @@ impl SharedState {
             replicated: RwLock::new(Replicated::new()),
             applied: watch::Sender::new(0),
             members: Mutex::default(),
+            durability: AppliedDurability::default(),
             proposers: Mutex::default(),
             clock: AtomicI64::new(0),
             next_due: AtomicI64::new(NEVER_DUE.0),

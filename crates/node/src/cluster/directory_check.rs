@@ -187,7 +187,8 @@ pub(crate) fn history_of(
         running.map_or(0, |(_, shared)| shared.read(|replicated| replicated.origins.incarnation(node)));
     let metrics = running.map(|(raft, _)| raft.metrics());
     let vote = running.and_then(|(raft, _)| raft.last_vote_of(node)).unwrap_or_default();
-    let committed = running.and_then(|(raft, _)| raft.committed()).unwrap_or_default();
+    // An entry that was committed from memory may rightly be missing from every disk.
+    let committed = running.and_then(|(raft, _)| raft.durable_commit()).unwrap_or_default();
     // Only a leader has replication progress.
     let confirmed = metrics.as_ref().and_then(|metrics| *metrics.replication.get(&node)?);
     NodeHistory {

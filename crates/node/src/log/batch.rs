@@ -6,12 +6,12 @@
 //! ```text
 //! offset size  field                                          little-endian
 //!     0    1  format version, 1
-//!     1    1  kind: 1 batch, 2 tick, 3 state check, 4 node timeout, 5 feature level
+//!     1    1  kind: 1 batch, 2 tick, 3 state check, 4 node timeout, 5 feature level, 6 loss report
 //!     2    2  zero
 //!     4    4  batch: number of requests; feature level: the new level; else 0
 //!     8    8  timestamp: cluster time, milliseconds since the Unix epoch
 //!    16    8  timestamp: random seed
-//! ------- ticks, state checks and feature levels end here --------
+//! ------- ticks, state checks, feature levels and loss reports end here --------
 //!    24    8  origin: node id
 //!    32    8  origin: incarnation
 //!    40    8  sequence number, from 1, without gaps per origin
@@ -45,6 +45,7 @@ const KIND_TICK: u8 = 2;
 const KIND_CHECK: u8 = 3;
 const KIND_NODE_TIMEOUT: u8 = 4;
 const KIND_LEVEL: u8 = 5;
+const KIND_LOSS_REPORT: u8 = 6;
 const STAMPED_BYTES: usize = 24;
 const HEADER_BYTES: usize = 48;
 
@@ -152,6 +153,11 @@ pub(crate) fn check(stamp: Timestamp) -> Bytes {
     timestamp_only(KIND_CHECK, stamp)
 }
 
+/// Encodes a loss report: writes that were acknowledged after the preceding timestamp may be missing.
+pub(crate) fn loss_report(stamp: Timestamp) -> Bytes {
+    timestamp_only(KIND_LOSS_REPORT, stamp)
+}
+
 fn timestamp_only(kind: u8, stamp: Timestamp) -> Bytes {
     let mut data = BytesMut::zeroed(STAMPED_BYTES);
     data[0] = FORMAT_VERSION;
@@ -178,6 +184,8 @@ pub(crate) enum EntryData<'a> {
     NodeTimedOut(Timestamp, Origin),
     /// Raises the cluster's feature level.
     Level(Timestamp, u32),
+    /// Records that acknowledged writes may be missing before this entry.
+    LossReport(Timestamp),
 }
 
 impl<'a> EntryData<'a> {
@@ -185,6 +193,7 @@ impl<'a> EntryData<'a> {
         let (EntryData::Batch { stamp, .. }
         | EntryData::Tick(stamp)
         | EntryData::Check(stamp)
+        | EntryData::LossReport(stamp)
         | EntryData::NodeTimedOut(stamp, _)
         | EntryData::Level(stamp, _)) = self;
         *stamp
@@ -203,6 +212,7 @@ impl<'a> EntryData<'a> {
         match head[1] {
             KIND_TICK => Ok(EntryData::Tick(stamp)),
             KIND_CHECK => Ok(EntryData::Check(stamp)),
+            KIND_LOSS_REPORT => Ok(EntryData::LossReport(stamp)),
             KIND_LEVEL => {
                 Ok(EntryData::Level(stamp, u32::from_le_bytes([head[4], head[5], head[6], head[7]])))
             }

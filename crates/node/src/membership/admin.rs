@@ -321,3 +321,59 @@ pub struct NodeReport {
     /// The process id.
     pub pid: u32,
 }
+
+/// When a write is acknowledged: the cluster setting `acknowledge`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Acknowledge {
+    /// Once a majority of voters has fsynced it.
+    #[default]
+    Disk,
+    /// As for `Disk`, or once all voters hold it in memory.
+    Memory,
+}
+
+impl Acknowledge {
+    /// Returns the value of the setting.
+    pub fn name(self) -> &'static str {
+        match self {
+            Acknowledge::Disk => "disk",
+            Acknowledge::Memory => "memory",
+        }
+    }
+}
+
+/// The durability of acknowledged writes, as one node sees it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Durability {
+    /// The setting that the node has applied.
+    pub acknowledge: Acknowledge,
+    /// Whether the node crashed while it may have held acknowledged writes only in memory, and has not caught up yet.
+    pub in_doubt: bool,
+    /// Entries that the node has committed from memory as the leader, since it started.
+    pub memory_commits: u64,
+    /// The cluster's latest loss report.
+    pub loss: Option<LossReport>,
+}
+
+/// A report that acknowledged writes may be missing, because all voters crashed. Times are cluster time, in
+/// milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LossReport {
+    /// Writes acknowledged after this time may be missing. It is the timestamp of an entry that survived.
+    pub after_ms: i64,
+    /// When the cluster resumed, and made this report.
+    pub reported_ms: i64,
+}
+
+impl LossReport {
+    /// Returns whether the report is less than a day old. Only then do the log and the doctor warn of it.
+    #[doc(hidden)]
+    pub fn is_recent(&self, now_ms: i64) -> bool {
+        now_ms.saturating_sub(self.reported_ms) < 86_400_000
+    }
+}

@@ -21,6 +21,7 @@
 //!       reworded errors that scripts can see (SORT, ZUNION and related commands)
 //!       Redis 7.4: the reported version, CLIENT KILL MAXAGE, blocking commands in scripts
 //!       the settings databases, blocking-pop-delivery and undo-until
+//!       the setting acknowledge, and the entry that reports a loss
 //!       ACL checks in scripts cover the keys of repeated options (GEORADIUS, SORT, XREADGROUP)
 //! ```
 //!

@@ -41,6 +41,8 @@ pub enum EventKind {
     NodeUnreachable,
     /// The node replies again.
     NodeReachable,
+    /// The cluster reported that acknowledged writes may be missing. The event's node and term are 0.
+    WriteLoss,
     /// A kind that only a newer version knows.
     #[default]
     #[serde(other)]

@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::Reader;
 use crate::host::memory::MemoryPressure;
-use crate::membership::admin::{Call, Role};
+use crate::membership::admin::{Call, Durability, Role};
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
 use crate::replication::health::NotReady;
@@ -46,18 +46,21 @@ impl Node {
     }
 
     /// Waits until `wanted` other nodes have fsynced the entry, which this node has applied. Returns how many have.
+    /// With `counts_memory`, the majority that committed the entry counts even if it holds the entry only in memory.
     async fn others_durable(
         &self,
         running: &Running,
         index: u64,
         wanted: usize,
+        counts_memory: bool,
         until: Option<tokio::time::Instant>,
     ) -> usize {
         let mut members = running.raft.members_watch();
         loop {
             let now = Arc::clone(&members.borrow_and_update());
-            // An applied entry is on a majority, which may include this node.
-            let certain = rules::voters(&now).len() / 2;
+            // That majority may include this node.
+            let is_on_majority = counts_memory || running.is_on_disks(index);
+            let certain = if is_on_majority { rules::voters(&now).len() / 2 } else { 0 };
             let me = running.identity.node;
             let others: Vec<_> = now.nodes.keys().copied().filter(|node| *node != me).collect();
             self.inner.progress.retain(|node| now.nodes.contains_key(&node));
@@ -72,6 +75,9 @@ impl Node {
             loop {
                 tokio::select! {
                     Some(()) = queries.next() => if reached() >= wanted { return reached() },
+                    is_running = running.raft.wait_durable_commit(index), if !is_on_majority => {
+                        if is_running { break } else { return reached() }
+                    }
                     changed = members.changed() => match changed {
                         Ok(()) => break,
                         // The node is stopping.
@@ -87,7 +93,13 @@ impl Node {
 impl Backend for Node {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let running = self.serving_parts()?;
-        running.batcher.write(group).await.map_err(|failure| running.with_cause(failure))
+        let replies = running.batcher.write(group).await.map_err(|failure| running.with_cause(failure))?;
+        if let Some(index) = running.shared.durability.unconfirmed()
+            && !running.wait_on_disks(index, self.inner.options.limits.hold).await
+        {
+            return Err(Failure::Unknown);
+        }
+        Ok(replies)
     }
 
     async fn barrier(&self, mode: ReadMode) -> Result<Millis, Failure> {
@@ -257,8 +269,19 @@ impl Backend for Node {
                 }
             }
         };
-        let ((), others) = tokio::join!(written, self.others_durable(running, index, others, until));
+        let counts_memory = Mutation::WaitaofCountsReceipts.is_on();
+        let ((), others) =
+            tokio::join!(written, self.others_durable(running, index, others, counts_memory, until));
         (running.durable() >= index, others)
+    }
+
+    async fn replicated(&self, others: usize, until: Option<tokio::time::Instant>) -> usize {
+        let Ok(running) = self.serving_parts() else { return 0 };
+        self.others_durable(running, running.shared.applied(), others, true, until).await
+    }
+
+    fn durability(&self) -> Durability {
+        Node::durability(self)
     }
 
     fn shutdown(&self) {

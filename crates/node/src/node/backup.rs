@@ -365,6 +365,8 @@ fn reset(replicated: &mut Replicated, users: bool, settings: bool, peers: &BTree
     if !settings {
         replicated.state.forget_settings();
     }
+    // The report is about the old cluster.
+    replicated.state.settings.forget_loss();
     replicated.origins = Origins::default();
     // The new nodes report their own limits.
     replicated.memory = VoterMemory::default();

@@ -139,7 +139,7 @@ impl Node {
     /// [`RefusalKind::NotFound`] if every node has purged the entry.
     #[doc(hidden)]
     pub async fn log_entries(&self, from: u64) -> Result<Bytes, Refusal> {
-        if from > self.applied() {
+        if from >= self.retained()?.entries.end {
             self.sync_applied().await?;
         }
         match self.own_log_entries(from).await {

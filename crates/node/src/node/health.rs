@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::cluster::formation::Membership;
 use crate::membership::rules;
+use crate::node::durability::IN_DOUBT;
 use crate::node::{Inner, Node, Phase, REMOVED, Running};
 use crate::replication::health::NotReady;
 use crate::replication::read_index::BEHIND;
@@ -76,6 +77,9 @@ impl Inner {
         if let Some(number) = self.peers.introductions.lock().rival(running.identity.cluster, Instant::now())
         {
             return Err(NotReady::OtherCluster { number });
+        }
+        if running.is_waiting_in_doubt() && running.raft.missing_entry().is_none() {
+            return Err(NotReady::Starting(IN_DOUBT.into()));
         }
         if let Some(starting) = starting {
             return Err(starting);

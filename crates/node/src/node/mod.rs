@@ -10,6 +10,7 @@ pub mod cluster_log;
 pub(crate) mod declared;
 mod departures;
 mod diagnostics;
+mod durability;
 mod error;
 pub(crate) mod formats;
 mod handle;

@@ -1,6 +1,7 @@
 //! Read access to the committed entries, snapshots and state digests that a node retains, for archiving and undo.
 //!
-//! Invariant: only applied entries are returned. They are committed, so every node has the same ones.
+//! Invariant: only entries that are applied here and on a majority of disks are returned. No crash loses them, so
+//! every node has the same ones.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -45,7 +46,7 @@ impl Default for Holds {
 pub struct Retained {
     /// The cluster's id.
     pub cluster: u128,
-    /// The applied entries that are still in the log.
+    /// The applied entries that are on a majority of disks, and still in the log.
     pub entries: Range<u64>,
     /// The snapshots, newest first. The log continues those whose index is at least `entries.start - 1`.
     pub snapshots: Vec<StoredSnapshot>,
@@ -97,7 +98,8 @@ impl Node {
         })
     }
 
-    /// Waits until this node has applied every write that was acknowledged before the call.
+    /// Waits until this node has applied every write that was acknowledged before the call, and until those writes
+    /// are on a majority of disks.
     ///
     /// # Errors
     /// There is no leader, or the node is not running.
@@ -106,10 +108,15 @@ impl Node {
         if self.inner.is_removed() {
             return Err(unavailable(REMOVED));
         }
-        running.read_index.wait(false).await.map(drop).map_err(|failure| match failure {
+        running.read_index.wait(false).await.map_err(|failure| match failure {
             Failure::Refused(text) => unavailable(&text),
             Failure::Unknown => unavailable("the node is stopping"),
-        })
+        })?;
+        if running.wait_on_disks(running.shared.applied(), self.inner.options.limits.hold).await {
+            Ok(())
+        } else {
+            Err(unavailable("a majority of voters has not fsynced the latest writes in time"))
+        }
     }
 
     /// Reads the applied entries of `range`, from its start on. Stops at `bytes_max`, but not before the first entry.
@@ -177,13 +184,11 @@ impl Node {
     }
 }
 
-/// Returns the index after the last applied entry.
+/// Returns the index after the last applied entry that is on a majority of disks.
 fn applied_end(running: &Running, log: &Log) -> u64 {
-    match running.shared.applied() {
-        // The applied index is also 0 before the first entry.
-        0 if log.state().committed.is_none() => 0,
-        applied => applied + 1,
-    }
+    let applied = running.shared.applied();
+    // The log stores only a durable commit index, and has it before Raft has heard from a leader.
+    running.raft.durable_commit().max(log.state().committed).map_or(0, |id| id.index.min(applied) + 1)
 }
 
 fn stored(info: &SnapshotInfo) -> Option<StoredSnapshot> {

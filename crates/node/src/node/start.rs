@@ -38,7 +38,7 @@ use crate::node::relay;
 use crate::node::restore::{self, PendingRestore};
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
-use crate::node::{departures, health, readiness, telemetry};
+use crate::node::{departures, durability, health, readiness, telemetry};
 use crate::replication::cluster_clock::ClusterClock;
 use crate::replication::forwarding::Forwarder;
 use crate::replication::leader::Leader;
@@ -296,6 +296,8 @@ impl Startup {
             machine,
             transport: inner.peers.transport().clone(),
             executor: self.executor,
+            marker: directory.marker.clone(),
+            acknowledges_memory: shared.durability.acknowledges_memory.clone(),
             peer_committed: remembered,
             missing: directory.corrupt_tail.as_ref().and_then(|tail| tail.last),
         };
@@ -369,11 +371,13 @@ impl Startup {
             supervision::propose_node_timeouts(inner.clone(), raft.clone(), leader.clone()),
         );
         let (waits, waiting, waits_stop) = (inner.blocked_clients.clone(), batcher.clone(), stop.clone());
+        let announced = durability::announce_and_end_doubt(raft.clone(), batcher.clone());
         tasks.spawn("waiting clients", async move {
-            waits_stop
-                .run_until_cancelled(internal_requests::unblock_abandoned(&waits, &waiting))
-                .await
-                .unwrap_or_default();
+            let unblocking = async {
+                announced.await;
+                internal_requests::unblock_abandoned(&waits, &waiting).await;
+            };
+            waits_stop.run_until_cancelled(unblocking).await.unwrap_or_default();
         });
         let (running_barriers, running_source, barrier_stop) =
             (barriers.clone(), source.clone(), stop.clone());
@@ -399,6 +403,7 @@ impl Startup {
             directory: Mutex::new(Some(directory)),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
+        inner.tasks.spawn(durability::log_warnings(inner.clone()));
         inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
         // Address discovery is needed only until the node has caught up with a leader.
         let settling = inner.clone();

@@ -148,6 +148,11 @@ impl Inner {
         known.unwrap_or_else(|| self.clock.wall()).0
     }
 
+    /// Adds a loss report to the recent events.
+    pub(super) fn record_loss(&self, time_ms: i64) {
+        self.telemetry.history.lock().record(time_ms, EventKind::WriteLoss, NodeId(0), 0);
+    }
+
     /// Adds a change of a member to the recent events.
     pub(crate) fn record_event(&self, kind: EventKind, node: NodeId) {
         let term = self.running.get().map_or(0, |running| running.raft.leadership().borrow().term);

@@ -4,14 +4,17 @@
 //! forwarding streams share one bounded queue, and are proposed in its order.
 //!
 //! Invariants: nothing gets a timestamp before this node has applied every entry of earlier terms, because only then is
-//! the last published time known. A rejected batch is reported to its origin, which resends it.
+//! the last published time known. A rejected batch is reported to its origin, which resends it. A leader that may
+//! have lost acknowledged writes proposes nothing but its loss report until that is applied.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use quorate_commands::State;
 use quorate_keyspace::Millis;
+use quorate_mutations::Mutation;
 use quorate_raft::{LeaderId, LeaderRejection, Leadership, NodeId, Raft};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -88,6 +91,14 @@ impl Leader {
         Some(Timestamp { time: self.time.next_timestamp(term)?, seed })
     }
 
+    /// Returns whether the leader of `term` has yet to apply its loss report, which is its first timestamped entry.
+    fn owes_loss_report(&self, raft: &Raft, shared: &SharedState, term: u64) -> bool {
+        raft.may_have_lost_writes(term)
+            && shared.level() >= State::MEMORY_COMMITS
+            && shared.proposers().stamped != LeaderId { term, node: self.peers.transport().identity().node.0 }
+            && !Mutation::LossUnreported.is_on()
+    }
+
     /// Runs until `stop`.
     pub(crate) async fn run(
         self: Arc<Leader>,
@@ -147,7 +158,7 @@ impl Leader {
                         return;
                     }
                     for proposal in batches.drain(..) {
-                        self.propose_one(&raft, leading, seeds(), proposal, &mut times).await;
+                        self.propose_one(&raft, &shared, leading, seeds(), proposal, &mut times).await;
                     }
                 }
                 () = next_entry(&mut applied, listened), if leading.is_none() => {
@@ -185,7 +196,13 @@ impl Leader {
             times.ticked();
         }
         times.stamped(stamp.time);
-        let data = if checks { batch::check(stamp) } else { batch::tick(stamp) };
+        let data = if self.owes_loss_report(raft, shared, term) {
+            batch::loss_report(stamp)
+        } else if checks {
+            batch::check(stamp)
+        } else {
+            batch::tick(stamp)
+        };
         // A rejected tick is harmless: another follows, or the next leader proposes its own.
         let _refused = raft.propose(data, |_| ()).await;
     }
@@ -193,6 +210,7 @@ impl Leader {
     async fn propose_one(
         &self,
         raft: &Raft,
+        shared: &SharedState,
         leading: Option<u64>,
         seed: u64,
         proposal: Proposal,
@@ -202,7 +220,8 @@ impl Leader {
         if batch::raises_to(&data).is_some_and(|level| level >= level::EXPIRY_BY_LOG) {
             self.time.end_legacy_reads();
         }
-        let Some(stamp) = leading.and_then(|term| self.timestamp(term, seed)) else {
+        let ready = leading.filter(|term| !self.owes_loss_report(raft, shared, *term));
+        let Some(stamp) = ready.and_then(|term| self.timestamp(term, seed)) else {
             return refused(LeaderRejection::Retry("the leader is not ready"));
         };
         times.stamped(stamp.time);

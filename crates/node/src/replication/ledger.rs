@@ -4,8 +4,8 @@
 //! was rolled back, for example by restoring a disk image, and must not vote.
 //!
 //! Invariants: the ledger is never ahead of the log. A vote is recorded only once the log has it, and a position only
-//! once it is both committed (so never truncated) and fsynced here. A failed ledger write causes a warning, never a
-//! failed request.
+//! once it is both committed on a majority of disks (so never truncated) and fsynced here. A failed ledger write causes
+//! a warning, never a failed request.
 
 use std::time::Duration;
 
@@ -43,17 +43,17 @@ pub(crate) async fn run(ledger: Ledger, raft: Raft, stop: CancellationToken) {
         };
         let now = metrics.borrow_and_update().clone();
         let due = due || now.snapshot != recorded.snapshot;
-        record(&ledger, &now, &mut recorded, due).await;
+        let position = due.then(|| now.applied.min(now.durable).min(raft.durable_commit())).flatten();
+        record(&ledger, &now, &mut recorded, position).await;
         if stop.is_cancelled() {
             return;
         }
     }
 }
 
-async fn record(ledger: &Ledger, now: &Metrics, recorded: &mut Recorded, due: bool) {
+async fn record(ledger: &Ledger, now: &Metrics, recorded: &mut Recorded, position: Option<LogId>) {
     let vote = now.durable_vote.filter(|vote| recorded.vote != Some(*vote));
-    let position =
-        now.applied.min(now.durable).filter(|position| due && recorded.position != Some(*position));
+    let position = position.filter(|position| recorded.position != Some(*position));
     if vote.is_none() && position.is_none() {
         return;
     }

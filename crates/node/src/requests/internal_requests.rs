@@ -32,13 +32,16 @@ const SUBSCRIPTIONS_BACKOFF: Duration = Duration::from_millis(200);
 /// Internal requests have no reply.
 const STYLE: Style = Style { protocol: Protocol::Resp2, silent: true };
 
-/// Unblocks abandoned waiters and sends delivery acks and keepalives, until dropped. Its first batch announces the new
-/// incarnation, which removes the waiters of earlier ones.
-pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, batcher: &Batcher) {
+/// Returns once this node has applied a batch of its new incarnation, which removes the waiters of earlier ones.
+pub(crate) async fn announce_incarnation(batcher: &Batcher) {
     let nobody = Ticket(0);
     while batcher.write(unblock_group(&[nobody])).await.is_err() {
         tokio::time::sleep(UNBLOCK_BACKOFF).await;
     }
+}
+
+/// Unblocks abandoned waiters and sends delivery acks and keepalives, until dropped.
+pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, batcher: &Batcher) {
     loop {
         let batch = blocked.take_abandoned();
         let written = if batch.is_empty() {

@@ -17,7 +17,7 @@ pub use quorate_settings::ReadMode;
 
 use super::context::ServerContext;
 use crate::clients::blocked::Reader;
-use crate::membership::admin::Role;
+use crate::membership::admin::{Durability, Role};
 use crate::replication::health::NotReady;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 
@@ -125,14 +125,30 @@ pub trait Backend: Send + Sync + 'static {
     fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Waits until this node's acknowledged writes are fsynced on `others` other nodes, and locally if `here`, or until
-    /// the deadline. Returns whether they are durable locally, and on how many other nodes: once a write was
-    /// acknowledged, at least a majority minus this node.
+    /// the deadline. Returns whether they are durable locally, and on how many other nodes: with
+    /// `acknowledge = disk`, at least a majority minus this node.
     fn durable(
         &self,
         here: bool,
         others: usize,
         until: Option<tokio::time::Instant>,
     ) -> impl Future<Output = (bool, usize)> + Send;
+
+    /// Like [`durable`](Backend::durable), for `WAIT`: a node that holds the writes only in memory may count.
+    #[doc(hidden)]
+    fn replicated(
+        &self,
+        others: usize,
+        until: Option<tokio::time::Instant>,
+    ) -> impl Future<Output = usize> + Send {
+        async move { self.durable(false, others, until).await.1 }
+    }
+
+    /// Returns the durability of acknowledged writes, for `INFO`.
+    #[doc(hidden)]
+    fn durability(&self) -> Durability {
+        Durability::default()
+    }
 
     /// Starts a graceful shutdown. Does not block.
     fn shutdown(&self);

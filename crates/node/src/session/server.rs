@@ -23,7 +23,7 @@ impl<B: Backend> Session<B> {
 
     pub(super) async fn wait(&mut self, args: Args<'_>) -> Result<(), Error> {
         let (wanted, timeout) = (args.integer(1)?, timeout_millis(&args[2])?);
-        let (_, others) = self.wait_for_replicas(false, wanted, timeout).await?;
+        let (_, others) = self.wait_for_replicas(Copies::Held, false, wanted, timeout).await?;
         self.reply.integer(others);
         Ok(())
     }
@@ -90,7 +90,7 @@ impl<B: Backend> Session<B> {
         if abort {
             return Err(Error::text("ERR No shutdown in progress."));
         }
-        // Acknowledged writes are already on disk, so all forms are equivalent.
+        // A graceful shutdown leaves every acknowledged write on disk, so all forms are equivalent.
         tracing::info!(client = %self.client.origin.addr, "shutdown requested by a client");
         self.backend.shutdown();
         Ok(Flow::Close)
@@ -107,17 +107,18 @@ impl<B: Backend> Session<B> {
             return Err(Error::NotPositive);
         }
         let timeout = timeout_millis(&args[3])?;
-        let (here, others) = self.wait_for_replicas(local == 1, replicas, timeout).await?;
+        let (here, others) = self.wait_for_replicas(Copies::Fsynced, local == 1, replicas, timeout).await?;
         self.reply.array(2);
         self.reply.integer(here.into());
         self.reply.integer(others);
         Ok(())
     }
 
-    /// Returns whether the writes are fsynced here, and on how many other nodes. A write is on a majority before its
-    /// reply, so only a higher count blocks. `CLIENT UNBLOCK` can end the wait.
+    /// Returns whether the writes are fsynced here, and how many other nodes have such `copies`. A majority holds a
+    /// write before its reply. `CLIENT UNBLOCK` can end the wait.
     async fn wait_for_replicas(
         &mut self,
+        copies: Copies,
         here: bool,
         others: i64,
         timeout: Duration,
@@ -126,7 +127,7 @@ impl<B: Backend> Session<B> {
         let now = tokio::time::Instant::now();
         if self.multi.is_running() {
             // Commands in a transaction never block.
-            return Ok(shown(self.backend.durable(false, 0, Some(now)).await));
+            return Ok(shown(copies.wait(&*self.backend, false, 0, Some(now)).await));
         }
         let others = usize::try_from(others.max(0)).unwrap_or(usize::MAX);
         let until = (!timeout.is_zero()).then(|| now + timeout.min(BLOCK_TIMEOUT_MAX));
@@ -134,7 +135,7 @@ impl<B: Backend> Session<B> {
         let mut wait = LocalBlockGuard::new(&client);
         let ended = tokio::select! {
             biased;
-            reached = self.backend.durable(here, others, until) => match wait.finish().await {
+            reached = copies.wait(&*self.backend, here, others, until) => match wait.finish().await {
                 None => return Ok(shown(reached)),
                 Some(how) => how,
             },
@@ -142,7 +143,32 @@ impl<B: Backend> Session<B> {
         };
         match ended {
             Unblock::Error => Err(Error::text(UNBLOCKED)),
-            Unblock::Timeout | Unblock::Gone => Ok(shown(self.backend.durable(false, 0, Some(now)).await)),
+            Unblock::Timeout | Unblock::Gone => {
+                Ok(shown(copies.wait(&*self.backend, false, 0, Some(now)).await))
+            }
+        }
+    }
+}
+
+/// The copies of a write that `WAIT` and `WAITAOF` count.
+#[derive(Clone, Copy)]
+enum Copies {
+    /// In memory or on disk.
+    Held,
+    Fsynced,
+}
+
+impl Copies {
+    async fn wait(
+        self,
+        backend: &impl Backend,
+        here: bool,
+        others: usize,
+        until: Option<tokio::time::Instant>,
+    ) -> (bool, usize) {
+        match self {
+            Copies::Held => (true, backend.replicated(others, until).await),
+            Copies::Fsynced => backend.durable(here, others, until).await,
         }
     }
 }

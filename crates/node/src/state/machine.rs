@@ -67,12 +67,17 @@ impl Replicated {
         frontend: &mut F,
     ) -> Result<(), DecodeError> {
         let (timestamp, is_check) = (data.timestamp(), matches!(data, EntryData::Check(_)));
+        let last_time = self.state.clock;
         let mut entry = Entry::new(self, index, timestamp.seed, frontend);
         let before_bytes = entry.begin(timestamp);
         match data {
             EntryData::Tick(_) | EntryData::Check(_) => {}
             // A raise that was proposed twice, or by a leader that has been replaced since, changes nothing.
             EntryData::Level(_, level) => entry.replicated.level = entry.replicated.level.max(level),
+            EntryData::LossReport(_) => {
+                let State { settings, clock, .. } = &mut entry.replicated.state;
+                settings.report_loss(last_time, *clock);
+            }
             EntryData::NodeTimedOut(_, origin) => entry.time_out_node(origin),
             EntryData::Batch { origin, sequence, requests, .. } => entry.batch(origin, sequence, requests)?,
         }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use quorate::NotReady;
-use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind};
 use quorate::cluster_log::LogRange;
 use quorate::metrics::SlowRequests;
 use quorate::undo::{KeyRestore, RestoreOutcome};
@@ -32,6 +32,16 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the last reported `leader-priority` of each member that has one above 0, by id.
     fn leader_priorities(&self) -> BTreeMap<u64, u64> {
         BTreeMap::new()
+    }
+
+    /// Returns the durability of acknowledged writes as this node sees it, if the backend knows it.
+    fn durability(&self) -> Option<Durability> {
+        None
+    }
+
+    /// See [`quorate::Node::accept_loss`].
+    fn accept_loss(&self) -> bool {
+        false
     }
 
     /// Diagnoses the cluster. The default uses only [`Self::status`], and lists every member as unchecked.

@@ -12,6 +12,7 @@
 //! - Every route is described in `/openapi.json`, because routes are registered through their descriptions.
 //! - Body size, request time, and the number and lifetime of connections are bounded; see [`Limits`].
 
+mod accept_loss;
 mod access;
 mod audit;
 mod backend;

@@ -46,6 +46,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(make_learners))
         .routes(routes!(transfer))
         .routes(routes!(take_snapshot))
+        .routes(routes!(super::accept_loss::accept_loss))
         .routes(routes!(archive))
         .routes(routes!(make_backup))
         .routes(routes!(read_backup))
@@ -79,7 +80,11 @@ fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
     responses((status = 200, description = "The cluster status.", body = doc::ClusterStatus)))]
 async fn cluster(State(backend): State<SharedBackend>) -> Json<StatusResponse> {
     let status = backend.status().await;
-    Json(StatusResponse { status, leader_priorities: backend.leader_priorities() })
+    Json(StatusResponse {
+        status,
+        leader_priorities: backend.leader_priorities(),
+        durability: backend.durability(),
+    })
 }
 
 /// Get this node's own status, without contacting other nodes.

@@ -264,6 +264,33 @@ pub(super) mod doc {
         /// The last reported `leader-priority` of each member that has one above 0, by id. Absent if none has.
         #[serde(default)]
         pub(crate) leader_priorities: BTreeMap<String, u64>,
+        /// The durability of acknowledged writes, as the responding node sees it.
+        pub(crate) durability: Option<Durability>,
+    }
+
+    /// The durability of acknowledged writes.
+    #[derive(Deserialize, ToSchema)]
+    #[serde(deny_unknown_fields)]
+    pub(crate) struct Durability {
+        /// The cluster setting `acknowledge`: `disk` or `memory`.
+        pub(crate) acknowledge: String,
+        /// Whether the node crashed while it may have held acknowledged writes only in memory, and has not caught up
+        /// yet.
+        pub(crate) in_doubt: bool,
+        /// Entries that the node has committed from memory as the leader, since it started.
+        pub(crate) memory_commits: u64,
+        /// The latest loss report. Null if there is none.
+        pub(crate) loss: Option<LossReport>,
+    }
+
+    /// A report that acknowledged writes may be missing, because all voters crashed.
+    #[derive(Deserialize, ToSchema)]
+    #[serde(deny_unknown_fields)]
+    pub(crate) struct LossReport {
+        /// Writes acknowledged after this cluster time may be missing. In milliseconds since the Unix epoch.
+        pub(crate) after_ms: i64,
+        /// The cluster time of the report.
+        pub(crate) reported_ms: i64,
     }
 
     /// One member of the cluster.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::admin::ClusterStatus;
+use quorate::admin::{ClusterStatus, Durability};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -17,6 +17,9 @@ pub struct StatusResponse {
     /// The `leader-priority` of each member that has one above 0, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub leader_priorities: BTreeMap<u64, u64>,
+    /// The durability of acknowledged writes. `None` from an older version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub durability: Option<Durability>,
 }
 
 /// serde cannot read the integer keys of a flattened struct directly.
@@ -28,6 +31,7 @@ impl TryFrom<Value> for StatusResponse {
         Ok(StatusResponse {
             status: ClusterStatus::deserialize(&json)?,
             leader_priorities: priorities.unwrap_or_default(),
+            durability: Option::<Durability>::deserialize(&json["durability"])?,
         })
     }
 }
@@ -39,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_is_read_with_and_without_priorities() {
+    fn a_status_is_read_with_and_without_the_further_fields() {
         let mut sent = json!({
             "cluster": "abcd", "answered_by": 1, "term": 2, "leader": 1, "committed": 12, "quorum": true,
             "joint": false, "feature_level": 5, "failures_tolerated": 0,
@@ -55,6 +59,9 @@ mod tests {
         };
         assert_eq!(round_trip(&sent), sent);
         sent["leader_priorities"] = json!({ "1": 100 });
+        sent["durability"] = json!({
+            "acknowledge": "memory", "in_doubt": true, "memory_commits": 4, "loss": { "after_ms": 5, "reported_ms": 6 }
+        });
         assert_eq!(round_trip(&sent), sent);
     }
 }

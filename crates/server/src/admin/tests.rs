@@ -457,6 +457,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "post /v1/leader/transfer",
         "post /v1/learners",
         "get /v1/node",
+        "post /v1/node/accept-loss",
         "delete /v1/nodes",
         "post /v1/nodes",
         "delete /v1/nodes/{id}",
@@ -517,7 +518,9 @@ fn check_references(document: &Value, part: &Value) {
 async fn responses_match_the_openapi_schemas() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     let document = send(&api, "GET /openapi.json", &[], "").await.json();
-    let real = super::StatusResponse { status: status(), leader_priorities: [(1, 100)].into() };
+    let durability =
+        serde_json::from_value(json!({"loss": {"after_ms": 1, "reported_ms": 2}})).expect("valid");
+    let real = super::StatusResponse { status: status(), leader_priorities: [(1, 100)].into(), durability };
     let real = serde_json::to_value(real).expect("JSON");
     let done =
         serde_json::to_value(Done { changed: true, message: String::new(), nodes: vec![] }).expect("JSON");

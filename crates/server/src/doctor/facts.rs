@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use quorate::admin::{ClusterStatus, NodeStatus, Role};
+use quorate::admin::{ClusterStatus, Durability, NodeStatus, Role};
 use quorate::metrics::Histogram;
 use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
@@ -83,6 +83,7 @@ pub(super) struct NodeFacts {
     pub(super) unsupported: BTreeMap<String, u64>,
     /// `None` unless it has the setting `archive`.
     pub(super) archive: Option<ArchiveStatus>,
+    pub(super) durability: Durability,
     /// Cluster time, in milliseconds since the Unix epoch.
     pub(super) time_ms: i64,
     /// The findings that it has logged as raised, and not yet as cleared.

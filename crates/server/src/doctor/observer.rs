@@ -124,6 +124,7 @@ impl Observer {
                 maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
             },
             certificates,
+            durability: node.durability(),
             settings: facts::compared_settings(&self.options),
             open_ports: open_ports.unwrap_or_default(),
             listed: self.options.peers.keys().copied().collect(),

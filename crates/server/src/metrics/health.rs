@@ -1,4 +1,4 @@
-//! The series that explain latency and risk. All come from one [`NodeMetrics`].
+//! The series that explain latency and risk. They come from one [`NodeMetrics`] and one [`Durability`].
 
 use std::fmt;
 
@@ -7,6 +7,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
+use quorate::admin::{Acknowledge, Durability};
 use quorate::metrics::{ElectionCause, Histogram, Latencies, NodeMetrics, PeerMetrics};
 
 use super::Writer;
@@ -46,6 +47,27 @@ impl Writer<'_> {
             metrics.lease_reads_fallback,
         )?;
         self.counter("script_aborts", "Scripts aborted at a limit", metrics.script_aborts)
+    }
+
+    pub(super) fn durability(&mut self, durability: Durability) -> fmt::Result {
+        let is_memory = durability.acknowledge == Acknowledge::Memory;
+        self.gauge(
+            "acknowledge_memory",
+            "1 if the setting acknowledge is memory, otherwise 0",
+            None,
+            is_memory.into(),
+        )?;
+        let help = "Entries that this node, as the leader, committed before a majority had fsynced them";
+        self.counter("memory_commits", help, durability.memory_commits)?;
+        let help = "1 if the node may have lost entries in a crash and has not caught up, otherwise 0";
+        self.gauge("in_doubt", help, None, durability.in_doubt.into())?;
+        let help =
+            "Unix time of the latest report that acknowledged writes may be missing; 0 if there is none";
+        self.seconds(
+            "loss_reported_timestamp",
+            help,
+            durability.loss.map_or(0, |loss| loss.reported_ms.unsigned_abs()),
+        )
     }
 
     fn latencies(&mut self, latency: &Latencies) -> fmt::Result {

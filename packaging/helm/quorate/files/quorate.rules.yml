@@ -323,6 +323,16 @@ groups:
           summary: Cluster {{ $labels.cluster_id }} has lost log entries before they were archived.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-gap
 
+      - alert: QuorateWriteLoss
+        expr: |
+          time() - max by (job, cluster_id) (
+            (quorate_loss_reported_timestamp_seconds > 0) * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) < 86400
+        labels: { severity: warning, finding: write-loss }
+        annotations:
+          summary: All voters of cluster {{ $labels.cluster_id }} crashed, and acknowledged writes may be missing.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#write-loss
+
       - alert: QuorateNodeLagging
         expr: |
           max by (job, cluster_id, node_id) (label_replace(

@@ -101,6 +101,9 @@ fn the_first_format_stays_readable() {
 #[test]
 fn the_leaders_own_entries_round_trip() {
     assert!(matches!(EntryData::decode(&tick(STAMP)), Ok(EntryData::Tick(read)) if read == STAMP));
+    assert!(
+        matches!(EntryData::decode(&loss_report(STAMP)), Ok(EntryData::LossReport(read)) if read == STAMP)
+    );
     assert!(matches!(EntryData::decode(&check(STAMP)), Ok(EntryData::Check(read)) if read == STAMP));
     let mut requested = requested_check();
     set_timestamp(&mut requested, STAMP).unwrap();

@@ -18,6 +18,7 @@ struct InfoSource<'a> {
     context: &'a ServerContext,
     tunables: &'a Tunables,
     node: NodeFacts,
+    durability: crate::membership::admin::Durability,
     redis_version: &'static str,
     data_bytes: u64,
     /// The cluster's memory ceiling, once one is replicated.
@@ -91,6 +92,7 @@ impl<B: Backend> Session<B> {
             context: self.backend.front(),
             tunables: &self.tunables,
             node: self.backend.facts(),
+            durability: self.backend.durability(),
             redis_version: self.redis_version(),
             data_bytes,
             ceiling_bytes,

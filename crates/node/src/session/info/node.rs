@@ -159,4 +159,10 @@ pub(super) fn quorate(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "quorate_memory_ceiling", facts.ceiling_bytes.unwrap_or(0));
     line(text, "quorate_waiters", facts.blocked_clients);
     line(text, "quorate_hand_overs", facts.pending_deliveries);
+    let (durability, loss) = (facts.durability, facts.durability.loss.unwrap_or_default());
+    line(text, "quorate_acknowledge", durability.acknowledge.name());
+    line(text, "quorate_in_doubt", u8::from(durability.in_doubt));
+    line(text, "quorate_memory_commits", durability.memory_commits);
+    line(text, "quorate_loss_after_ms", loss.after_ms);
+    line(text, "quorate_loss_reported_ms", loss.reported_ms);
 }

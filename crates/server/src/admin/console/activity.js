@@ -33,6 +33,7 @@ const CAUSES = {
 };
 
 function describe({ kind, node, term, cause }) {
+  if (kind === "write_loss") return [swatch("red"), "All voters crashed; acknowledged writes may be missing"];
   const [text, color] = EVENTS[kind] ?? ["changed", "grey"];
   const detail = kind === "leader_elected" && [`term ${term}`, CAUSES[cause]].filter(Boolean).join(", ");
   return [swatch(color), `Node ${node} ${text} `, detail && el("span", { class: "muted" }, detail)];

@@ -6,6 +6,7 @@
 mod archive;
 mod availability;
 mod configuration;
+mod durability;
 mod network;
 pub(super) mod resources;
 #[cfg(test)]
@@ -28,6 +29,7 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
     causes.extend(resources::findings(facts));
     let mut findings = availability::findings(facts, &causes);
     findings.extend(causes);
+    findings.extend(durability::findings(facts));
     findings.extend(archive::findings(facts));
     findings.extend(configuration::findings(facts));
 

@@ -329,6 +329,37 @@ fn archives() {
 }
 
 #[test]
+fn durability() {
+    fn report_loss(facts: &mut Facts, age_ms: i64) {
+        let report = serde_json::json!({ "after_ms": 1, "reported_ms": 1000 });
+        node(facts, 2).durability.loss = serde_json::from_value(report).unwrap();
+        node(facts, 2).time_ms = 1000 + age_ms;
+    }
+    check(
+        3,
+        &[
+            (|f| report_loss(f, DAY * 1000 - 1), "warning write-loss"),
+            (|f| report_loss(f, DAY * 1000), ""),
+            (|f| node(f, 2).durability.in_doubt = true, ""),
+        ],
+    );
+    let is_found = |in_doubt: &[u64], absent: Option<u64>| {
+        let mut facts = Facts { leader: None, ..cluster(3) };
+        all_unready(&mut facts);
+        for id in in_doubt {
+            node(&mut facts, *id).durability.in_doubt = true;
+        }
+        if let Some(id) = absent {
+            kill(&mut facts, id);
+        }
+        diagnose(&facts).findings.iter().any(|finding| finding.id == "voters-in-doubt")
+    };
+    assert!(is_found(&[1, 2], Some(3)));
+    assert!(!is_found(&[1], Some(3)));
+    assert!(!is_found(&[1, 2, 3], None));
+}
+
+#[test]
 fn verdicts() {
     let rows: [(u64, Change, Status, &str); 8] = [
         (3, |_| (), Status::Ok, "Healthy. The cluster survives one node failure."),
