@@ -24,6 +24,7 @@ use crate::{
     ledger::{Ledger, LedgerCheck},
     log::{Executor, Log, LogEngineKind, LogOptions, Recovered},
     snapshot::SnapshotStore,
+    unsynced_marker::UnsyncedMarker,
 };
 
 pub(crate) const LOCK_PATH: &str = "lock";
@@ -73,6 +74,8 @@ pub struct DataDir {
     pub verdict: LedgerCheck,
     /// A corrupt last group whose entries or vote the log still lacks.
     pub corrupt_tail: Option<CorruptTail>,
+    /// Shows whether the last run may have lost entries that it had acknowledged from memory.
+    pub marker: UnsyncedMarker,
     disk: Arc<dyn Disk>,
     // Declared last, so that it is released after everything else is closed.
     _lock: DirLock,
@@ -155,7 +158,19 @@ impl DataDir {
         {
             log.save_committed(position);
         }
-        Ok(Self { identity, log, recovered, snapshots, ledger, verdict, corrupt_tail, disk, _lock: lock })
+        let marker = UnsyncedMarker::open(Arc::clone(&disk))?;
+        Ok(Self {
+            identity,
+            log,
+            recovered,
+            snapshots,
+            ledger,
+            verdict,
+            corrupt_tail,
+            marker,
+            disk,
+            _lock: lock,
+        })
     }
 
     /// Durably stores the cluster id after forming or joining a cluster. Idempotent.

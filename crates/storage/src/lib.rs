@@ -36,6 +36,7 @@ mod sled_store;
 mod snapshot;
 mod staging;
 mod stopped_dir;
+mod unsynced_marker;
 
 pub use apply_trace::{ApplyTrace, Crash, Step};
 pub use corrupt_tail::CorruptTail;
@@ -61,3 +62,4 @@ pub use snapshot::{
 };
 pub use staging::{Staged, Staging};
 pub use stopped_dir::StoppedDir;
+pub use unsynced_marker::UnsyncedMarker;

@@ -221,7 +221,22 @@ impl Log {
     /// Appends entries, which must follow the last one. They are readable when the call returns, and durable when
     /// `done(Ok)` is called. An empty log takes any first index.
     pub fn append(&self, entries: Vec<Entry>, done: impl FnOnce(Result<(), Arc<Error>>) + Send + 'static) {
-        self.handle.append(entries, Box::new(done));
+        self.handle.append(entries, false, Box::new(done));
+    }
+
+    /// Like [`Log::append`], for entries whose fsync nobody waits for. While only such entries are queued, the writer
+    /// thread starts at most one write per 2 ms, which saves CPU time.
+    pub fn append_lazily(
+        &self,
+        entries: Vec<Entry>,
+        done: impl FnOnce(Result<(), Arc<Error>>) + Send + 'static,
+    ) {
+        self.handle.append(entries, true, Box::new(done));
+    }
+
+    /// Calls `done(Ok)` once all earlier operations are durable.
+    pub fn flush(&self, done: impl FnOnce(Result<(), Arc<Error>>) + Send + 'static) {
+        self.append(Vec::new(), done);
     }
 
     /// Writes and fsyncs the vote, after all earlier operations. The vote is durable when `done(Ok)` is called.

@@ -1,6 +1,6 @@
 //! State shared by the log writer and its callers: the operation queue and the in-memory tail.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{collections::VecDeque, ops::Range, time::Instant};
 
 use super::{Done, LogEngine, LogState, Record, view::LogView};
 use crate::{
@@ -16,6 +16,8 @@ pub(super) struct Operation {
     pub(super) records: Vec<Record>,
     pub(super) bytes: usize,
     pub(super) is_append: bool,
+    /// Nobody waits for its fsync.
+    pub(super) is_lazy: bool,
     pub(super) done: Option<Done>,
 }
 
@@ -41,6 +43,10 @@ pub(super) struct State {
     pub(super) closing: bool,
     /// The writer is idle, and must be woken or scheduled.
     pub(super) sleeping: bool,
+    /// The writer delays lazy appends, and must be woken for any other operation.
+    pub(super) pacing: bool,
+    /// When the last write began.
+    pub(super) last_write: Option<Instant>,
     /// The writer takes the engine out while it writes.
     pub(super) engine: Option<Box<dyn LogEngine>>,
 }
@@ -198,7 +204,7 @@ impl State {
         }
         if let Some(upto) = self.last_written.take_if(|_| covers_durable) {
             let records = vec![Record::Purge(upto)];
-            ahead.push(Operation { records, bytes: 0, is_append: false, done: None });
+            ahead.push(Operation { records, bytes: 0, is_append: false, is_lazy: false, done: None });
         }
         ahead
     }

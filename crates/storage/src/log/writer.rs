@@ -29,6 +29,9 @@ use crate::{
 /// How often waiting appends are retried while the disk is full.
 const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
+/// The shortest time between the starts of two writes, if the second has only lazy appends.
+const LAZY_WRITE_INTERVAL: Duration = Duration::from_millis(2);
+
 /// The writer's name in panic errors.
 const WRITER: &str = "the log writer";
 
@@ -72,6 +75,8 @@ impl Handle {
             poisoned: None,
             closing: false,
             sleeping: !executor.has_threads(),
+            pacing: false,
+            last_write: None,
             engine: None,
         };
         let recovered = Recovered { state: state.log_state(), is_new: recovery.is_new };
@@ -108,7 +113,7 @@ impl Handle {
         Ok((Self { shared, writer: Mutex::new(writer) }, recovered))
     }
 
-    pub(super) fn append(&self, entries: Vec<Entry>, done: Done) {
+    pub(super) fn append(&self, entries: Vec<Entry>, is_lazy: bool, done: Done) {
         let mut state = self.shared.state.lock();
         let check = state.check_open().and_then(|()| state.check_contiguous(&entries));
         if let Err(error) = check {
@@ -123,7 +128,7 @@ impl Handle {
         }
         state.tail_bytes += bytes;
         let records = entries.into_iter().map(Record::Entry).collect();
-        self.shared.submit(state, Operation { records, bytes, is_append: true, done: Some(done) });
+        self.shared.submit(state, Operation { records, bytes, is_append: true, is_lazy, done: Some(done) });
     }
 
     pub(super) fn save_vote(&self, vote: Vote, done: Done) {
@@ -158,7 +163,8 @@ impl Handle {
         }
         let records = if change(&mut state) { vec![record] } else { Vec::new() };
         let bytes = crate::id::ENTRY_OVERHEAD_BYTES;
-        self.shared.submit(state, Operation { records, bytes, is_append: false, done: Some(done) });
+        self.shared
+            .submit(state, Operation { records, bytes, is_append: false, is_lazy: false, done: Some(done) });
     }
 
     pub(super) fn save_committed(&self, committed: LogId) {
@@ -266,13 +272,13 @@ impl Drop for Handle {
 impl Shared {
     fn submit(self: &Arc<Self>, mut state: MutexGuard<'_, State>, operation: Operation) {
         state.unsynced_bytes += operation.bytes as u64;
-        let may_overtake = state.disk_full && !operation.is_append;
+        let is_urgent = state.disk_full && !operation.is_append || state.pacing && !operation.is_lazy;
         state.queue.push_back(operation);
         match self.executor {
             Executor::Inline => self.drain(&mut state),
             Executor::Later(later) => self.drain_later(state, later),
             Executor::Thread => {
-                let wake = std::mem::take(&mut state.sleeping) || may_overtake;
+                let wake = std::mem::take(&mut state.sleeping) || is_urgent;
                 drop(state);
                 if wake {
                     self.wake.notify_one();
@@ -324,6 +330,7 @@ impl Shared {
     fn drain(&self, state: &mut MutexGuard<'_, State>) {
         let Some(mut engine) = state.engine.take() else { return };
         loop {
+            self.pace(state);
             let group = state.take_group(self.options.group_bytes_max);
             let saves_committed = state.committed_unsaved && (!group.is_empty() || state.closing);
             if group.is_empty() && !saves_committed {
@@ -334,6 +341,17 @@ impl Shared {
             }
         }
         state.engine = Some(engine);
+    }
+
+    /// On the writer thread: lets lazy appends accumulate until their write is due, or another operation is queued.
+    fn pace(&self, state: &mut MutexGuard<'_, State>) {
+        let Some(last_write) = state.last_write.filter(|_| self.executor.has_threads()) else { return };
+        let is_lazy = !state.queue.is_empty() && state.queue.iter().all(|operation| operation.is_lazy);
+        if is_lazy && !state.closing {
+            state.pacing = true;
+            self.wake.wait_until(state, last_write + LAZY_WRITE_INTERVAL);
+            state.pacing = false;
+        }
     }
 
     /// Writes and fsyncs one commit group, then runs its callbacks. Returns false if the queue must wait for free
@@ -360,6 +378,7 @@ impl Shared {
             return true;
         }
         let started = Instant::now();
+        state.last_write = Some(started);
         let result = MutexGuard::unlocked(state, || catch_panic(WRITER, || engine.write(&records)));
         self.metrics.sync_time.record(started.elapsed());
         match result {
