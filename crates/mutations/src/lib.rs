@@ -69,6 +69,14 @@ mutations! {
     LossUnreported "loss-unreported" "a leader that may have lost acknowledged writes does not report it"
     WaitaofCountsReceipts "waitaof-counts-receipts" "WAITAOF takes every committed write for fsynced on a majority"
     DoubtEndsAtStart "doubt-ends-at-start" "a node that crashed with unsynced entries trusts its log at once"
+    // Commits in memory.
+    MajorityOfReceipts "majority-of-receipts" "an entry commits when a majority has it in memory"
+    MarkerSkipped "marker-skipped" "receipts count although no marker is on disk"
+    MarkerRemovedInDoubt "marker-removed-in-doubt" "a node in doubt removes its marker"
+    DoubtIgnored "doubt-ignored" "a majority of nodes in doubt elects a leader"
+    BoundIgnored "bound-ignored" "entries commit in memory however far the disks lag"
+    MembershipInMemory "membership-in-memory" "a membership entry commits in memory"
+    LearnerAhead "learner-ahead" "a learner applies entries that are committed only in memory"
 
     // Snapshots.
     SnapshotAhead "snapshot-ahead" "a snapshot claims entries that were applied after its capture"

@@ -59,16 +59,16 @@ pub fn messages(bytes: &[u8]) -> bool {
     let Some((kind, body)) = bytes.split_first() else { return false };
     let body = Bytes::copy_from_slice(body);
     match kind {
-        0 => {
-            round_trips(body, message::decode_append, |append| message::encode_append(append).concat().into())
-        }
+        0 => round_trips(body, message::decode_append, |(append, options)| {
+            message::encode_append(append, options).concat().into()
+        }),
         1 => round_trips(body, message::decode_append_response, |(result, full)| {
             message::encode_append_response(&result, full)
         }),
         2 => round_trips(body, message::decode_vote, |vote| message::encode_vote(&vote)),
-        3 => {
-            round_trips(body, message::decode_vote_response, |answer| message::encode_vote_response(&answer))
-        }
+        3 => round_trips(body, message::decode_vote_response, |(answer, doubt)| {
+            message::encode_vote_response(&answer, doubt)
+        }),
         4 => round_trips(body, message::decode_transfer, |transfer| message::encode_transfer(&transfer)),
         5 => round_trips(body, message::decode_begin, |begin| message::encode_begin(&begin)),
         6 => round_trips(body, message::decode_begin_response, |answer| {
@@ -79,6 +79,8 @@ pub fn messages(bytes: &[u8]) -> bool {
             message::encode_leader_down_response(gone, last)
         }),
         9 => message::decode_offset(body).is_ok(),
+        10 => round_trips(body, message::decode_receipt, |(last, what)| message::encode_receipt(last, what)),
+        11 => message::durable_entry(&body).is_some(),
         _ => false,
     }
 }
@@ -144,7 +146,7 @@ mod tests {
     use quorate_fuzzing::{Allocator, Parser};
 
     use super::*;
-    use crate::wire::kept;
+    use crate::{protocol::memory_rule::Confirmation, wire::kept};
 
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
@@ -178,6 +180,13 @@ mod tests {
         let mut valid: Vec<_> =
             fixture("messages").map(|(name, body)| [&[kind(&name)][..], &body].concat()).collect();
         valid.push([&[8][..], &message::encode_leader_down_response(true, None)].concat());
+        let last = crate::LogId::new(3, 2, 8);
+        let (receipt, response) = (
+            message::encode_receipt(last, Confirmation::Held),
+            message::encode_append_response(&Ok(None), false),
+        );
+        valid.push([&[10][..], &receipt].concat());
+        valid.push([&[11][..], &message::with_durable_entry(response, last)].concat());
         Parser::new("raft-messages", messages, valid).fuzz(5000);
     }
 

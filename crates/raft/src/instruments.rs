@@ -21,6 +21,8 @@ pub struct Instruments {
     pub snapshot_write: LatencyHistogram,
     /// Each snapshot that was installed.
     pub snapshot_install: LatencyHistogram,
+    /// The entries that this node, as the leader, has committed by the memory rule.
+    pub memory_commits: AtomicU64,
     pub(crate) appended: Marks,
     pub(crate) synced: Marks,
     pub(crate) committed: Marks,

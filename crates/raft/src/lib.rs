@@ -13,7 +13,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `protocol` | what Quorate adds to Raft, without I/O: leases, read index, failure detector, fast elections, watchdog |
+//! | `protocol` | what Quorate adds to Raft, without I/O: leases, read index, commits in memory, failure detector, fast elections, watchdog |
 //! | `adapters` | openraft's traits, and the tasks that run the protocol over real clocks, disks and connections |
 //! | [`transport`], `wire` | connections between nodes, and their formats |
 //!
@@ -56,6 +56,7 @@ pub use self::{
     metrics::{Leadership, Metrics, Role, SnapshotStats},
     options::RaftOptions,
     protocol::lease::{Lease, LeaseRead},
+    protocol::memory_rule::MEMORY_COMMIT_BOUND,
     raft::{Components, Raft, read_index::LeadershipAck},
     ticker::AlignedTicker,
     transport::{

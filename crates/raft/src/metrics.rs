@@ -65,7 +65,7 @@ pub struct Metrics {
     pub snapshots: SnapshotStats,
     /// The last entry removed from the log.
     pub purged: Option<LogId>,
-    /// On the leader: the last entry each node is known to have.
+    /// On the leader: the last entry that each node is known to have on disk.
     pub replication: BTreeMap<NodeId, Option<LogId>>,
     /// On the leader: the time since each other node last responded.
     pub since_response: BTreeMap<NodeId, Option<Duration>>,

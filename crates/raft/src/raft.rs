@@ -7,8 +7,9 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::{Executor, LeaderId, Log, LogId, NodeId, SnapshotStore};
+use quorate_storage::{Executor, LeaderId, Log, LogId, NodeId, SnapshotStore, UnsyncedMarker};
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -31,20 +32,24 @@ use crate::{
     Error, Fault, Instruments, LeaderRejection, Leadership, Members, Metrics, NodeInfo, RaftOptions,
     StateMachine, Transport,
     adapters::{
-        Consensus, Elections, Replication, Storage,
+        Consensus, Durability, Elections, Replication, Storage,
         machine::{Machine, MachineStore},
         network::Network,
         now,
         service::Service,
-        tasks::{fast_election, heartbeat, missing, observe, policy, watchdog::Watchdog},
+        tasks::{fast_election, heartbeat, marker, missing, observe, policy, watchdog::Watchdog},
     },
     protocol::votes::Votes,
     raft::read_index::ReadState,
     types::{self, Data, RejectionResponder, TypeConfig},
 };
 
+mod durability;
 mod membership;
 pub(crate) mod read_index;
+
+/// How long a shutdown waits for the removal of the marker.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The storage, state machine and transport that Raft runs on.
 pub struct Components<M> {
@@ -58,11 +63,31 @@ pub struct Components<M> {
     pub transport: Transport,
     /// Runs snapshot I/O: a thread, or the calling task in a simulation.
     pub executor: Executor,
-    /// The last entry that peers report as [committed](Raft::committed). This node's disk may have been rolled back, so
+    /// The last entry that peers report as [committed](Raft::durable_commit). This node's disk may have been rolled back, so
     /// it votes for no candidate that lacks the entry.
     pub peer_committed: Option<LogId>,
     /// The last entry that a corrupt last group of the log may have held; see [`Raft::missing_entry`].
     pub missing: Option<LogId>,
+    /// The marker file of this node's log; see [`Raft::is_in_doubt`].
+    pub marker: UnsyncedMarker,
+    /// Whether entries may be committed when all voters have them in memory. The state machine sets it.
+    pub acknowledges_memory: Arc<AtomicBool>,
+}
+
+impl<M: StateMachine> Components<M> {
+    fn type_erased(self) -> Components<Machine> {
+        Components {
+            log: self.log,
+            snapshots: self.snapshots,
+            machine: Arc::new(Mutex::new(self.machine)),
+            transport: self.transport,
+            executor: self.executor,
+            peer_committed: self.peer_committed,
+            missing: self.missing,
+            marker: self.marker,
+            acknowledges_memory: self.acknowledges_memory,
+        }
+    }
 }
 
 /// A cheap handle to consensus on this node, which runs until [`Raft::shutdown`].
@@ -75,6 +100,9 @@ pub struct Raft {
     metrics: watch::Receiver<Metrics>,
     /// The highest term in which a quorum is known to have confirmed this node as its leader.
     confirmed: Arc<AtomicU64>,
+    /// Asks the marker task to remove the marker and end.
+    closing: CancellationToken,
+    marker_done: CancellationToken,
     stopped: CancellationToken,
     reads: Arc<ReadState>,
 }
@@ -90,13 +118,7 @@ impl Raft {
         options: RaftOptions,
         components: Components<M>,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        let Components { log, snapshots, machine, transport, executor, peer_committed, missing } = components;
-        let machine: Machine = Arc::new(Mutex::new(machine));
-        Self::boxed(
-            node,
-            options,
-            Components { log, snapshots, machine, transport, executor, peer_committed, missing },
-        )
+        Self::boxed(node, options, components.type_erased())
     }
 
     fn boxed(
@@ -109,16 +131,20 @@ impl Raft {
 
     async fn run(node: NodeId, options: RaftOptions, components: Components<Machine>) -> Result<Self, Error> {
         options.check()?;
-        let Components { log, snapshots, machine, transport, executor, peer_committed, missing } = components;
+        let Components { log, snapshots, machine, transport, executor, peer_committed, missing, .. } =
+            components;
+        let (marker, is_enabled) = (components.marker, components.acknowledges_memory);
         repair(&log, &snapshots).await?;
         let config = config(&options)?;
         let state = log.state();
         let votes =
             Votes::new(state.vote, peer_committed, missing.filter(|id| Some(*id) > state.last), now());
+        let storage = Arc::new(Storage::new(options.clone(), log, snapshots, executor));
+        let durability = Durability::new(is_enabled, marker.was_found(), Arc::clone(&storage.instruments));
         let network = Network {
-            storage: Arc::new(Storage::new(options.clone(), log, snapshots, executor)),
+            storage,
             elections: Arc::new(Elections::new(options.clone(), votes)),
-            replication: Arc::new(Replication::new(node, state.last)),
+            replication: Arc::new(Replication::new(node, state.last, durability)),
             transport: transport.clone(),
             options,
         };
@@ -151,13 +177,28 @@ impl Raft {
         tasks.spawn("watchdog", until_stopped(watchdog.run(leadership.clone()).boxed()));
         tasks.spawn("metrics", observe::publish_metrics(raft.clone(), ticker, metrics_sender, stop()));
         tasks.spawn("snapshots", policy::run(raft.clone(), ticker, stop()));
+        let (closing, marker_done) = (CancellationToken::new(), CancellationToken::new());
+        let (keep, done) =
+            (marker::run(raft.clone(), marker, closing.clone()), marker_done.clone().drop_guard());
+        tasks.spawn_once("marker", until_stopped(keep.map(|()| drop(done)).boxed()));
         if missing.is_some() {
             let resolve = missing::resolve(raft.clone(), transport.clone(), members.clone());
             tasks.spawn_once("missing entry", until_stopped(resolve.boxed()));
         }
         transport.set_raft(Some(Arc::new(Service::new(raft.clone()))));
         let (confirmed, reads) = (Arc::default(), Arc::default());
-        Ok(Self { raft, transport, leadership, members, metrics, confirmed, stopped, reads })
+        Ok(Self {
+            raft,
+            transport,
+            leadership,
+            members,
+            metrics,
+            confirmed,
+            closing,
+            marker_done,
+            stopped,
+            reads,
+        })
     }
 
     /// Forms a new cluster of these voters. Call it on one node, or on all with the same members, once in the life of
@@ -276,7 +317,8 @@ impl Raft {
         granted.max(own.filter(|own| own.node == node.0))
     }
 
-    /// Returns the last entry known to be committed. Every future leader has it.
+    /// Returns the last entry known to be committed. Every future leader has it, unless all voters crash
+    /// before it is [durable](Raft::durable_commit).
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         self.raft.replication.committed()
@@ -377,6 +419,9 @@ impl Raft {
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.transport.set_raft(None);
+            self.closing.cancel();
+            // On a hung or full disk the marker stays, and the next start is in doubt.
+            let _is_removed = timeout(MARKER_TIMEOUT, self.marker_done.cancelled()).await;
             self.stopped.cancel();
             // This fails only if the core panicked, which the metrics report.
             if let Err(error) = self.raft.shutdown().await {
@@ -434,7 +479,7 @@ const LOG_APPEND_ENTRIES_MAX: u64 = 4096;
 const PURGE_ENTRIES_MIN: u64 = 10_000;
 
 fn config(options: &RaftOptions) -> Result<Config, Error> {
-    let millis = |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "quorate".to_owned(),
         heartbeat_interval: millis(options.heartbeat),

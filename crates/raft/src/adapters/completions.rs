@@ -15,7 +15,9 @@
 //!   leader that proposed and sent it, and no other vote is pending. By log matching (Raft paper, section 5.3) the log
 //!   equals the leader's up to that entry. The core saw the entry before it was written, so its later votes take it
 //!   into account.
-//! - Each message of a stream gets one response, in order.
+//! - Each message of a stream gets one response, in order. If the leader wants receipts, one response may stand for
+//!   those before it.
+//! - A receipt has the same conditions, except that the entry is only queued in the log.
 //! - A failed write is reported immediately.
 
 use std::{
@@ -31,9 +33,10 @@ use parking_lot::Mutex;
 use quorate_storage::{LogId, NodeId, Vote};
 
 use crate::{
+    protocol::memory_rule::Confirmation,
     transport::AppendResponder,
     types::{self, TypeConfig},
-    wire::message,
+    wire::message::{self, AppendOptions},
 };
 
 /// The most completions that are deferred in a row. openraft accepts at most 64 messages without responding.
@@ -90,6 +93,17 @@ impl Completions {
         completion.io_completed(Ok(()));
     }
 
+    /// Returns the receipt that the leader with this node's settled `vote` wants for the entries up to `last`, if any.
+    pub(crate) fn wanted_receipt(&self, last: LogId, vote: Vote) -> Option<Receipt> {
+        let stream = self.stream.lock().clone()?;
+        let queue = stream.queue.lock();
+        let message =
+            queue.messages.iter().rfind(|message| message.last == Some(last) && message.vote == vote)?;
+        let (id, options) = (message.id, message.options);
+        drop(queue);
+        options.wants_receipt.then_some(Receipt { stream, id, wants_memory: options.wants_memory })
+    }
+
     /// Records that a follower has the entries up to `index`, and delivers the deferred completion.
     pub(crate) fn acknowledged(&self, index: u64) {
         self.release(|state| state.acknowledged = state.acknowledged.max(index));
@@ -135,6 +149,19 @@ impl Completions {
     }
 }
 
+/// A receipt that is still to be sent.
+pub(crate) struct Receipt {
+    stream: Arc<PendingAppends>,
+    id: u64,
+    pub(crate) wants_memory: bool,
+}
+
+impl Receipt {
+    pub(crate) fn send(self, last: LogId, what: Confirmation) {
+        self.stream.responder.send_receipt(self.id, message::encode_receipt(last, what));
+    }
+}
+
 /// The messages of one AppendEntries stream that have no response yet.
 pub(crate) struct PendingAppends {
     responder: AppendResponder,
@@ -155,25 +182,29 @@ struct Message {
     vote: Vote,
     /// Its last entry, or `prev_log_id` if it has none.
     last: Option<LogId>,
+    options: AppendOptions,
 }
 
 impl PendingAppends {
     /// Registers a message before it reaches openraft.
-    pub(crate) fn arrived(&self, id: u64, vote: Vote, last: Option<LogId>) {
-        self.queue.lock().messages.push_back(Message { id, vote, last });
+    pub(crate) fn arrived(&self, id: u64, vote: Vote, last: Option<LogId>, options: AppendOptions) {
+        self.queue.lock().messages.push_back(Message { id, vote, last, options });
     }
 
     /// Responds to the messages whose entries are now durable. Returns whether there were any.
     fn durable(&self, durable: LogId, vote: Option<Vote>) -> bool {
         let mut queue = self.queue.lock();
-        let is_complete = |message: &mut Message| {
+        let is_complete = |message: &Message| {
             let is_there = message.last.is_some_and(|last| last.index <= durable.index);
             is_there && vote == Some(message.vote) && message.vote.leader == durable.leader
         };
         let mut any = false;
-        while let Some(message) = queue.messages.pop_front_if(is_complete) {
+        while let Some(message) = queue.messages.pop_front_if(|message| is_complete(message)) {
             queue.ahead += 1;
             any = true;
+            if message.options.wants_receipt && queue.messages.front().is_some_and(is_complete) {
+                continue;
+            }
             self.respond(&mut queue, message.id, &Ok(message.last.map(types::o_log_id)), false);
         }
         any
@@ -245,7 +276,7 @@ mod tests {
         let completions = Completions::new(ME);
         let stream = completions.start_stream(AppendResponder::to(Box::new(near)));
         for (message, last) in [(11, 5), (12, 5), (13, 6), (14, 7)] {
-            stream.arrived(message, vote(2), Some(id(2, last)));
+            stream.arrived(message, vote(2), Some(id(2, last)), AppendOptions::default());
         }
         assert!(is_delivered(&completions, 2, 5, 3), "another vote is on the disk");
         assert!(!is_delivered(&completions, 2, 6, 2));
@@ -258,8 +289,27 @@ mod tests {
         assert_eq!(answer(&mut reader).await, (14, Some(7)));
 
         completions.deliver_eagerly();
-        stream.arrived(15, vote(2), Some(id(2, 8)));
+        stream.arrived(15, vote(2), Some(id(2, 8)), AppendOptions::default());
         assert!(is_delivered(&completions, 2, 8, 2), "somebody may wait for it");
+    }
+
+    #[tokio::test]
+    async fn receipts_precede_one_response_for_each_fsync() {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let mut reader = FrameReader::new(far, 1 << 16, SILENCE_MAX);
+        let completions = Completions::new(ME);
+        let stream = completions.start_stream(AppendResponder::to(Box::new(near)));
+        let options = AppendOptions { wants_receipt: true, ..AppendOptions::default() };
+        stream.arrived(11, vote(2), Some(id(2, 5)), options);
+        stream.arrived(12, vote(2), Some(id(2, 6)), options);
+        stream.arrived(13, vote(2), Some(id(2, 7)), AppendOptions::default());
+        assert!(completions.wanted_receipt(id(2, 6), vote(3)).is_none(), "another vote is on the disk");
+        assert!(completions.wanted_receipt(id(2, 7), vote(2)).is_none());
+        completions.wanted_receipt(id(2, 6), vote(2)).expect("wanted").send(id(2, 6), Confirmation::Held);
+        let receipt = reader.next().await.expect("valid").expect("not the end");
+        assert_eq!((receipt.kind, receipt.id), (message::RECEIPT, 12));
+        assert!(!is_delivered(&completions, 2, 6, 2));
+        assert_eq!(answer(&mut reader).await, (12, Some(6)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -268,7 +318,7 @@ mod tests {
         let mut reader = FrameReader::new(far, 1 << 16, SILENCE_MAX);
         let stream = Completions::new(ME).start_stream(AppendResponder::to(Box::new(near)));
         let take = |message, last| {
-            stream.arrived(message, vote(2), Some(id(2, last)));
+            stream.arrived(message, vote(2), Some(id(2, last)), AppendOptions::default());
             stream.responded(&Ok(Some(types::o_log_id(id(2, last)))), false);
         };
         take(11, 5);

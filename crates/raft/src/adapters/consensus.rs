@@ -21,7 +21,7 @@ use super::{
     network::Network,
 };
 use crate::{
-    Error, Members, Metrics, RaftOptions, Role,
+    Error, Fault, Members, Metrics, RaftOptions, Role,
     types::{self, OVote, TypeConfig as C},
 };
 
@@ -63,6 +63,7 @@ impl Consensus {
         };
         let raft = ORaft::new(node.0, Arc::new(config), network, log, machine).await;
         let raft = raft.map_err(|fatal| Error::Stopped(storage.cause_of(&fatal)))?;
+        elections.observe(raft.server_metrics());
         Ok(Self { raft, node, options, storage, elections, replication })
     }
 
@@ -110,6 +111,13 @@ impl Consensus {
         });
     }
 
+    /// Stops Raft because of a fault that openraft cannot see.
+    pub(super) fn abort(&self, fault: Fault) {
+        self.storage.fail(fault);
+        let raft = self.raft.clone();
+        tokio::spawn(async move { raft.shutdown().await });
+    }
+
     /// Returns the membership in effect.
     pub(crate) fn members(&self) -> Members {
         types::members(self.server_metrics().borrow_watched().membership_config.membership())
@@ -129,6 +137,8 @@ impl Consensus {
         };
         let position = |id: &Option<types::OLogId>| id.as_ref().map(types::log_id);
         let replication = report.replication.iter().flatten();
+        let leader = types::vote(&report.vote).leader;
+        let on_disk = |node, id| self.replication.durability.on_disk(leader, NodeId(node), position(id));
         let responses = report.heartbeat.iter().flatten();
         Metrics {
             node: self.node,
@@ -145,7 +155,7 @@ impl Consensus {
             snapshot: position(&report.snapshot),
             snapshots: storage.snapshot_stats(),
             purged: position(&report.purged),
-            replication: replication.map(|(node, id)| (NodeId(*node), position(id))).collect(),
+            replication: replication.map(|(node, id)| (NodeId(*node), on_disk(*node, id))).collect(),
             since_response: responses.map(|(node, at)| (NodeId(*node), at.map(|at| at.elapsed()))).collect(),
             since_quorum_ack: report.last_quorum_acked.map(|at| at.elapsed()),
             log_bytes: log.bytes,

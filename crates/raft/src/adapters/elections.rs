@@ -1,7 +1,14 @@
 //! This node's vote and its view of the leader: locks, timers and logging around the [protocol](crate::protocol).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::OnceLock,
+    time::Duration,
+};
 
+use openraft::{
+    async_runtime::WatchReceiver as _, metrics::RaftServerMetrics, type_config::alias::WatchReceiverOf,
+};
 use parking_lot::Mutex;
 use quorate_storage::{LeaderId, NodeId, Vote};
 use tokio::{
@@ -12,8 +19,16 @@ use tokio::{
 use super::{now, runtime};
 use crate::{
     RaftOptions,
-    protocol::{election_backoff::ElectionBackoff, failure_detector::FailureDetector, votes::Votes},
+    protocol::{
+        doubt::{Ballot, Doubt, Verdict},
+        election_backoff::ElectionBackoff,
+        failure_detector::FailureDetector,
+        votes::Votes,
+    },
+    types::TypeConfig,
 };
+
+type ServerMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 #[derive(Default)]
 pub(crate) struct Elections {
@@ -25,11 +40,65 @@ pub(crate) struct Elections {
     pub(super) down_leader: watch::Sender<Option<Vote>>,
     /// The last vote that each peer has granted this node since it started.
     pub(crate) granted: Mutex<BTreeMap<NodeId, LeaderId>>,
+    /// The pre-votes and the votes of this node as a candidate in doubt.
+    pre_ballot: watch::Sender<Ballot>,
+    ballot: watch::Sender<Ballot>,
+    /// The last term in which this node has counted votes although no voter vouched for its log.
+    unvouched: Mutex<Option<u64>>,
+    server: OnceLock<ServerMetrics>,
+}
+
+/// A vote or pre-vote for this node, while it is in doubt.
+pub(super) struct Grant {
+    pub(super) is_pre_vote: bool,
+    pub(super) candidate: LeaderId,
+    pub(super) own_doubt: Doubt,
+    pub(super) voter: NodeId,
+    pub(super) doubt: Doubt,
 }
 
 impl Elections {
     pub(crate) fn new(options: RaftOptions, votes: Votes) -> Self {
         Self { options, votes: Mutex::new(votes), ..Self::default() }
+    }
+
+    /// Supplies the source of the membership, once openraft runs.
+    pub(super) fn observe(&self, server: ServerMetrics) {
+        self.server.get_or_init(|| server);
+    }
+
+    fn voters(&self) -> BTreeSet<NodeId> {
+        let voters = |server: &ServerMetrics| {
+            server.borrow_watched().membership_config.voter_ids().map(NodeId).collect()
+        };
+        self.server.get().map(voters).unwrap_or_default()
+    }
+
+    /// Waits until openraft may count a grant ([`crate::protocol::doubt`]). False if a later election has begun.
+    pub(super) async fn admit(&self, grant: Grant) -> bool {
+        let Grant { is_pre_vote, candidate, own_doubt, voter, doubt } = grant;
+        let ballot = if is_pre_vote { &self.pre_ballot } else { &self.ballot };
+        ballot.send_modify(|ballot| {
+            ballot.grant(candidate, NodeId(candidate.node), own_doubt);
+            ballot.grant(candidate, voter, doubt);
+        });
+        let (voters, mut changes) = (self.voters(), ballot.subscribe());
+        loop {
+            let verdict = changes.borrow_and_update().verdict(candidate, &voters);
+            if verdict == Some(Verdict::MayHaveLost) && !is_pre_vote {
+                *self.unvouched.lock() = Some(candidate.term);
+            }
+            if let Some(verdict) = verdict {
+                return verdict != Verdict::Superseded;
+            }
+            // `self` holds the sender.
+            let _never_closed = changes.changed().await;
+        }
+    }
+
+    /// Returns whether this node has counted votes in `term` although no voter vouched for its log.
+    pub(crate) fn is_unvouched(&self, term: u64) -> bool {
+        *self.unvouched.lock() == Some(term)
     }
 
     /// Returns the durable vote, or `None` while another one is pending.

@@ -3,7 +3,7 @@
 //! Durability: the log's writer reports an append after its fsync ([`super::completions`]); the entries are readable as
 //! soon as `append` returns. A vote is fsynced before `save_vote` returns. Truncations and purges are queued in order
 //! and not awaited: one writer handles everything, so any later completion implies them. The commit index is written
-//! lazily.
+//! lazily. A receipt, if one is wanted, is sent once the entries are queued in the log.
 //!
 //! Full disk: the log (opened with `WhenFull::Wait`) holds an append until there is space and keeps its entries
 //! readable, so openraft sees a slow disk, not a failed one. Meanwhile the policy task frees space or has writes
@@ -26,15 +26,16 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
 };
 use quorate_mutations::Mutation;
-use quorate_storage::Entry;
+use quorate_storage::{Entry, LogId, Vote};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until},
 };
 
-use super::{Elections, Replication, Storage, now};
+use super::{Elections, Replication, Storage, completions::Receipt, now};
 use crate::{
     Fault,
+    protocol::memory_rule::Confirmation,
     types::{self, OEntry, OLogId, OVote, TypeConfig},
 };
 
@@ -70,6 +71,56 @@ impl LogStore {
         let entries = self.storage.log.read(range, bytes_max).map_err(io::Error::other)?;
         entries.into_iter().map(|entry| types::o_entry(entry).map_err(io::Error::other)).collect()
     }
+
+    /// Returns who wants to know that the entries up to `last` are in this node's memory. Only the leader that has this
+    /// node's settled vote may be told.
+    fn recipient(&self, last: LogId) -> Option<Recipient> {
+        let Replication { durability, completions, .. } = &*self.replication;
+        let vote = self.elections.settled_vote().filter(|vote| vote.leader == last.leader)?;
+        if is_own(&self.replication, last, Some(vote)) {
+            let is_wanted = durability.is_enabled() && durability.rule.lock().is_wanted(last.leader, now());
+            is_wanted.then_some(Recipient::OwnRule)
+        } else {
+            completions.wanted_receipt(last, vote).map(Recipient::Leader)
+        }
+    }
+
+    /// Confirms entries that are queued in the log.
+    fn confirm(&self, recipient: Recipient, last: LogId) {
+        let Replication { durability, node, .. } = &*self.replication;
+        let what = if recipient.wants_memory() { durability.hold() } else { Confirmation::Received };
+        match recipient {
+            Recipient::OwnRule => drop(durability.confirm(last.leader, *node, last, what)),
+            Recipient::Leader(receipt) => receipt.send(last, what),
+        }
+    }
+}
+
+/// The recipient of a confirmation that precedes the fsync.
+enum Recipient {
+    /// This node leads, and uses the memory rule.
+    OwnRule,
+    Leader(Receipt),
+}
+
+impl Recipient {
+    fn wants_memory(&self) -> bool {
+        match self {
+            Self::OwnRule => true,
+            Self::Leader(receipt) => receipt.wants_memory,
+        }
+    }
+}
+
+/// Returns whether this node has proposed the entry, and has voted for no later leader.
+fn is_own(replication: &Replication, id: LogId, vote: Option<Vote>) -> bool {
+    id.leader.node == replication.node.0 && vote.is_some_and(|vote| vote.leader == id.leader)
+}
+
+/// In the callback of an append: returns whether the same fsync covered a later append, whose callback stands for both.
+fn is_followed_in_group(storage: &Storage, last: LogId) -> bool {
+    let log = storage.log.state();
+    log.durable > Some(last) && log.durable > log.purged
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
@@ -164,7 +215,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<OLogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
             self.storage.instruments.committed.record(committed.index, now());
-            self.storage.log.save_committed(types::log_id(&committed));
+            self.replication.save_committed(&self.storage.log, Some(types::log_id(&committed)));
         }
         Ok(())
     }
@@ -179,9 +230,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().map(types::stored_entry).collect();
-        if entries.iter().any(types::is_membership) {
+        if let Some(membership) = entries.iter().rfind(|entry| types::is_membership(entry)) {
             // The new membership decides whose acknowledgements the next entries need.
             self.replication.completions.set_needs_others(false);
+            self.replication.durability.rule.lock().appended_membership(membership.id);
         }
         self.storage.space.appended(entries.iter().map(|entry| entry.bytes() as u64).sum());
         let last = entries.last().map(|entry| entry.id);
@@ -196,16 +248,38 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.storage.log.append(entries, |_| {});
             return Ok(());
         }
-        self.storage.log.append(entries, move |result| {
+        let recipient = last.and_then(|last| self.recipient(last));
+        let is_lazy = recipient.as_ref().is_some_and(Recipient::wants_memory)
+            && replication.durability.is_enabled()
+            && replication.durability.marker.lock().counts();
+        let done = move |result: Result<(), Arc<quorate_storage::Error>>| {
             match (result, last) {
+                (Ok(()), Some(last)) if is_lazy && is_followed_in_group(&storage, last) => return,
                 (Ok(()), Some(last)) => {
                     storage.instruments.synced.record(last.index, now());
-                    replication.completions.synced(last, elections.settled_vote(), callback)
+                    let vote = elections.settled_vote();
+                    if is_own(&replication, last, vote) {
+                        replication.durability.confirm(
+                            last.leader,
+                            replication.node,
+                            last,
+                            Confirmation::Durable,
+                        );
+                    }
+                    replication.completions.synced(last, vote, callback)
                 }
                 (result, _) => callback.io_completed(result.map_err(|error| storage.fail(Fault::new(error)))),
             }
             storage.written.notify_waiters();
-        });
+        };
+        if is_lazy {
+            self.storage.log.append_lazily(entries, done);
+        } else {
+            self.storage.log.append(entries, done);
+        }
+        if let Some((recipient, last)) = recipient.zip(last) {
+            self.confirm(recipient, last);
+        }
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use openraft::{
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{Replication, Storage, blocking, runtime};
 use crate::{
@@ -29,6 +29,9 @@ const CHUNK_ENTRIES_MAX: usize = 1024;
 const CHUNK_BYTES_MAX: usize = 4 << 20;
 /// Entries replayed at startup before yielding to other tasks, such as the one that stops the node.
 const REPLAY_ENTRIES_MAX: u64 = 64;
+/// How long a snapshot waits until its entries are on a majority of disks. The wait must end, because on full disks only
+/// the snapshot frees the space for them. An entry on one voter's disk is lost only if an operator accepts a loss.
+const DURABLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A complete snapshot, open for reading. `None` is a placeholder for a snapshot that openraft will ignore.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
@@ -319,6 +322,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             membership::encode_stored(self.membership.log_id().as_ref().map(types::log_id), &members);
         let (storage, replication) = (Arc::clone(&self.storage), Arc::clone(&self.replication));
         self.storage.snapshot_stats.lock().is_running = true;
+        if let Some(last) = last {
+            let _is_durable = timeout(DURABLE_TIMEOUT, replication.durability.wait_durable(last.index)).await;
+        }
         let started = Instant::now();
         let write = move || write(&storage, &replication, capture, last, membership);
         let written = blocking(self.storage.executor, write).await;

@@ -4,9 +4,11 @@
 //! [`tasks`] run in the background. Their state is in three independent parts, [`Storage`], [`Elections`] and
 //! [`Replication`], and each holds the ones that it needs. [`Consensus`] is the running openraft node on top of them.
 
+mod append_stream;
 mod commit_notices;
 mod completions;
 mod consensus;
+mod durability;
 mod elections;
 mod heartbeat;
 pub(crate) mod log;
@@ -27,7 +29,8 @@ use quorate_storage::Executor;
 use tokio::sync::oneshot;
 
 pub(crate) use self::{
-    consensus::Consensus, elections::Elections, replication::Replication, storage::Storage,
+    consensus::Consensus, durability::Durability, elections::Elections, replication::Replication,
+    storage::Storage,
 };
 
 /// Returns tokio's time, which tests and simulations control, in the form that [`crate::protocol`] takes.

@@ -2,34 +2,41 @@
 
 use std::collections::BTreeSet;
 
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use quorate_storage::{LogId, NodeId, Vote};
+use quorate_mutations::Mutation;
+use quorate_storage::{Log, LogId, NodeId, Vote};
 use tokio::{sync::Notify, time::sleep_until};
 
 use super::{
-    commit_notices::CommitNotices, completions::Completions, now, outflow::Outflow, standby::Standby,
+    Durability, commit_notices::CommitNotices, completions::Completions, now, outflow::Outflow,
+    standby::Standby,
 };
-use crate::protocol::lease_holders::LeaseHolders;
+use crate::{
+    protocol::lease_holders::LeaseHolders,
+    types::{self, TypeConfig},
+    wire::message::AppendOptions,
+};
 
 #[derive(Default)]
 pub(crate) struct Replication {
+    pub(super) node: NodeId,
     pub(crate) commit_notices: CommitNotices,
     pub(super) completions: Completions,
     pub(super) outflow: Outflow,
     pub(super) standby: Standby,
     /// Peers whose last response reported a full disk.
     pub(super) full_peers: Mutex<BTreeSet<NodeId>>,
-    /// The last committed entry that was announced to a peer or applied here.
-    committed: Mutex<Option<LogId>>,
+    pub(crate) durability: Durability,
     pub(crate) lease_holders: Mutex<LeaseHolders>,
     holder_acknowledged: Notify,
 }
 
 impl Replication {
     /// `last` is the last entry in the log.
-    pub(crate) fn new(node: NodeId, last: Option<LogId>) -> Self {
+    pub(crate) fn new(node: NodeId, last: Option<LogId>, durability: Durability) -> Self {
         let commit_notices = CommitNotices::new(last.map_or(0, |last| last.index));
-        Self { commit_notices, completions: Completions::new(node), ..Self::default() }
+        Self { node, commit_notices, completions: Completions::new(node), durability, ..Self::default() }
     }
 
     pub(super) fn record_peer_disk(&self, peer: NodeId, is_full: bool) {
@@ -43,19 +50,54 @@ impl Replication {
 
     /// Records a committed entry. Must be called before a peer or client can learn of the commit from this node.
     pub(super) fn record_committed(&self, id: Option<LogId>) {
-        let mut committed = self.committed.lock();
-        *committed = id.max(*committed);
+        self.durability.record_committed(id);
     }
 
+    /// Returns the last committed entry that was announced to a peer or applied here.
     pub(crate) fn committed(&self) -> Option<LogId> {
-        *self.committed.lock()
+        self.durability.committed()
     }
 
     pub(crate) fn committed_index(&self) -> u64 {
         self.committed().map_or(0, |id| id.index)
     }
 
-    /// Records an acknowledgement. Returns whether openraft may count it now; otherwise await [`Self::countable`].
+    /// Stores the durable part of a commit index, so that a restart never applies an entry that the cluster has lost.
+    pub(super) fn save_committed(&self, log: &Log, committed: Option<LogId>) {
+        if let Some(durable) = committed.and_then(|id| self.durability.durable_part(log, id)) {
+            log.save_committed(durable);
+        }
+    }
+
+    /// Prepares a message to `target`. A learner is told only the durable commit index, because it may survive a crash of
+    /// all voters.
+    pub(super) fn prepare(
+        &self,
+        log: &Log,
+        target: NodeId,
+        request: &mut AppendEntriesRequest<TypeConfig>,
+    ) -> AppendOptions {
+        let (leader, now) = (types::vote(&request.vote).leader, now());
+        let committed = request.leader_commit.as_ref().map(types::log_id);
+        self.record_committed(committed);
+        let rule = self.durability.rule.lock();
+        let is_voter = rule.is_voter(leader, target);
+        let wants_memory = is_voter && self.durability.is_enabled() && rule.is_wanted(leader, now);
+        drop(rule);
+        let mut durable_commit = None;
+        if is_voter || Mutation::LearnerAhead.is_on() {
+            let lagging =
+                |id: LogId| Some(self.durability.durable_index(id.index)).filter(|index| *index < id.index);
+            durable_commit = committed.and_then(lagging);
+        } else {
+            let durable = committed.and_then(|id| self.durability.durable_part(log, id));
+            request.leader_commit = durable.map(types::o_log_id);
+        }
+        let wants_receipt = wants_memory || self.lease_holders.lock().is_holder(target, now);
+        AppendOptions { wants_receipt, wants_memory, durable_commit }
+    }
+
+    /// Records a receipt or an acknowledgement. Returns whether openraft may count it now; otherwise await [`Self::countable`].
     pub(super) fn acknowledge(&self, vote: Vote, node: NodeId, index: u64) -> bool {
         let acknowledged = self.lease_holders.lock().acknowledge(vote, node, index, now());
         if acknowledged.is_from_holder {

@@ -19,7 +19,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::NodeId;
+use quorate_storage::{LogId, NodeId};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
@@ -27,10 +27,10 @@ use tokio::{
 
 use super::{Consensus, completions::Completions, log::may_acknowledge, now, snapshot_transfer};
 use crate::{
-    Campaign,
+    Campaign, Fault,
     transport::{AppendResponder, RaftService, RequestError, ServiceError},
     types::{self, TypeConfig},
-    wire::message,
+    wire::message::{self, AppendOptions},
 };
 
 pub(crate) struct Service {
@@ -57,11 +57,25 @@ impl RaftService for Service {
             let byte = |value: u8| Bytes::copy_from_slice(&[value]);
             Ok(match kind {
                 message::APPEND => {
-                    let result = self.heartbeat(message::decode_append(body)?).await?;
-                    message::encode_append_response(&result, storage.space.is_full())
+                    let (request, options) = message::decode_append(body)?;
+                    admit(&self.raft, &request, options)?;
+                    let leader = types::vote(&request.vote);
+                    let result = self.heartbeat(request).await?;
+                    let response = message::encode_append_response(&result, storage.space.is_full());
+                    let is_reported = |id: &LogId| {
+                        options.wants_receipt
+                            && id.leader == leader.leader
+                            && elections.settled_vote() == Some(leader)
+                    };
+                    match storage.log.state().durable.filter(is_reported) {
+                        Some(durable) => message::with_durable_entry(response, durable),
+                        None => response,
+                    }
                 }
                 message::VOTE | message::PRE_VOTE => {
-                    message::encode_vote_response(&self.vote(kind, body).await?)
+                    // Before the vote: doubt that ends later says nothing about the log that was compared.
+                    let doubt = self.raft.replication.durability.doubt();
+                    message::encode_vote_response(&self.vote(kind, body).await?, doubt)
                 }
                 message::CONFIRM_LEADER => {
                     let is_settled = elections.settled_vote() == Some(leader(body)?);
@@ -98,21 +112,28 @@ impl RaftService for Service {
         responder: AppendResponder,
     ) -> BoxFuture<'static, bool> {
         Box::pin(async move {
-            let Consensus { storage, elections, replication, .. } = &*self.raft;
+            let Consensus { storage, replication, .. } = &*self.raft;
             let _end = StreamEnd(&replication.completions);
             let pending = replication.completions.start_stream(responder);
-            let (arrivals, elections) = (Arc::clone(&pending), Arc::clone(elections));
+            let (arrivals, raft) = (Arc::clone(&pending), Arc::clone(&self.raft));
             // A malformed message ends the stream, and with it the connection.
             let requests = messages.scan((), move |(), (id, message)| {
                 let request = message::decode_append(message).inspect_err(
                     |error| tracing::warn!(%error, "rejected a malformed AppendEntries message from a peer"),
                 );
-                if let Ok(request) = &request {
-                    elections.detector.lock().message(now());
+                let request =
+                    request.ok().filter(|(request, options)| admit(&raft, request, *options).is_ok());
+                if let Some((request, options)) = &request {
+                    raft.elections.detector.lock().message(now());
                     let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-                    arrivals.arrived(id, types::vote(&request.vote), last.as_ref().map(types::log_id));
+                    arrivals.arrived(
+                        id,
+                        types::vote(&request.vote),
+                        last.as_ref().map(types::log_id),
+                        *options,
+                    );
                 }
-                std::future::ready(request.ok())
+                std::future::ready(request.map(|(request, _)| request))
             });
             let overtaking_votes = storage.log.state().overtaking_votes;
             let mut results = std::pin::pin!(self.raft.stream_append(requests));
@@ -211,6 +232,35 @@ impl Service {
                 || storage.log.state().disk_full);
         is_early.then(|| Arc::clone(&self.permits).try_acquire_owned().ok()).flatten()
     }
+}
+
+/// Records the commit indexes of a message before openraft sees it. Stops this node if the leader has replaced an entry
+/// that is committed here: openraft would take the two logs for equal.
+fn admit(
+    raft: &Consensus,
+    request: &AppendEntriesRequest<TypeConfig>,
+    options: AppendOptions,
+) -> Result<(), Fault> {
+    let durability = &raft.replication.durability;
+    let entries = request.entries.iter().map(|entry| &entry.log_id);
+    let ids = request.prev_log_id.iter().chain(&request.leader_commit).chain(entries);
+    // A deposed leader's log may differ anywhere after its own commit index.
+    let is_current = || {
+        let own = raft.elections.votes.lock().submitted().unwrap_or_default();
+        types::vote(&request.vote).leader >= own.leader
+    };
+    if durability.is_contradicted_by(ids.map(types::log_id)) && is_current() {
+        let fault = Fault::new(
+            "this node has applied writes that the cluster has lost; restart it, and if this error recurs, \
+             empty its data directory",
+        );
+        raft.abort(fault.clone());
+        return Err(fault);
+    }
+    if let Some(committed) = request.leader_commit {
+        durability.learn(committed.index, options.durable_commit.unwrap_or(committed.index));
+    }
+    Ok(())
 }
 
 /// Delivers deferred completions when an AppendEntries stream ends, because an election may follow.

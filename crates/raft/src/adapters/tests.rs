@@ -76,7 +76,7 @@ fn open(disk: &SimDisk, executor: Executor) -> LogStore {
     let (state, options) = (log.state(), RaftOptions::default());
     LogStore {
         elections: Arc::new(Elections::new(options.clone(), Votes::new(state.vote, None, None, now()))),
-        replication: Arc::new(Replication::new(NodeId(1), state.last)),
+        replication: Arc::new(Replication::new(NodeId(1), state.last, Default::default())),
         storage: Arc::new(Storage::new(options, log, snapshots, executor)),
     }
 }

@@ -1,10 +1,9 @@
 //! The leader's record of lease holders.
 //!
-//! A follower with a lease serves a read once it has applied all that it has received. So no entry may commit before
-//! every lease holder has received it. The leader enforces this by withholding acknowledgements from openraft until
-//! each holder has acknowledged the entry too, or its lease has expired. [`super::lease`] has the safety argument.
-//!
-//! Invariant: no entry above `counted` is committed in this term. A new holder must apply up to there before it reads.
+//! A follower with a lease decides from the entries that it has received whether it can serve a read. So no entry may
+//! commit before every lease holder has received it. The leader enforces this by withholding acknowledgements from
+//! openraft until each holder has confirmed the entry, or its lease has expired. A receipt is enough: a holder that
+//! loses the entry in a crash loses its lease too. [`super::lease`] has the safety argument.
 
 use std::{
     collections::BTreeMap,
@@ -26,8 +25,6 @@ const LAG_BACKOFF: Duration = Duration::from_secs(1);
 pub(crate) struct LeaseHolders {
     /// The leader's vote; a later one resets the state.
     vote: Option<Vote>,
-    /// The highest acknowledged index that was passed to openraft.
-    counted: u64,
     followers: BTreeMap<NodeId, Follower>,
     /// An upper bound on the expiry of the leader's own lease.
     own_until: Option<Instant>,
@@ -37,7 +34,7 @@ pub(crate) struct LeaseHolders {
 
 #[derive(Debug, Default)]
 struct Follower {
-    /// The last entry that it has acknowledged.
+    /// The last entry that it has received.
     acknowledged: u64,
     /// An upper bound on the expiry of its lease: one vote embargo after the grant.
     until: Option<Instant>,
@@ -78,11 +75,7 @@ impl LeaseHolders {
                 _ => {}
             }
         }
-        if let Some(expiry) = expiry {
-            return Err(expiry);
-        }
-        self.counted = self.counted.max(index);
-        Ok(())
+        expiry.map_or(Ok(()), Err)
     }
 
     /// Records that `node` has acknowledged the entries up to `index` to the leader with `vote`.
@@ -100,19 +93,23 @@ impl LeaseHolders {
         Acknowledged { is_from_holder: follower.until.is_some(), may_count: self.count(index, now).is_ok() }
     }
 
-    /// Grants a follower a lease, and returns the index that it must apply first. Grants none to a lagging follower or
-    /// during a membership change.
-    pub(crate) fn grant(&mut self, vote: Vote, node: NodeId, now: Instant) -> Option<u64> {
+    /// Returns whether `node` may hold a lease, so that commits wait for its receipts.
+    pub(crate) fn is_holder(&self, node: NodeId, now: Instant) -> bool {
+        self.followers.get(&node).and_then(|follower| follower.until).is_some_and(|until| now < until)
+    }
+
+    /// Grants a follower a lease, unless it lags or a membership change is in progress.
+    pub(crate) fn grant(&mut self, vote: Vote, node: NodeId, now: Instant) -> bool {
         if !self.enter_term(vote) {
-            return None;
+            return false;
         }
         let follower = self.followers.entry(node).or_default();
         let is_behind = follower.behind.is_some_and(|(_, since)| now - since > LAG_MAX);
         if self.changes > 0 || is_behind || follower.not_before.is_some_and(|from| now < from) {
-            return None;
+            return false;
         }
         follower.until = follower.until.max(Some(now + VOTE_EMBARGO));
-        Some(self.counted)
+        true
     }
 
     /// Grants the leader a lease, except during a membership change.
@@ -148,13 +145,14 @@ mod tests {
     fn an_entry_counts_once_every_holder_has_it() {
         let (mut holders, now) = (LeaseHolders::default(), Instant::now());
         assert!(holders.acknowledge(leader(1), A, 5, now).may_count, "there is no holder");
-        assert_eq!(holders.grant(leader(1), B, now), Some(5));
+        assert!(holders.grant(leader(1), B, now));
         assert!(!holders.acknowledge(leader(1), A, 6, now).may_count);
         assert_eq!(holders.count(6, now), Err(now + VOTE_EMBARGO));
         let acknowledged = holders.acknowledge(leader(1), B, 6, now);
         assert!(acknowledged.may_count && acknowledged.is_from_holder);
         assert_eq!(holders.count(6, now), Ok(()));
-        assert_eq!(holders.grant(leader(1), A, now), Some(6));
+        assert!(holders.is_holder(B, now) && !holders.is_holder(A, now));
+        assert!(!holders.is_holder(B, now + VOTE_EMBARGO));
     }
 
     #[test]
@@ -164,17 +162,17 @@ mod tests {
         assert!(!holders.acknowledge(leader(1), A, 1, now).may_count);
         let now = now + VOTE_EMBARGO;
         assert!(holders.acknowledge(leader(1), A, 2, now).may_count, "its lease has expired");
-        assert_eq!(holders.grant(leader(1), B, now), None, "it lags");
+        assert!(!holders.grant(leader(1), B, now), "it lags");
         assert!(holders.acknowledge(leader(1), B, 2, now).may_count);
-        assert_eq!(holders.grant(leader(1), B, now), None, "it lagged a moment ago");
-        assert_eq!(holders.grant(leader(1), B, now + LAG_BACKOFF), Some(2));
+        assert!(!holders.grant(leader(1), B, now), "it lagged a moment ago");
+        assert!(holders.grant(leader(1), B, now + LAG_BACKOFF));
     }
 
     #[test]
     fn acknowledgements_of_an_earlier_term_are_forgotten() {
         let (mut holders, now) = (LeaseHolders::default(), Instant::now());
         assert!(holders.acknowledge(leader(1), B, 9, now).may_count);
-        assert_eq!(holders.grant(leader(2), B, now), Some(0));
+        assert!(holders.grant(leader(2), B, now));
         assert!(!holders.acknowledge(leader(2), A, 7, now).may_count);
     }
 
@@ -183,10 +181,10 @@ mod tests {
         let (mut holders, now) = (LeaseHolders::default(), Instant::now());
         holders.grant(leader(1), B, now);
         assert_eq!(holders.suspend(), Some(now + VOTE_EMBARGO));
-        assert_eq!(holders.grant(leader(1), B, now), None);
+        assert!(!holders.grant(leader(1), B, now));
         assert!(!holders.grant_to_leader(leader(1), now));
         holders.resume();
-        assert_eq!(holders.grant(leader(1), B, now), Some(0));
+        assert!(holders.grant(leader(1), B, now));
         assert!(holders.grant_to_leader(leader(1), now + VOTE_EMBARGO));
         assert_eq!(holders.suspend(), Some(now + VOTE_EMBARGO * 2), "the leader's own lease");
     }

@@ -3,15 +3,19 @@
 //! Everything here takes the time and its inputs as arguments, and returns a decision. It uses no openraft, async code,
 //! lock, channel, clock, randomness or logging (`tidy.rs` checks this); [`crate::adapters`] supplies those.
 //!
-//! Safety rests on [`votes`], [`read_index`], [`lease`] and [`lease_holders`]. The other modules only affect
-//! availability: they decide when to send heartbeats and when to start an election.
+//! Safety rests on [`votes`], [`read_index`], [`lease`] and [`lease_holders`], and with `acknowledge = memory` on
+//! [`memory_rule`], [`doubt`] and [`commit_index`]. The other modules only affect availability: they
+//! decide when to send heartbeats and when to start an election.
 
+pub(crate) mod commit_index;
+pub(crate) mod doubt;
 pub(crate) mod election_backoff;
 pub(crate) mod failure_detector;
 pub(crate) mod fast_election;
 pub(crate) mod heartbeat;
 pub(crate) mod lease;
 pub(crate) mod lease_holders;
+pub(crate) mod memory_rule;
 pub(crate) mod read_index;
 pub(crate) mod votes;
 pub(crate) mod watchdog;

@@ -134,7 +134,9 @@ impl Raft {
                 // Only voters get leases: a single voter commits without acknowledgements, so it could not wait for a
                 // learner.
                 Some((node, ack)) if self.members.borrow().is_voter(node) => {
-                    holders.lock().grant(ack.vote, node, now())
+                    let is_granted = holders.lock().grant(ack.vote, node, now());
+                    // After the grant, so that it covers every entry that can commit without a new receipt of `node`.
+                    is_granted.then(|| self.raft.replication.commit_notices.last_entry())
                 }
                 Some(_) => None,
             };

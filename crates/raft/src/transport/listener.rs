@@ -32,6 +32,7 @@ use super::{
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
     handshake::{self, HandshakeError, Hello, HelloError},
+    message,
 };
 
 /// Keeps the loop from spinning when `accept` fails.
@@ -346,6 +347,11 @@ impl AppendResponder {
     /// Responds to the message with this id, without blocking.
     pub(crate) fn send(&self, id: u64, body: Bytes) {
         self.0.respond(Frame::new(Class::Response, 0, id, body));
+    }
+
+    /// Sends a receipt for the message with this id, without blocking.
+    pub(crate) fn send_receipt(&self, id: u64, body: Bytes) {
+        self.0.respond(Frame::new(Class::Response, message::RECEIPT, id, body));
     }
 
     /// Defers a response until the next one, or until [`Self::flush`].

@@ -3,7 +3,7 @@
 //! ```text
 //! 0   4  length of the body in bytes, bounded by the receiver
 //! 4   1  class: 0 request, 1 response, 2 error (the body is text), 3 keepalive (no body)
-//! 5   1  kind of the request; 0 in responses
+//! 5   1  kind of the request; 0 in responses, except for receipts
 //! 6   2  zero
 //! 8   8  id: a response carries its request's
 //! 16  4  CRC-32C of bytes 0..16 and the body

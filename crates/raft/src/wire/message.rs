@@ -8,14 +8,20 @@
 //! 0  17  vote of the leader                          0   1  0 matching, 1 conflict, 2 higher vote
 //! 17 25  the entry before the first                  1   1  1 if the responder's disk is full
 //! 42 25  committed                                   2  25  log id, for 0 and 1
-//! 67  1  zero                                        27 17  vote, for 2
-//! 68  4  number of entries
+//! 67  1  flags, see `AppendOptions`                  27 17  vote, for 2
+//! 68  4  number of entries                           44 25  last durable entry, for a heartbeat with flag 1
 //! 72  …  entries: term 8, node 8, index 8, kind 1, zero 3, length 4, payload
+//! …   8  durable commit index, with flag 4
+//!
+//! receipt (a response of kind 12, before the response to an append with flag 1)
+//! 0  25  last entry received
+//! 25  1  1 if it counts for the memory rule
 //!
 //! vote and pre-vote (kinds 2, 3)                     response
 //! 0  17  vote                                        0  17  vote of the responder
 //! 17 25  last entry of the candidate                 17  1  granted
 //! 42  1  1 in a transfer of leadership               18 25  its last entry
+//!                                                    43  1  1 in doubt, 2 loss accepted; absent otherwise
 //!
 //! transfer (kind 4)                                  response
 //! 0  17  vote of the leader                          0   1  0 accepted, 1 another vote, 2 log not flushed
@@ -49,6 +55,7 @@ use quorate_storage::{Entry, LeaderId, LogId, Vote};
 
 use crate::{
     Error,
+    protocol::{doubt::Doubt, memory_rule::Confirmation},
     types::{self, OEntry, OLogId, OVote, TypeConfig},
 };
 
@@ -65,12 +72,15 @@ pub(crate) const LEADER_DOWN: u8 = 9;
 pub(crate) const PROMISE: u8 = 10;
 /// Returns its body; see `transport/probe.rs`.
 pub(crate) const ECHO: u8 = 11;
+/// The kind of a response frame that holds a receipt.
+pub(crate) const RECEIPT: u8 = 12;
 
 /// Smaller payloads are copied next to their header, which is cheaper than another slice in a vectored write.
 const SHARED_BYTES_MIN: usize = 4096;
 /// Bytes of an AppendEntries message before its entries.
 const APPEND_HEAD_BYTES: usize = 72;
 const ENTRY_HEADER_BYTES: usize = 32;
+const APPEND_RESPONSE_BYTES: usize = 44;
 
 type Result<T> = std::result::Result<T, Error>;
 
@@ -120,19 +130,34 @@ fn log_id_of(body: &mut Bytes) -> Result<Option<OLogId>> {
     Ok(present.then(|| types::o_log_id(id)))
 }
 
+/// What Quorate adds to AppendEntries. Older versions ignore it, and send the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AppendOptions {
+    /// Flag 1: send a receipt, and respond only to the last of the messages that one fsync completes. In a heartbeat:
+    /// report the last durable entry.
+    pub(crate) wants_receipt: bool,
+    /// Flag 2: the receipt should count for the memory rule.
+    pub(crate) wants_memory: bool,
+    /// Flag 4: the durable commit index, if it is below the commit index.
+    pub(crate) durable_commit: Option<u64>,
+}
+
 /// Encodes an AppendEntries message as slices for a vectored write.
-pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>) -> Vec<Bytes> {
+pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>, options: AppendOptions) -> Vec<Bytes> {
     let mut parts = Vec::new();
     let copied = |entry: &OEntry| match &entry.payload {
         EntryPayload::Normal(data) if data.0.len() < SHARED_BYTES_MIN => ENTRY_HEADER_BYTES + data.0.len(),
         _ => ENTRY_HEADER_BYTES,
     };
     let mut head =
-        BytesMut::with_capacity(APPEND_HEAD_BYTES + request.entries.iter().map(copied).sum::<usize>());
+        BytesMut::with_capacity(APPEND_HEAD_BYTES + request.entries.iter().map(copied).sum::<usize>() + 8);
     put_vote(&mut head, &request.vote);
     put_log_id(&mut head, request.prev_log_id.as_ref());
     put_log_id(&mut head, request.leader_commit.as_ref());
-    head.put_u8(0);
+    let AppendOptions { wants_receipt, wants_memory, durable_commit } = options;
+    head.put_u8(
+        u8::from(wants_receipt) | u8::from(wants_memory) << 1 | u8::from(durable_commit.is_some()) << 2,
+    );
     head.put_u32_le(u32::try_from(request.entries.len()).expect("entries are bounded by the options"));
     for entry in request.entries {
         let entry = types::stored_entry(entry);
@@ -149,15 +174,18 @@ pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>) -> Vec<By
             parts.push(entry.payload);
         }
     }
+    if let Some(index) = durable_commit {
+        head.put_u64_le(index);
+    }
     parts.push(head.freeze());
     parts
 }
 
-pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendEntriesRequest<TypeConfig>> {
+pub(crate) fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig>, AppendOptions)> {
     let vote = vote_of(&mut body)?;
     let prev_log_id = log_id_of(&mut body)?;
     let leader_commit = log_id_of(&mut body)?;
-    u8_of(&mut body)?;
+    let flags = u8_of(&mut body)?;
     let count = usize::try_from(u32_of(&mut body)?).map_err(|_| truncated())?;
     if count > body.len() / ENTRY_HEADER_BYTES {
         return Err(truncated());
@@ -181,12 +209,41 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendEntriesRequest<Type
         let payload = body.split_to(bytes);
         entries.push(types::o_entry(Entry { id, kind, payload })?);
     }
-    Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
+    let durable_commit = (flags & 4 != 0).then(|| u64_of(&mut body)).transpose()?;
+    let options =
+        AppendOptions { wants_receipt: flags & 1 != 0, wants_memory: flags & 2 != 0, durable_commit };
+    Ok((AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, options))
+}
+
+pub(crate) fn encode_receipt(last: LogId, what: Confirmation) -> Bytes {
+    let mut body = BytesMut::with_capacity(26);
+    put_log_id(&mut body, Some(&types::o_log_id(last)));
+    body.put_u8(u8::from(what == Confirmation::Held));
+    body.freeze()
+}
+
+pub(crate) fn decode_receipt(mut body: Bytes) -> Result<(LogId, Confirmation)> {
+    let last = log_id_of(&mut body)?.ok_or_else(|| malformed("a receipt names no entry"))?;
+    let what = if u8_of(&mut body)? == 1 { Confirmation::Held } else { Confirmation::Received };
+    Ok((types::log_id(&last), what))
+}
+
+/// Adds the last durable entry to the response to a heartbeat.
+pub(crate) fn with_durable_entry(response: Bytes, durable: LogId) -> Bytes {
+    let mut body = BytesMut::from(response);
+    put_log_id(&mut body, Some(&types::o_log_id(durable)));
+    body.freeze()
+}
+
+/// Returns the last durable entry in the response to a heartbeat, if it has one.
+pub(crate) fn durable_entry(response: &Bytes) -> Option<LogId> {
+    let mut rest = response.slice(APPEND_RESPONSE_BYTES.min(response.len())..);
+    rest.has_remaining().then(|| log_id_of(&mut rest).ok())??.as_ref().map(types::log_id)
 }
 
 /// Encodes a follower's AppendEntries response, and whether its disk is full.
 pub(crate) fn encode_append_response(result: &StreamAppendResult<TypeConfig>, disk_full: bool) -> Bytes {
-    let mut body = BytesMut::with_capacity(44);
+    let mut body = BytesMut::with_capacity(APPEND_RESPONSE_BYTES);
     let (tag, id, vote) = match result {
         Ok(matching) => (0, matching.as_ref(), None),
         Err(StreamAppendError::Conflict(id)) => (1, Some(id), None),
@@ -227,18 +284,29 @@ pub(crate) fn decode_vote(mut body: Bytes) -> Result<VoteRequest<TypeConfig>> {
     Ok(VoteRequest { vote, last_log_id, leadership_transfer: u8_of(&mut body)? != 0 })
 }
 
-pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>) -> Bytes {
-    let mut body = BytesMut::with_capacity(43);
+pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>, doubt: Doubt) -> Bytes {
+    let mut body = BytesMut::with_capacity(44);
     put_vote(&mut body, &answer.vote);
     body.put_u8(u8::from(answer.vote_granted));
     put_log_id(&mut body, answer.last_log_id.as_ref());
+    match doubt {
+        Doubt::Sure => {}
+        Doubt::InDoubt => body.put_u8(1),
+        Doubt::LossAccepted => body.put_u8(2),
+    }
     body.freeze()
 }
 
-pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<VoteResponse<TypeConfig>> {
+pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<(VoteResponse<TypeConfig>, Doubt)> {
     let vote = vote_of(&mut body)?;
     let vote_granted = u8_of(&mut body)? != 0;
-    Ok(VoteResponse { vote, vote_granted, last_log_id: log_id_of(&mut body)? })
+    let answer = VoteResponse { vote, vote_granted, last_log_id: log_id_of(&mut body)? };
+    let doubt = match body.first() {
+        None => Doubt::Sure,
+        Some(2) => Doubt::LossAccepted,
+        Some(_) => Doubt::InDoubt,
+    };
+    Ok((answer, doubt))
 }
 
 pub(crate) fn encode_transfer(request: &TransferLeaderRequest<TypeConfig>) -> Bytes {
@@ -366,10 +434,10 @@ mod tests {
 
     #[test]
     fn an_append_message_survives_and_shares_its_payloads() {
-        let parts = encode_append(request());
+        let parts = encode_append(request(), AppendOptions::default());
         assert_eq!(parts.len(), 3, "the large payload is a piece of its own");
         let body = Bytes::from(parts.concat());
-        let decoded = decode_append(body.clone()).expect("just encoded");
+        let (decoded, _) = decode_append(body.clone()).expect("just encoded");
         assert_eq!(format!("{decoded:?}"), format!("{:?}", request()));
         let EntryPayload::Normal(Data(large)) = &decoded.entries[2].payload else { panic!("a batch") };
         assert!(body.as_ptr_range().contains(&large.as_ptr()), "the payload is a slice of what was received");
@@ -383,13 +451,13 @@ mod tests {
         let answer = |result| encode_append_response(&result, true);
         let go_on = |offset| encode_begin_response(&BeginResponse { vote: vote(), offset });
         let messages = [
-            ("append", encode_append(request()).concat().into()),
+            ("append", encode_append(request(), AppendOptions::default()).concat().into()),
             ("append-matching", answer(Ok(Some(id(9))))),
             ("append-nothing", encode_append_response(&Ok(None), false)),
             ("append-conflict", answer(Err(StreamAppendError::Conflict(id(1))))),
             ("append-higher-vote", answer(Err(StreamAppendError::HigherVote(vote())))),
             ("vote", encode_vote(&vote_request)),
-            ("vote-answer", encode_vote_response(&granted)),
+            ("vote-answer", encode_vote_response(&granted, Doubt::Sure)),
             ("transfer", encode_transfer(&TransferLeaderRequest::new(vote(), 3, Some(id(8))))),
             ("begin", encode_begin(&begin)),
             ("begin-answer", go_on(Some(12))),
@@ -411,19 +479,39 @@ mod tests {
             LEADER_DOWN,
             PROMISE,
             ECHO,
+            RECEIPT,
         ];
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11], "{}", kept::PROMISE);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12], "{}", kept::PROMISE);
+    }
+
+    #[test]
+    fn the_additions_for_receipts_leave_the_released_fields_in_place() {
+        let options = AppendOptions { wants_receipt: true, wants_memory: true, durable_commit: Some(1) };
+        let mut expected = encode_append(request(), AppendOptions::default()).concat();
+        expected[67] = 7;
+        expected.extend(1_u64.to_le_bytes());
+        assert_eq!(encode_append(request(), options).concat(), expected);
+        assert_eq!(decode_append(expected.into()).expect("just encoded").1, options);
+
+        let (response, durable) = (encode_append_response(&Ok(Some(id(9))), false), LogId::new(3, 2, 8));
+        assert_eq!(durable_entry(&response), None);
+        let response = with_durable_entry(response, durable);
+        assert_eq!(durable_entry(&response), Some(durable));
+        assert_eq!(decode_append_response(response).expect("just encoded"), (Ok(Some(id(9))), false));
+        for what in [Confirmation::Received, Confirmation::Held] {
+            assert_eq!(decode_receipt(encode_receipt(durable, what)).expect("just encoded"), (durable, what));
+        }
     }
 
     #[test]
     fn corrupt_messages_are_errors() {
-        let body = Bytes::from(encode_append(request()).concat());
+        let body = Bytes::from(encode_append(request(), AppendOptions::default()).concat());
         for cut in (0..body.len()).step_by(7) {
             assert!(decode_append(body.slice(..cut)).is_err(), "cut at {cut}");
         }
         let mut gap = request();
         gap.entries.remove(1);
-        assert!(decode_append(encode_append(gap).concat().into()).is_err());
+        assert!(decode_append(encode_append(gap, AppendOptions::default()).concat().into()).is_err());
         let mut many = body.to_vec();
         many[68..72].copy_from_slice(&u32::MAX.to_le_bytes());
         assert!(decode_append(many.into()).is_err());
@@ -447,7 +535,10 @@ mod tests {
         let ask = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
         assert_eq!(decode_vote(encode_vote(&ask)).expect("just encoded"), ask);
         let answer = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };
-        assert_eq!(decode_vote_response(encode_vote_response(&answer)).expect("just encoded"), answer);
+        for doubt in [Doubt::Sure, Doubt::InDoubt, Doubt::LossAccepted] {
+            let decoded = decode_vote_response(encode_vote_response(&answer, doubt)).expect("just encoded");
+            assert_eq!(decoded, (answer.clone(), doubt));
+        }
         let transfer = TransferLeaderRequest::new(vote(), 3, Some(id(8)));
         assert_eq!(decode_transfer(encode_transfer(&transfer)).expect("just encoded"), transfer);
         let begin = SnapshotBegin { vote: vote(), last: Some(id(8)), total_bytes: 77, name: "s-1".into() };

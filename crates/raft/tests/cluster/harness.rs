@@ -179,6 +179,8 @@ pub(crate) struct Cluster {
     pub(crate) peer_committed: Option<LogId>,
     /// The log executor for nodes that start.
     pub(crate) log_executor: Executor,
+    /// `Components::acknowledges_memory` for nodes that start.
+    pub(crate) acknowledges_memory: bool,
 }
 
 pub(crate) fn test_options() -> RaftOptions {
@@ -204,6 +206,7 @@ impl Cluster {
             ballast_bytes: 0,
             peer_committed: None,
             log_executor: Executor::Thread,
+            acknowledges_memory: false,
         };
         for _ in 0..count {
             cluster.add().await;
@@ -259,7 +262,7 @@ impl Cluster {
             LogOptions { segment_bytes: 1 << 20, when_full: WhenFull::Wait, ..LogOptions::default() };
         let (log, _) = Log::open(disk.clone(), options, LogEngineKind::Segments, self.log_executor)
             .expect("the log opens");
-        let snapshots = SnapshotStore::open(disk).expect("the snapshots open");
+        let snapshots = SnapshotStore::open(disk.clone()).expect("the snapshots open");
         let listen = self.addrs[at].unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)));
         let listener = TcpNet.bind(listen, false).await.expect("the port is free");
         let transport = Transport::serve(Arc::new(TcpNet), vec![listener], TransportOptions::default())
@@ -276,6 +279,8 @@ impl Cluster {
             executor: Executor::Thread,
             peer_committed: self.peer_committed,
             missing: None,
+            marker: quorate_storage::UnsyncedMarker::open(disk).expect("the disk is readable"),
+            acknowledges_memory: Arc::new(self.acknowledges_memory.into()),
         };
         let raft = Raft::start(NodeId(id), self.options.clone(), components).await.expect("Raft starts");
         self.nodes[at] = Some(Node { id: NodeId(id), raft, transport, log, snapshots, counter });

@@ -4,6 +4,7 @@ mod disks;
 mod harness;
 mod holds;
 mod members;
+mod memory;
 mod replication;
 mod slow;
 mod snapshots;

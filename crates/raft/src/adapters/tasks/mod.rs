@@ -2,6 +2,7 @@
 
 pub(crate) mod fast_election;
 pub(crate) mod heartbeat;
+pub(crate) mod marker;
 pub(crate) mod missing;
 pub(crate) mod observe;
 pub(crate) mod policy;

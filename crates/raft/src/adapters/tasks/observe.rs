@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use openraft::{async_runtime::WatchReceiver as _, metrics::RaftDataMetrics, vote::RaftVote};
+use openraft::{
+    async_runtime::WatchReceiver as _,
+    metrics::{RaftDataMetrics, RaftServerMetrics},
+    vote::RaftVote,
+};
 use quorate_storage::NodeId;
 use tokio::{
     sync::watch,
@@ -12,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     AlignedTicker, Leadership, Members, Metrics, Transport,
-    adapters::Consensus,
+    adapters::{Consensus, now},
     types::{self, TypeConfig},
 };
 
@@ -37,6 +41,7 @@ pub(crate) async fn publish_leadership(
             let term = RaftVote::leader_id(&report.vote).term;
             let leader_is_me = report.state.is_leader();
             let leader = report.current_leader.map(NodeId);
+            tell_memory_rule(&raft, &report);
             (Leadership { term, leader, leader_is_me }, types::members(report.membership_config.membership()))
         };
         members.send_if_modified(|known| {
@@ -57,6 +62,16 @@ pub(crate) async fn publish_leadership(
             changed = reports.changed() => if changed.is_err() { return },
         }
     }
+}
+
+fn tell_memory_rule(raft: &Consensus, report: &RaftServerMetrics<TypeConfig>) {
+    let membership = &report.membership_config;
+    let voters = match membership.membership().get_joint_config().as_slice() {
+        [voters] if report.state.is_leader() => voters.iter().copied().map(NodeId).collect(),
+        _ => Vec::new(),
+    };
+    let (leader, index) = (types::vote(&report.vote).leader, membership.log_id().map_or(0, |id| id.index));
+    raft.replication.durability.update(|rule| rule.set_voters(leader, index, voters, now()));
 }
 
 /// Publishes the metrics at a bounded rate.

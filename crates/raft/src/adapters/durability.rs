@@ -1,0 +1,169 @@
+//! The state of `acknowledge = memory`: locks and wake-ups around the [memory rule](crate::protocol::memory_rule), the
+//! [marker](crate::protocol::doubt) and the [commit index](crate::protocol::commit_index).
+//!
+//! Locking: `rule` before `commit`.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use parking_lot::Mutex;
+use quorate_mutations::Mutation;
+use quorate_storage::{LeaderId, Log, LogId, NodeId};
+use tokio::sync::Notify;
+
+use super::now;
+use crate::{
+    Instruments,
+    protocol::{
+        commit_index::CommitIndex,
+        doubt::{Doubt, Marker},
+        memory_rule::{Confirmation, MemoryRule},
+    },
+};
+
+#[derive(Default)]
+pub(crate) struct Durability {
+    /// Whether the setting that this node has applied is `memory`.
+    is_enabled: Arc<AtomicBool>,
+    instruments: Arc<Instruments>,
+    pub(crate) marker: Mutex<Marker>,
+    /// Wakes the task that creates the marker.
+    pub(super) marker_wanted: Notify,
+    pub(super) rule: Mutex<MemoryRule>,
+    released: Notify,
+    commit: Mutex<CommitIndex>,
+    durable_advanced: Notify,
+}
+
+impl Durability {
+    pub(crate) fn new(is_enabled: Arc<AtomicBool>, has_marker: bool, instruments: Arc<Instruments>) -> Self {
+        Self { is_enabled, instruments, marker: Mutex::new(Marker::new(has_marker)), ..Self::default() }
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn doubt(&self) -> Doubt {
+        self.marker.lock().doubt()
+    }
+
+    /// Returns what this node can confirm about entries that are queued in its log, and requests the marker.
+    pub(super) fn hold(&self) -> Confirmation {
+        if !self.is_enabled() {
+            return Confirmation::Received;
+        }
+        let mut marker = self.marker.lock();
+        marker.want(now());
+        if Mutation::MarkerSkipped.is_on() || marker.counts() {
+            return Confirmation::Held;
+        }
+        if !marker.is_present() {
+            self.marker_wanted.notify_one();
+        }
+        Confirmation::Received
+    }
+
+    /// On the leader: changes the rule's state, and publishes what follows. Returns whether entries were released.
+    pub(super) fn update(&self, change: impl FnOnce(&mut MemoryRule)) -> bool {
+        let mut rule = self.rule.lock();
+        let before = rule.indexes();
+        change(&mut rule);
+        let (released, durable) = rule.indexes();
+        if (released, durable) == before {
+            return false;
+        }
+        // With `rule` still locked: no stream may report a release before the commit index knows of it.
+        self.learn(released, durable);
+        drop(rule);
+        let count = released.saturating_sub(before.0.max(durable));
+        if count > 0 {
+            self.instruments.memory_commits.fetch_add(count, Ordering::Relaxed);
+            self.released.notify_waiters();
+        }
+        count > 0
+    }
+
+    /// On the leader: records what `node` has confirmed. Returns whether that released entries.
+    pub(super) fn confirm(&self, leader: LeaderId, node: NodeId, id: LogId, what: Confirmation) -> bool {
+        self.update(|rule| rule.confirm(leader, node, id, what, now()))
+    }
+
+    /// Waits until the memory rule has committed an entry after `index`, and returns the last one.
+    pub(super) async fn released_after(&self, leader: LeaderId, index: u64) -> u64 {
+        loop {
+            let changed = self.released.notified();
+            let released = self.rule.lock().released(leader);
+            if released > index {
+                return released;
+            }
+            changed.await;
+        }
+    }
+
+    /// Returns the last entry that `node` has on disk, given the last one that openraft counts for it.
+    pub(super) fn on_disk(&self, leader: LeaderId, node: NodeId, matched: Option<LogId>) -> Option<LogId> {
+        let rule = self.rule.lock();
+        let released = rule.released(leader);
+        let may_be_in_memory = released > 0 && matched.is_some_and(|id| id.index <= released);
+        if may_be_in_memory { matched.min(rule.durable_on(leader, node)) } else { matched }
+    }
+
+    fn change_commit<T>(&self, change: impl FnOnce(&mut CommitIndex) -> T) -> T {
+        let mut commit = self.commit.lock();
+        let before = commit.lagging();
+        let result = change(&mut commit);
+        let has_advanced = before.is_some() && commit.lagging() != before;
+        drop(commit);
+        if has_advanced {
+            self.durable_advanced.notify_waiters();
+        }
+        result
+    }
+
+    /// Records a committed entry. Must be called before a peer or client can learn of the commit from this node.
+    pub(super) fn record_committed(&self, id: Option<LogId>) {
+        if let Some(id) = id {
+            self.change_commit(|commit| commit.record(id));
+        }
+    }
+
+    /// Records a leader's commit index and durable commit index. Must be called before openraft learns of them.
+    pub(super) fn learn(&self, committed: u64, durable: u64) {
+        self.change_commit(|commit| commit.learn(committed, durable));
+    }
+
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        self.commit.lock().committed()
+    }
+
+    /// Returns whether a current leader whose log has these entries has replaced one that is committed here.
+    pub(super) fn is_contradicted_by(&self, mut ids: impl Iterator<Item = LogId>) -> bool {
+        let commit = self.commit.lock();
+        ids.any(|id| commit.is_contradicted_by(id))
+    }
+
+    /// Returns how far the committed entries up to `index` are on a majority of disks.
+    pub(super) fn durable_index(&self, index: u64) -> u64 {
+        self.change_commit(|commit| commit.durable_part(index))
+    }
+
+    /// Returns the last entry up to the committed `id` that is on a majority of disks.
+    pub(crate) fn durable_part(&self, log: &Log, id: LogId) -> Option<LogId> {
+        let index = self.durable_index(id.index);
+        if index == id.index { Some(id) } else { log.log_id_at(index) }
+    }
+
+    /// Waits until the committed entry at `index` is on a majority of disks.
+    pub(crate) async fn wait_durable(&self, index: u64) {
+        loop {
+            let advanced = self.durable_advanced.notified();
+            if self.durable_index(index) == index {
+                return;
+            }
+            advanced.await;
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Commits in memory, and elections after a crash.
+
+use std::{sync::atomic::Ordering, thread, time::Duration};
+
+use parking_lot::{Condvar, Mutex};
+use quorate_raft::{Executor, NodeId};
+use quorate_storage::Later;
+
+use crate::harness::{Cluster, propose_until_applied, retry, test_options};
+
+/// Log writes that a test can suspend.
+#[derive(Debug)]
+struct Disks {
+    are_hung: Mutex<bool>,
+    resumed: Condvar,
+}
+
+impl Disks {
+    fn leak() -> &'static Self {
+        Box::leak(Box::new(Self { are_hung: Mutex::new(false), resumed: Condvar::new() }))
+    }
+
+    fn set_hung(&self, are_hung: bool) {
+        *self.are_hung.lock() = are_hung;
+        self.resumed.notify_all();
+    }
+}
+
+impl Later for &'static Disks {
+    fn run(&self, work: Box<dyn FnOnce() + Send>) {
+        let disks = *self;
+        thread::spawn(move || {
+            // The latency lets receipts arrive before the fsync.
+            thread::sleep(Duration::from_millis(20));
+            disks.resumed.wait_while(&mut disks.are_hung.lock(), |are_hung| *are_hung);
+            work();
+        });
+    }
+}
+
+/// Forms a cluster, and writes until the memory rule commits. Returns the number of proposals too.
+async fn committing_in_memory(disks: &'static Disks) -> (Cluster, u64) {
+    let mut cluster = Cluster::start(0, test_options()).await;
+    (cluster.log_executor, cluster.acknowledges_memory) = (Executor::Later(Box::leak(Box::new(disks))), true);
+    for _ in 0..3 {
+        cluster.add().await;
+    }
+    cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+    for count in 1..1000 {
+        propose_until_applied(&cluster, count).await;
+        if cluster.running().any(|node| node.raft.instruments().memory_commits.load(Ordering::Relaxed) > 0) {
+            return (cluster, count);
+        }
+    }
+    panic!("nothing was committed in memory");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_entry_commits_before_any_fsync_and_is_not_reported_as_durable() {
+    let disks = Disks::leak();
+    let (cluster, mut count) = committing_in_memory(disks).await;
+    let leader = cluster.leader().await;
+    // On a busy machine the markers may have been removed since the last write.
+    let committed = loop {
+        count += 1;
+        propose_until_applied(&cluster, count).await;
+        assert!(leader.raft.wait_durable_commit(leader.raft.committed().expect("applied").index).await);
+        disks.set_hung(true);
+        count += 1;
+        let mut proposing = std::pin::pin!(propose_until_applied(&cluster, count));
+        if tokio::time::timeout(Duration::from_secs(1), &mut proposing).await.is_ok() {
+            break leader.raft.committed().expect("applied");
+        }
+        disks.set_hung(false);
+        proposing.await;
+        assert!(count < 1100, "nothing commits without the disks");
+    };
+    cluster.agree(count).await;
+    for node in cluster.running() {
+        assert!(node.raft.durable_commit() < Some(committed));
+        assert!(node.log.state().committed < Some(committed));
+    }
+    assert!(leader.raft.metrics().replication.values().all(|durable| *durable < Some(committed)));
+
+    disks.set_hung(false);
+    for node in cluster.running() {
+        assert!(node.raft.wait_durable_commit(committed.index).await);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_graceful_shutdown_leaves_no_doubt() {
+    let (mut cluster, count) = committing_in_memory(Disks::leak()).await;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    for id in 1..=2 {
+        cluster.boot(id).await;
+        assert!(!cluster.node(id).raft.is_in_doubt());
+    }
+    cluster.agree(count).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voters_in_doubt_elect_a_leader_only_with_all_votes_or_an_accepted_loss() {
+    let mut cluster = Cluster::formed(3, test_options()).await;
+    for id in 1..=3 {
+        cluster.kill(id).await;
+        let disk = std::sync::Arc::new(cluster.disks[id as usize - 1].clone());
+        quorate_storage::UnsyncedMarker::open(disk)
+            .and_then(|marker| marker.create())
+            .expect("the disk works");
+    }
+    for id in 1..=2 {
+        cluster.boot(id).await;
+        assert!(cluster.node(id).raft.is_in_doubt());
+    }
+    // Both have had several election timeouts by then.
+    assert!(tokio::time::timeout(test_options().election_max * 3, cluster.leader()).await.is_err());
+    let may_have_lost = |cluster: &Cluster, id: NodeId| {
+        let raft = &cluster.node(id.0).raft;
+        raft.may_have_lost_writes(raft.leadership().borrow().term)
+    };
+
+    cluster.boot(3).await;
+    let leader = cluster.leader().await.id;
+    assert!(may_have_lost(&cluster, leader));
+
+    cluster.stop(leader.0).await;
+    assert!(cluster.running().next().expect("two nodes run").raft.accept_loss());
+    let successor = cluster.leader().await.id;
+    assert!(may_have_lost(&cluster, successor));
+
+    let other = cluster.running().find(|node| node.id != successor).expect("two nodes run");
+    other.raft.end_doubt();
+    retry("the transfer", || async { cluster.leader().await.raft.transfer_leader(other.id).await }).await;
+    assert!(!may_have_lost(&cluster, other.id));
+    cluster.shutdown().await;
+}
