@@ -36,7 +36,7 @@ from dataclasses import dataclass, field
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 from picture import draw
-from servers import NODES, Cluster, Figure, Servers, ask, table, wait_for
+from servers import NODES, Cluster, Figure, Servers, redis, replicated, table, wait_for
 
 KEYS = 100_000
 # The table that each field of a `Figure` is printed in.
@@ -81,26 +81,6 @@ class Contender:
     others: list[str] = field(default_factory=list)
     # Speaks HTTP and not RESP.
     is_etcd: bool = False
-
-
-def redis(servers: Servers, program: str, port: int, *options: str) -> str:
-    name = f"redis-{port}"
-    home = servers.folder / name
-    home.mkdir()
-    alone = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(home), "--save", "", "--loglevel", "warning"]
-    servers.start(name, [program, *alone, *options])
-    wait_for(name, lambda: servers.check() or "PONG" in ask(port, "PING"))
-    return name
-
-
-def replicated(servers: Servers, port: int, sync: str) -> list[str]:
-    """A primary on this port, and replicas on the next two."""
-    file = ["--appendonly", "yes", "--appendfsync", sync]
-    names = [redis(servers, "redis-server", port, *file)]
-    for replica in (port + 1, port + 2):
-        names.append(redis(servers, "redis-server", replica, *file, "--replicaof", "127.0.0.1", str(port)))
-    wait_for("replication", lambda: ask(port, "INFO replication").count("state=online") == 2)
-    return names
 
 
 def etcd(servers: Servers, port: int) -> list[str]:

@@ -2,9 +2,11 @@
 """Where the processor time of three nodes goes: by thread, by batch, and while nobody asks.
 
     benches/cost/cost.py [--quorate target/dist/quorate] [--rounds 5] [--seconds 1] [--port 29001]
+                         [--environment local] [--acknowledge disk] [--client follower] [--idle]
 
-Starts three nodes on loopback, on ten ports from `--port` on, and loads a follower with `quorate bench`: 100,000 keys,
-values of 128 bytes, reads by lease. Prints medians of what Linux counts for each thread. Needs redis-server.
+Starts three nodes in one of the environments of benches/environments/run.py, on 250 ports from `--port`, and runs
+`quorate bench` against one of them: 100,000 keys, 128-byte values, lease reads. Prints medians of Linux's counters for
+each thread, in about 30 s. `--idle` also compares idle nodes with redis-server, which takes another 72 s.
 """
 
 import argparse
@@ -12,14 +14,14 @@ import collections
 import json
 import pathlib
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from servers import NODES, THREADS, Cluster, Servers, table
+from conditions import ENVIRONMENTS, Conditions
+from servers import NODES, THREADS, Cluster, Servers, bench, table
 
 # Command, connections, pipeline.
 WORK = {
@@ -29,7 +31,7 @@ WORK = {
     "SET, 50, pipeline 16": ("set", 50, 16),
     "GET, 200": ("get", 200, 1),
 }
-PARTS = ("connections", "consensus, asked node", "consensus, leader", "consensus, third node", "log", "other")
+PARTS = ("connections", "consensus, first follower", "consensus, leader", "consensus, second follower", "log", "other")
 # An idle leader makes one entry in this time.
 IDLE_SECONDS = 60
 # By then nodes have made the files of their logs, and noted in their ledgers how far they are.
@@ -74,44 +76,61 @@ def column(used: collections.Counter[str], requests: float, batches: int | None)
     return figures
 
 
+def idle_cost(cluster: Cluster, roles: dict[int, str], redis_port: int) -> str:
+    command = ["redis-server", "--port", str(redis_port), "--save", "", "--dir", str(cluster.servers.folder)]
+    redis = cluster.servers.start("redis", command)
+    time.sleep(START_SECONDS)
+    before, redis_before = count(cluster, roles), nanos(redis.pid)
+    time.sleep(IDLE_SECONDS)
+    idle, redis_idle = count(cluster, roles) - before, nanos(redis.pid) - redis_before
+    share, written = (idle[what] / len(NODES) / IDLE_SECONDS for what in ("all", "written"))
+    return (
+        f"An idle node takes {share / 1e7:.2f} % of a core, and writes {written * 3600 / 1e6:.1f} MB an hour.\n"
+        f"An idle Redis takes {redis_idle / IDLE_SECONDS / 1e7:.2f} %."
+    )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quorate", default="target/dist/quorate")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=1.0)
     parser.add_argument("--port", type=int, default=29001)
+    parser.add_argument("--environment", choices=ENVIRONMENTS, default="local")
+    parser.add_argument("--acknowledge", choices=("disk", "memory"), default="disk")
+    parser.add_argument("--client", choices=("follower", "leader"), default="follower", help="the node to connect to")
+    parser.add_argument("--idle", action="store_true")
     options = parser.parse_args()
     # By row and by work.
     found: dict[str, dict[str, list[float]]] = {}
     with tempfile.TemporaryDirectory(prefix="quorate-cost-") as folder, Servers(pathlib.Path(folder)) as servers:
-        cluster = Cluster(servers, options.quorate, options.port, "--read-mode", "lease")
+        conditions = Conditions(servers, ENVIRONMENTS[options.environment], options.port)
+        cluster = conditions.cluster(options.quorate, options.port, "--read-mode", "lease", level=options.acknowledge)
         leader = cluster.leader()
-        asked, third = (node for node in NODES if node != leader)
-        roles, port = {asked: "asked node", leader: "leader", third: "third node"}, cluster.at(asked)
-        redis = servers.start("redis", ["redis-server", "--port", str(options.port + 9), "--save", "", "--dir", folder])
-        time.sleep(START_SECONDS)
-        before, redis_before = count(cluster, roles), nanos(redis.pid)
-        time.sleep(IDLE_SECONDS)
-        idle, redis_idle = count(cluster, roles) - before, nanos(redis.pid) - redis_before
-        fill = [options.quorate, "bench", f"127.0.0.1:{port}", "--prefill", "-n", "1"]
-        subprocess.run(fill, capture_output=True, check=True)
+        follower, third = (node for node in NODES if node != leader)
+        roles = {follower: "first follower", leader: "leader", third: "second follower"}
+        port = cluster.at(leader if options.client == "leader" else follower)
+        idle = idle_cost(cluster, roles, options.port + 9) if options.idle else None
+        bench(options.quorate, port, "--prefill", "-n", "1")
         for _ in range(options.rounds):
             for work, (command, connections, pipeline) in WORK.items():
-                first, before = entries(cluster), count(cluster, roles)
                 load = ["--mix", command, "-c", str(connections), "-p", str(pipeline)]
-                rate = servers.load(options.quorate, port, cluster.names(), options.seconds, *load).rate
+                # At level `memory`, the first writes after a pause are committed from disk.
+                bench(options.quorate, port, "-d", "100ms", *load)
+                first, before = entries(cluster), count(cluster, roles)
+                result = servers.load(options.quorate, port, cluster.names(), options.seconds, *load)
                 used = count(cluster, roles) - before
                 batches = entries(cluster) - first if command == "set" else None
-                for row, figure in column(used, rate * options.seconds, batches).items():
+                figures = column(used, result.rate * options.seconds, batches)
+                for row, figure in {"ops/s": result.rate, "p50 latency, µs": result.delay, **figures}.items():
                     found.setdefault(row, {}).setdefault(work, []).append(figure)
     rows = [
         [row, *(f"{statistics.median(of[work]):.1f}" if work in of else "–" for work in WORK)]
         for row, of in found.items()
     ]
     print(table(["command, connections", *WORK], rows))
-    share, written = (idle[what] / len(NODES) / IDLE_SECONDS for what in ("all", "written"))
-    print(f"\nAn idle node takes {share / 1e7:.2f} % of a core, and writes {written * 3600 / 1e6:.1f} MB an hour.")
-    print(f"An idle Redis takes {redis_idle / IDLE_SECONDS / 1e7:.2f} %.")
+    if idle:
+        print(f"\n{idle}")
 
 
 main()

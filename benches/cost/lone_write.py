@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """The path of one write through three nodes, with the time of each step, beside what disk and wire take alone.
 
-    benches/cost/lone_write.py [--quorate target/dist/quorate] [--port 29101]
+    benches/cost/lone_write.py [--quorate target/dist/quorate] [--port 29101] [--environment local] [--acknowledge disk]
 
-Starts three nodes on loopback, on nine ports from `--port` on. One client of a follower sends one SET after the other,
-while `perf` records the system calls of the nodes. Prints medians, and what a write takes of messages, system calls and
-allocations. Needs root and perf.
+Starts three nodes in one of the environments of benches/environments/run.py, on 250 ports from `--port`. One client of
+a follower sends SET commands in sequence, while `perf` records the nodes' system calls. Prints medians, and the
+messages, system calls and allocations per write. Needs root and perf.
 """
 
 import argparse
@@ -13,16 +13,15 @@ import collections
 import concurrent.futures
 import itertools
 import json
-import mmap
 import os
 import pathlib
 import statistics
 import subprocess
 import sys
 import tempfile
-import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from conditions import ENVIRONMENTS, Conditions, durable_write_us
 from servers import NODES, THREADS, Cluster, Servers, table
 
 ASKED, LEADER, FOLLOWERS = {"asked"}, {"leader"}, {"asked", "third"}
@@ -42,7 +41,9 @@ STEPS = (
     (ASKED, "consensus", "enter_write", "applies"),
     (ASKED, "connections", "enter_sendto", "wakes, and has the reply"),
 )
-BLOCK, SYNCS, ROUNDS = 4096, 500, 5
+# At level `memory`, a receipt replaces the steps of the follower's log thread. The commit waits for both receipts.
+MEMORY_STEPS = (*STEPS[:5], (FOLLOWERS, "consensus", "enter_writev", "makes the receipt"), *STEPS[8:])
+SYNCS, ROUNDS = 500, 5
 # The writes that are counted, and the events that count something of them.
 COUNTED_WRITES = 5000
 COUNTED = {
@@ -53,21 +54,7 @@ COUNTED = {
 
 # Microseconds, node, thread, system call.
 Event = tuple[float, str, str, str]
-
-
-def sync(path: pathlib.Path) -> float:
-    """Microseconds of a durable write, made as the log makes it."""
-    path.write_bytes(bytes(BLOCK * SYNCS))
-    file = os.open(path, os.O_WRONLY | os.O_DIRECT | os.O_DSYNC)
-    os.fsync(file)
-    times = []
-    with mmap.mmap(-1, BLOCK) as block:
-        for number in range(SYNCS):
-            began = time.perf_counter()
-            os.pwrite(file, block, number * BLOCK)
-            times.append(time.perf_counter() - began)
-    os.close(file)
-    return statistics.median(times) * 1e6
+Step = tuple[set[str], str, str, str]
 
 
 def record(file: pathlib.Path, roles: dict[int, str], load: list[str]) -> list[Event]:
@@ -84,16 +71,16 @@ def record(file: pathlib.Path, roles: dict[int, str], load: list[str]) -> list[E
     return events
 
 
-def paths(events: list[Event]) -> list[list[float]]:
+def paths(events: list[Event], steps: tuple[Step, ...]) -> list[list[float]]:
     """When each step ended, for the writes that took all of them."""
     found: list[list[float]] = []
     for at, node, thread, call in events:
-        fits = [node in step[0] and (thread, call) == step[1:3] for step in STEPS]
+        fits = [node in step[0] and (thread, call) == step[1:3] for step in steps]
         if fits[0]:
             found.append([at])
-        elif found and len(found[-1]) < len(STEPS) and fits[len(found[-1])]:
+        elif found and len(found[-1]) < len(steps) and fits[len(found[-1])]:
             found[-1].append(at)
-    return [path for path in found if len(path) == len(STEPS)]
+    return [path for path in found if len(path) == len(steps)]
 
 
 def roles_of(cluster: Cluster) -> dict[str, int]:
@@ -107,13 +94,18 @@ def writes(program: str, port: int, count: int) -> list[str]:
     return [program, "bench", f"127.0.0.1:{port}", "--mix", "set", "-c", "1", "-n", str(count)]
 
 
-def counts(program: str, port: int, folder: pathlib.Path) -> str:
+def start(servers: Servers, options: argparse.Namespace) -> Cluster:
+    conditions = Conditions(servers, ENVIRONMENTS[options.environment], options.port)
+    return conditions.cluster(options.quorate, options.port, level=options.acknowledge)
+
+
+def counts(options: argparse.Namespace, folder: pathlib.Path) -> str:
     """What each node does for one write, in a cluster that does nothing else. Its allocator tells its part at the end."""
     os.environ["_RJEM_MALLOC_CONF"] = "stats_print:true,stats_print_opts:Jgdablxe"
     with Servers(folder) as servers:
-        cluster = Cluster(servers, program, port)
+        cluster = start(servers, options)
         nodes = roles_of(cluster)
-        line = writes(program, cluster.at(nodes["asked"]), COUNTED_WRITES)
+        line = writes(options.quorate, cluster.at(nodes["asked"]), COUNTED_WRITES)
         for role, node in nodes.items():
             events = ["-e", ",".join(COUNTED.values()), "-p", str(cluster.pid(node))]
             line = ["perf", "stat", "-x,", "-o", str(folder / role), *events, "--", *line]
@@ -135,17 +127,20 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quorate", default="target/dist/quorate")
     parser.add_argument("--port", type=int, default=29101)
+    parser.add_argument("--environment", choices=ENVIRONMENTS, default="local")
+    parser.add_argument("--acknowledge", choices=("disk", "memory"), default="disk")
     options = parser.parse_args()
+    steps = MEMORY_STEPS if options.acknowledge == "memory" else STEPS
     alone: dict[str, list[float]] = collections.defaultdict(list)
     with tempfile.TemporaryDirectory(prefix="quorate-path-") as folder, Servers(pathlib.Path(folder)) as servers:
-        cluster = Cluster(servers, options.quorate, options.port)
+        cluster = start(servers, options)
         nodes = roles_of(cluster)
         leader, asked = nodes["leader"], nodes["asked"]
         files = [servers.folder / f"synced-{node}" for node in NODES]
         for _ in range(ROUNDS):
-            alone["a sync"].append(sync(files[0]))
+            alone["a sync, without emulated latency"].append(durable_write_us(files[0], SYNCS))
             with concurrent.futures.ThreadPoolExecutor(len(files)) as threads:
-                alone["a sync, three at once"].extend(threads.map(sync, files))
+                alone["the same, three at once"].extend(threads.map(durable_write_us, files, [SYNCS] * len(files)))
             for name, node, *load in (
                 ("a round trip (PING)", asked, "--command", "PING"),
                 ("SET on the leader", leader, "--mix", "set"),
@@ -154,20 +149,21 @@ def main() -> None:
                 figure = servers.load(options.quorate, cluster.at(node), cluster.names(), 0.5, "-c", "1", *load)
                 alone[name].append(figure.delay)
         roles = {cluster.pid(node): role for role, node in nodes.items()}
-        found = paths(record(servers.folder / "perf.data", roles, writes(options.quorate, cluster.at(asked), 2000)))
+        load = writes(options.quorate, cluster.at(asked), 2000)
+        found = paths(record(servers.folder / "perf.data", roles, load), steps)
     if not found:
         sys.exit("no write took the path that STEPS describes")
-    took = zip(*([end - start for start, end in itertools.pairwise(path)] for path in found), strict=True)
+    took = zip(*([end - begin for begin, end in itertools.pairwise(path)] for path in found), strict=True)
     rows = [
         ["a follower" if nodes == FOLLOWERS else min(nodes), thread, what, f"{statistics.median(times):.0f}"]
-        for (nodes, thread, _, what), times in zip(STEPS[1:], took, strict=True)
+        for (nodes, thread, _, what), times in zip(steps[1:], took, strict=True)
     ]
     print(table(["node", "thread", "step", "µs"], rows))
     print(f"\n{len(found)} writes. Without perf:")
     for name, times in alone.items():
         print(f"{statistics.median(times):5.0f} µs  {name}")
     with tempfile.TemporaryDirectory(prefix="quorate-counts-") as folder:
-        print(f"\n{counts(options.quorate, options.port, pathlib.Path(folder))}")
+        print(f"\n{counts(options, pathlib.Path(folder))}")
 
 
 main()

@@ -1,0 +1,211 @@
+#!/usr/bin/env python3
+"""Compares Quorate with HA Redis under the network and disk latency of real deployments, on one machine.
+
+    local        loopback, and this machine's disk
+    slow-disk    loopback, and each fsync 2 ms slower
+    data-centre  0.2 ms round trip, 1 ms fsync
+    three-zones  1 ms round trip, 2 ms fsync
+
+In each environment, these servers run side by side and are measured in turn with `quorate bench`:
+
+    redis   a primary and two asynchronous replicas, appendfsync everysec
+    disk    three nodes of Quorate with the default settings
+    memory  the same with `acknowledge = memory` and lease reads
+    before  like disk, with the binary given by --before; skips the NodeAPI profiles
+
+Prints a table per environment, and the performance targets. The default run takes about five minutes. It fails if a
+server bypasses the emulated latency, or if level `memory` commits nothing from memory. Needs redis-server, a C
+compiler, 250 ports from --port, and a temporary directory (TMPDIR) on a real disk.
+"""
+
+import argparse
+import concurrent.futures
+import contextlib
+import json
+import pathlib
+import sys
+import tempfile
+from dataclasses import dataclass
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from awake import cpus_awake
+from conditions import ENVIRONMENTS, Conditions
+from report import Results, Sample, render, total
+from servers import NODES, Cluster, Servers, ask, bench, replicated
+from workloads import BACKGROUND_RATE, KEYS, SERVERS, WORKLOADS, Workload
+
+# At level `memory`, the first writes after a pause are committed from disk.
+WARM_UP_MS = 100
+# Enough to reach the background rate in the slowest environment.
+BACKGROUND_CONNECTIONS = 8
+
+
+@dataclass
+class Contender:
+    name: str
+    # Client ports: of the leader or primary, and of a follower or replica.
+    leader: int = 0
+    follower: int = 0
+    # None for Redis.
+    cluster: Cluster | None = None
+
+    def find_leader(self) -> bool:
+        """Updates the ports, and returns whether the leader has changed."""
+        previous = self.leader
+        if self.cluster:
+            leader = self.cluster.leader()
+            self.leader = self.cluster.at(leader)
+            self.follower = self.cluster.at(next(node for node in NODES if node != leader))
+        return self.leader != previous
+
+    def port(self, client: str, relay_offset: int) -> int:
+        remote = self.leader + relay_offset
+        return {
+            "leader": self.leader,
+            "remote": remote,
+            "follower": self.follower if self.cluster else remote,
+            "reader": self.follower if self.cluster else self.leader,
+            "replica": self.follower,
+        }[client]
+
+    def counters(self) -> Sample:
+        if self.name != "memory":
+            return {}
+        info = dict(line.split(":", 1) for line in ask(self.leader, "INFO quorate").splitlines() if ":" in line)
+        return {"entries": int(info["quorate_log_last"]), "memory_commits": int(info["quorate_memory_commits"])}
+
+
+def start(name: str, conditions: Conditions, options: argparse.Namespace) -> Contender:
+    port = options.port + 10 * list(SERVERS).index(name)
+    if name == "redis":
+        replicated(conditions.servers, port, "everysec", conditions.offset)
+        conditions.check_relayed([port])
+        contender = Contender(name, port, port + 1)
+    else:
+        binary = options.before if name == "before" else options.quorate
+        level, flags = ("memory", ["--read-mode", "lease"]) if name == "memory" else ("disk", [])
+        contender = Contender(name, cluster=conditions.cluster(binary, port, *flags, name=name, level=level))
+        contender.find_leader()
+    bench(options.quorate, contender.leader, "--prefill", "--keys", str(KEYS), "-n", "1")
+    return contender
+
+
+def check_fsync_delay(contender: Contender, conditions: Conditions, quorate: str) -> None:
+    """Exits if any write that waits for an fsync is faster than the emulated disk."""
+    floor = conditions.environment.fsync_floor_us()
+    if contender.name == "redis":
+        ask(contender.leader, "CONFIG SET appendfsync always")
+    then = ["--then", "WAITAOF 1 0 0"] if contender.name == "memory" else []
+    result = bench(quorate, contender.leader, "--mix", "set", "--keys", str(KEYS), "-c", "1", "-n", "50", *then)
+    if contender.name == "redis" and "OK" not in ask(contender.leader, "CONFIG SET appendfsync everysec"):
+        sys.exit("redis: cannot restore appendfsync everysec")
+    fastest = result["total"]["delays"]["min"] * 1e3
+    if fastest < floor:
+        sys.exit(f"{contender.name}: a durable write took {fastest:.0f} µs: expected at least {floor} µs")
+
+
+def measure(
+    contender: Contender, workload: Workload, number: int, conditions: Conditions, options: argparse.Namespace
+) -> tuple[Sample, list[str]]:
+    """One run in the round of this number, and its warnings."""
+    # A profile has a fixed rate, opens up to 300 connections, and starts from empty keys in each round.
+    factor = 2 if workload.is_profile() else 1
+    duration = round(options.seconds * 1000 * factor)
+    keys = f"--key-prefix {workload.options.split()[1]}.{number}:" if workload.is_profile() else f"--keys {KEYS}"
+    load = f"{workload.options} {keys} --seed {number + 1} --warm-up {WARM_UP_MS * factor}ms -d {duration}ms"
+    writes = f"--mix set -c {BACKGROUND_CONNECTIONS} --rate {BACKGROUND_RATE} --key-prefix other: --keys {KEYS}"
+    writes += f" --warm-up {WARM_UP_MS}ms -d {duration + 30}ms"
+    before = contender.counters()
+    warnings = []
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        writer = None
+        if workload.has_background_writes:
+            writer = thread.submit(bench, options.quorate, contender.leader, *writes.split())
+        result = bench(options.quorate, contender.port(workload.client, conditions.offset), *load.split())["total"]
+        if writer and writer.result()["total"]["per_second"] < 0.9 * BACKGROUND_RATE:
+            warnings.append("the background writes fell more than 10 % short of their rate")
+    if result["errors"] or result["unknown"]:
+        warnings.append("some requests failed")
+    if result["ok"]:
+        sample = {"rate": result["per_second"], **{name: result["delays"][name] * 1e3 for name in ("p50", "p99")}}
+    else:
+        warnings.append("no request completed, which counts as one request that took the whole run")
+        sample = {"rate": 1e3 / duration, "p50": duration * 1e3, "p99": duration * 1e3}
+    sample |= {name: count - before[name] for name, count in contender.counters().items()}
+    return sample, [f"{SERVERS[contender.name]}, {workload.name}, round {number + 1}: {each}" for each in warnings]
+
+
+def run_environment(name: str, workloads: list[Workload], options: argparse.Namespace) -> Results:
+    results = Results(round_trip_us=[], fsync_us=[], samples={each.name: {} for each in workloads}, warnings=[])
+    with tempfile.TemporaryDirectory(prefix="quorate-bench-") as folder, Servers(pathlib.Path(folder)) as servers:
+        conditions = Conditions(servers, ENVIRONMENTS[name], options.port)
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            contenders = list(threads.map(lambda server: start(server, conditions, options), options.servers))
+        for contender in contenders:
+            check_fsync_delay(contender, conditions, options.quorate)
+        for number in range(options.rounds):
+            print(f"{name}: round {number + 1} of {options.rounds}", file=sys.stderr)
+            results["round_trip_us"].append(conditions.round_trip_us())
+            results["fsync_us"].append(conditions.fsync_us())
+            # The order rotates, so that no server always runs after the same other one.
+            first = number % len(contenders)
+            for workload in workloads:
+                for contender in contenders[first:] + contenders[:first]:
+                    if contender.name != "before" or not workload.is_profile():
+                        sample, warnings = measure(contender, workload, number, conditions, options)
+                        results["samples"][workload.name].setdefault(contender.name, []).append(sample)
+                        results["warnings"] += warnings
+            for contender in contenders:
+                if contender.find_leader():
+                    results["warnings"].append(f"{SERVERS[contender.name]}, round {number + 1}: the leader changed")
+    return results
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--quorate", default="target/dist/quorate", metavar="BINARY")
+    parser.add_argument("--before", metavar="BINARY", help="an older binary to compare the defaults with")
+    parser.add_argument("--environments", nargs="+", choices=ENVIRONMENTS, default=list(ENVIRONMENTS))
+    parser.add_argument("--servers", nargs="+", choices=SERVERS, default=["redis", "disk", "memory"])
+    parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="workloads whose name contains one")
+    parser.add_argument("--full", action="store_true", help="run every workload in every environment")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=0.25, help="per run, and twice that for a NodeAPI profile")
+    parser.add_argument("--let-idle", action="store_true", help="let the CPUs go idle (see benches/awake.py)")
+    parser.add_argument("--port", type=int, default=28001)
+    parser.add_argument("--save", type=pathlib.Path, metavar="FILE", help="write the raw results as JSON")
+    parser.add_argument("--render", type=pathlib.Path, nargs="+", metavar="FILE", help="only print saved results")
+    options = parser.parse_args()
+    if options.rounds < 1 or options.seconds < 0.01:
+        parser.error("expected at least 1 round, of at least 0.01 seconds")
+    if "before" in options.servers and not options.before:
+        parser.error("the server `before` needs --before")
+    options.servers = list(dict.fromkeys(options.servers + (["before"] if options.before else [])))
+    return options
+
+
+def main() -> None:
+    options = parse_options()
+    run: dict[str, Results] = {}
+    if options.render:
+        for file in options.render:
+            run |= json.loads(file.read_text())
+        print(render(run))
+        return
+    selected = [each for each in WORKLOADS if any(text in each.name for text in options.only)]
+    with contextlib.nullcontext() if options.let_idle else cpus_awake():
+        for name in options.environments:
+            if workloads := [each for each in selected if options.full or name in each.environments]:
+                run[name] = run_environment(name, workloads, options)
+                if options.save:
+                    options.save.write_text(json.dumps(run, indent=1))
+    if not run:
+        sys.exit("no workload matches --only in these environments; --full adds the remaining combinations")
+    print(render(run))
+    for name, results in run.items():
+        # An idle cluster also appends an entry now and then.
+        if total(results, "entries") > 100 and not total(results, "memory_commits"):
+            sys.exit(f"{name}: level `memory` committed no entry from memory")
+
+
+main()
