@@ -522,17 +522,17 @@ tests:
         exp_samples: [{ labels: '{alertname="QuorateArchiveGap",severity="warning",cluster_id="a"}', value: 1 }]
       - { expr: *firing, eval_time: 71m, exp_samples: [] }
 
-  - name: a loss report fires for a day
+  - name: a loss report fires until it is cleared
     interval: 1m
     input_series:
-      - { series: 'quorate_node_info{job="q",instance="a1",cluster_id="a",node_id="1"}', values: 1x1450 }
-      - { series: 'quorate_loss_reported_timestamp_seconds{job="q",instance="a1"}', values: 0x4 300x1445 }
+      - *a1
+      - { series: 'quorate_loss_reported_timestamp_seconds{job="q",instance="a1"}', values: 0x4 300x4 0x4 }
     promql_expr_test:
       - { expr: *firing, eval_time: 4m, exp_samples: [] }
       - expr: *firing
-        eval_time: 24h4m
+        eval_time: 7m
         exp_samples: [{ labels: '{alertname="QuorateWriteLoss",severity="warning",cluster_id="a"}', value: 1 }]
-      - { expr: *firing, eval_time: 24h6m, exp_samples: [] }
+      - { expr: *firing, eval_time: 11m, exp_samples: [] }
 
   - name: the archive falls behind because only the followers have the setting
     interval: 1m

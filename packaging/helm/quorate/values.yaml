@@ -27,7 +27,7 @@ auth:
   # A Secret with the keys `peer-secret` and `admin-token`. If empty, the chart generates one.
   existingNodeSecret: ""
 
-# Cluster settings, as for CONFIG SET, such as `maxmemory: 512mb`. A change restarts no pod.
+# Cluster settings, as for CONFIG SET, such as `maxmemory: 512mb` or `acknowledge: memory`. A change restarts no pod.
 settings: {}
 
 # Node settings, as in quorate.toml, such as `log-format: json`. They override the chart's own.
