@@ -243,7 +243,7 @@ STORIES = {
     "docs/monitoring.md": as_written,
     "docs/doctor.md": with_password,
     "docs/troubleshooting.md": with_password,
-    "docs/durability.md": with_password,
+    "docs/durability.md": as_written,
     "docs/sentinel.md": as_written,
     "docs/faq.md": as_written,
     "docs/install.md": with_package,
