@@ -56,10 +56,10 @@ impl Node {
         until: Option<tokio::time::Instant>,
     ) -> usize {
         let mut members = running.raft.members_watch();
+        let mut is_on_majority = counts_memory || running.is_on_disks(index);
         loop {
             let now = Arc::clone(&members.borrow_and_update());
             // That majority may include this node.
-            let is_on_majority = counts_memory || running.is_on_disks(index);
             let certain = if is_on_majority { rules::voters(&now).len() / 2 } else { 0 };
             let me = running.identity.node;
             let others: Vec<_> = now.nodes.keys().copied().filter(|node| *node != me).collect();
@@ -76,7 +76,11 @@ impl Node {
                 tokio::select! {
                     Some(()) = queries.next() => if reached() >= wanted { return reached() },
                     is_running = running.raft.wait_durable_commit(index), if !is_on_majority => {
-                        if is_running { break } else { return reached() }
+                        if !is_running {
+                            return reached();
+                        }
+                        is_on_majority = true;
+                        break;
                     }
                     changed = members.changed() => match changed {
                         Ok(()) => break,
