@@ -77,6 +77,9 @@ impl Applier {
     }
 
     fn apply_entry(&self, Committed { id, payload }: Committed) -> Result<(), ApplyError> {
+        if let Some(observe) = self.shared.entry_observer.get() {
+            observe(id, &payload);
+        }
         match payload {
             Payload::Blank => self.shared.publish_index(id, false),
             Payload::Members(members) => {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quorate_commands::State;
 use quorate_keyspace::Millis;
-use quorate_raft::{LeaderId, LogId, NodeId};
+use quorate_raft::{LeaderId, LogId, NodeId, Payload};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -48,6 +48,8 @@ pub(crate) struct Proposers {
 
 /// A callback that gets the log index, origin and sequence number of each executed batch.
 pub(crate) type BatchObserver = Box<dyn Fn(u64, Origin, u64) + Send + Sync>;
+/// A callback that gets each entry before it is applied.
+pub(crate) type EntryObserver = Box<dyn Fn(LogId, &Payload) + Send + Sync>;
 
 /// This node's copy of the replicated state, shared by the apply task and all readers.
 pub(crate) struct SharedState {
@@ -74,6 +76,7 @@ pub(crate) struct SharedState {
     /// When the apply task took the entries that it is applying now.
     applying_since: Mutex<Option<Instant>>,
     pub(crate) batch_observer: OnceLock<BatchObserver>,
+    pub(crate) entry_observer: OnceLock<EntryObserver>,
 }
 
 impl SharedState {
@@ -98,6 +101,7 @@ impl SharedState {
             is_loading: AtomicBool::new(false),
             applying_since: Mutex::default(),
             batch_observer: OnceLock::new(),
+            entry_observer: OnceLock::new(),
         })
     }
 

@@ -177,6 +177,7 @@ impl Run {
                     self.admin_call(Call::Remove { nodes: vec![id], force: true });
                 }
             }
+            Fault::Acknowledge { level } => self.set_level(level),
             Fault::LateReplies { victim, length } => self.delay_replies(self.number(victim), length),
             Fault::LargePacketLoss { victim, inbound, outbound, length } => {
                 let number = self.number(victim);
@@ -327,12 +328,15 @@ impl Run {
 
     fn demote(&mut self, victim: Victim, length: Duration) {
         let number = self.number(victim);
-        // The node with the wrong clock must never be the only voter.
-        let stays = self.skewed_node % self.nodes + 1;
-        if let Some(id) = self.id(number).filter(|_| number != stays) {
+        if let Some(id) = self.id(number).filter(|_| number != self.permanent_voter()) {
             self.admin_call(Call::Demote { nodes: vec![id], force: true });
             self.schedule(length, Repair::Promote(id));
         }
+    }
+
+    /// Returns the node that is never demoted. The node with the wrong clock must never be the only voter.
+    pub(crate) fn permanent_voter(&self) -> u32 {
+        self.skewed_node % self.nodes + 1
     }
 
     /// Kills a node now.
@@ -439,7 +443,7 @@ impl Run {
         host.up = true;
         // A node that finds its disk rolled back exits, and rejoins at its next start.
         host.disk_is_healthy = !(host.is_full | std::mem::take(&mut host.has_lost_data));
-        if self.seeds.below(12) == 0 && !self.is_recovering_lost_data() {
+        if self.seeds.below(12) == 0 && self.crashes_in_recovery && !self.is_recovering_lost_data() {
             // Crash during recovery.
             let death = Death::TornWrite(self.seeds.below(12));
             self.begin(Fault::Crash { victim: Victim::Node(number), death, down: Duration::ZERO });
@@ -467,8 +471,7 @@ impl Run {
 
     /// Sends an admin call to a random running node, and traces the result.
     fn admin_call(&mut self, call: Call) {
-        let chosen = self.seeds.below(self.nodes().count() as u64);
-        let Some((number, node)) = self.nodes().nth(chosen as usize) else { return };
+        let Some((number, node)) = self.any_node() else { return };
         let record = self.record.clone();
         self.sim.spawn(number, async move {
             let done = node.admin(call.clone()).await;
@@ -477,6 +480,12 @@ impl Run {
                 .trace
                 .note(sim::now().as_millis(), format_args!("node {number}: {call:?}: {done:?}"));
         });
+    }
+
+    /// Returns a random running node.
+    pub(crate) fn any_node(&self) -> Option<(u32, Node)> {
+        let chosen = self.seeds.below(self.nodes().count() as u64);
+        self.nodes().nth(chosen as usize)
     }
 
     fn id(&self, number: u32) -> Option<u64> {

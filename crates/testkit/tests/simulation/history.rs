@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_history::{Action, Fault, History, Operation, Outcome};
 
-use crate::invariants::origins::AppliedBatch;
+use crate::invariants::{Applied, Invariants};
 use crate::parallel::COUNTED;
 use crate::sim;
 
@@ -57,8 +57,8 @@ pub(crate) struct Record {
     pub(crate) trace: Trace,
     /// All bytes that nodes have written to clients.
     pub(crate) written_to_clients: Vec<u8>,
-    /// Batches that were applied since the last step.
-    pub(crate) batches: Vec<AppliedBatch>,
+    /// The entries and batches that were applied since the last step, in order, each with its node.
+    pub(crate) applied: Vec<(u32, Applied)>,
     /// The time from which undelivered elements are put back, in microseconds.
     pub(crate) redelivery_from: Option<u64>,
     /// The time of the last event, in microseconds.
@@ -78,7 +78,7 @@ impl Record {
             history,
             trace: Trace::new(keep_trace),
             written_to_clients: Vec::new(),
-            batches: Vec::new(),
+            applied: Vec::new(),
             redelivery_from: None,
             last: 0,
         }))
@@ -120,18 +120,21 @@ impl Record {
         self.history.faults.push(Fault { name: what, from: at, to: at, lasting: false });
     }
 
-    /// Formats the run's counts, including the number of log entries.
-    pub(crate) fn summary(&self, entries: u64) -> String {
+    /// Formats the run's counts.
+    pub(crate) fn summary(&self, invariants: &Invariants, is_at_memory_level: bool) -> String {
         let count = |is: fn(&Outcome) -> bool| {
             self.history.operations.iter().filter(|operation| is(&operation.outcome)).count() as u64
         };
         let counts: [u64; COUNTED.len()] = [
             sim::now().as_millis() as u64,
             self.history.faults.len() as u64,
-            entries,
+            invariants.applied_anywhere(),
             count(|outcome| matches!(outcome, Outcome::Answered(..))),
             count(|outcome| matches!(outcome, Outcome::Refused(..))),
             count(|outcome| matches!(outcome, Outcome::Unknown(_))),
+            u64::from(is_at_memory_level),
+            invariants.losses.memory_commits(),
+            invariants.losses.found().len() as u64,
         ];
         let parts: Vec<String> =
             counts.iter().zip(COUNTED).map(|(count, name)| format!("{count} {name}")).collect();

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::{Node, Phase};
+use quorate::{Extensions, Node, Phase};
 use quorate_storage::disk::sim::SimDisk;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk_latency::DiskLatency;
 use crate::history::SharedRecord;
+use crate::invariants::Applied;
 use crate::invariants::origins::AppliedBatch;
 use crate::invariants::readiness::Readiness;
 use crate::port;
@@ -52,6 +53,7 @@ pub(crate) struct Host {
 }
 
 /// The properties that vary between hosts.
+#[derive(Clone, Copy)]
 pub(crate) struct HostOptions {
     pub(crate) number: u32,
     pub(crate) nodes: u32,
@@ -67,6 +69,9 @@ pub(crate) struct HostOptions {
     pub(crate) levels_behind: u32,
     /// Overrides how long it holds requests while there is no leader.
     pub(crate) hold: Option<Duration>,
+    pub(crate) leader_priority: u64,
+    /// Whether its node records each entry that it applies, so that losses can be found.
+    pub(crate) records_entries: bool,
     pub(crate) quotas: Quotas,
 }
 
@@ -110,11 +115,13 @@ impl Host {
             let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
             let (is_decayed, readiness) = (is_decayed.clone(), readiness.clone());
-            let number = config.number;
+            let HostOptions { number, leader_priority, records_entries, .. } = config;
             async move {
                 let node = loop {
                     let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
-                    match Node::start(options.clone(), components).await {
+                    let mut extensions = Extensions::default();
+                    extensions.leader_priority = leader_priority;
+                    match Node::start_with(options.clone(), components, extensions).await {
                         Ok(node) => break node,
                         Err(error) => {
                             let now = sim::now().as_millis();
@@ -131,9 +138,16 @@ impl Host {
                     }
                 };
                 let observed = record.clone();
-                node.observe_batches(move |index, origin, number| {
-                    observed.lock().batches.push(AppliedBatch { index, origin, number });
+                node.observe_batches(move |index, origin, sequence| {
+                    let batch = AppliedBatch { index, origin, number: sequence };
+                    observed.lock().applied.push((number, Applied::Batch(batch)));
                 });
+                if records_entries {
+                    let observed = record.clone();
+                    node.observe_entries(move |id, voters| {
+                        observed.lock().applied.push((number, Applied::Entry(id, voters)));
+                    });
+                }
                 *slot.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));

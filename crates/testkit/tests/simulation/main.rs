@@ -21,7 +21,9 @@ mod history;
 mod host;
 mod invariants;
 mod liveness;
+mod memory;
 mod mutations;
+mod outages;
 mod parallel;
 mod plan;
 mod port;
@@ -70,7 +72,8 @@ fn main() -> ExitCode {
         seeds.retain(|seed| liveness::scenario::theme(*seed).is_some_and(is_wanted));
         assert!(!seeds.is_empty(), "no seed in the range is a liveness run with one of the themes {names:?}");
     }
-    parallel::run(&seeds)
+    let is_default = mode.as_deref() != Some("liveness") && std::env::var_os("QUORATE_SEEDS").is_none();
+    parallel::run(&seeds, is_default)
 }
 
 fn corpus() -> impl Iterator<Item = u64> {

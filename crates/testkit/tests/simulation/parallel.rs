@@ -11,7 +11,17 @@ use crate::worker::Worker;
 const ROUND: usize = 1_000;
 
 /// The names of a run's counts, in the order of its summary.
-pub(crate) const COUNTED: [&str; 6] = ["ms", "faults", "entries", "answered", "refused", "unknown"];
+pub(crate) const COUNTED: [&str; 9] = [
+    "ms",
+    "faults",
+    "entries",
+    "answered",
+    "refused",
+    "unknown",
+    "at level memory",
+    "memory commits",
+    "losses",
+];
 
 #[derive(Default)]
 struct Tally {
@@ -30,13 +40,22 @@ impl Tally {
     }
 
     fn print(&self, began: f64) {
-        let [millis, faults, entries, answered, refused, unknown] = self.sums;
+        let [millis, faults, entries, answered, refused, unknown, at_memory, memory_commits, losses] =
+            self.sums;
         let (seeds, failed, hours) = (self.seeds, self.failed.len(), millis as f64 / 3.6e6);
         let speedup = millis as f64 / 1e3 / (uptime() - began);
         println!(
             "{seeds} seeds, {failed} failed: {hours:.2} simulated hours ({speedup:.0} an hour), {faults} faults, \
-             {entries} entries; {answered} requests answered, {refused} refused, {unknown} without an answer"
+             {entries} entries; {answered} requests answered, {refused} refused, {unknown} without an answer; \
+             {} seeds at level disk, {at_memory} at level memory, {memory_commits} memory commits, {losses} losses",
+            seeds as u64 - at_memory
         );
+    }
+
+    /// Returns whether entries were committed in memory, and some of them were lost.
+    fn covers_memory_level(&self) -> bool {
+        let [.., memory_commits, losses] = self.sums;
+        memory_commits > 0 && losses > 0
     }
 }
 
@@ -46,8 +65,8 @@ fn uptime() -> f64 {
     text.split(' ').next().and_then(|seconds| seconds.parse().ok()).unwrap_or(f64::NAN)
 }
 
-/// Runs all seeds, even if some fail.
-pub(crate) fn run(seeds: &[u64]) -> ExitCode {
+/// Runs all seeds, even if some fail. With `requires_loss`, seeds that lose no entry at all are a failure too.
+pub(crate) fn run(seeds: &[u64], requires_loss: bool) -> ExitCode {
     let (tally, began) = (Mutex::new(Tally::default()), uptime());
     for_each_parallel(seeds, |worker, index, seed| {
         let result = worker.run(seed);
@@ -65,7 +84,12 @@ pub(crate) fn run(seeds: &[u64]) -> ExitCode {
             tally.print(began);
         }
     });
-    let failed = tally.into_inner().failed;
+    let tally = tally.into_inner();
+    if requires_loss && tally.failed.is_empty() && !tally.covers_memory_level() {
+        println!("no seed committed an entry in memory and lost it, so level memory is untested");
+        return ExitCode::FAILURE;
+    }
+    let failed = tally.failed;
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }

@@ -86,8 +86,10 @@ pub(crate) enum Fault {
     Decay { victim: Victim, down: Duration },
     /// A node is removed from the cluster, and comes back with an empty disk.
     Remove { victim: Victim },
+    /// The setting `acknowledge` changes. Only runs that begin at level `memory` draw this.
+    Acknowledge { level: &'static str },
 
-    // Only liveness runs draw the following.
+    // Only liveness runs draw the following, but for `SlowFsync` before a blackout at level `memory`.
     /// A node is partitioned just after it has sent requests. The replies arrive after `length`, before any other
     /// message.
     LateReplies { victim: Victim, length: Duration },
@@ -101,6 +103,16 @@ pub(crate) enum Fault {
     SlowFsync { latency: Duration, length: Duration },
     /// No write to a disk completes, and none fails.
     HungDisk { victim: Victim, length: Duration },
+}
+
+impl Fault {
+    /// Returns whether a node loses data that was on its disk.
+    pub(crate) fn loses_data(self) -> bool {
+        matches!(
+            self,
+            Fault::LostDisk { .. } | Fault::OldImage { .. } | Fault::Decay { .. } | Fault::Remove { .. }
+        )
+    }
 }
 
 /// A fault, and when it begins.

@@ -24,6 +24,8 @@ use crate::history::{Record, SharedRecord};
 use crate::host::{Host, HostOptions};
 use crate::invariants::{Invariants, deliveries, membership, replies};
 use crate::liveness::scenario::Scenario;
+use crate::memory::MemoryLevel;
+use crate::outages::{Confirmation, Outage};
 use crate::plan::{self, Planned};
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
@@ -31,9 +33,9 @@ use crate::world::{Seeds, between};
 
 /// Clients are busy for this long before a fault, and after a fault, a repair or an election.
 const BUSY_DURATION: Duration = Duration::from_millis(30);
-const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time for every node to serve again after all faults have ended.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the clients to stop, and for the final reads.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for the elements of clients that got no reply to be put back.
@@ -42,6 +44,10 @@ const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
 /// A key may expire early by one part in this many of its TTL: host clocks run up to 6 % fast, and cluster time slews
 /// by a sixteenth.
 pub(crate) const DRIFT: u64 = 8;
+
+/// Nodes have different leader priorities if the seed, divided by the first number, leaves the second. The corpus has no
+/// such seed besides a liveness run, and liveness runs have no priorities.
+const PRIORITY_SEEDS: (u64, u64) = (7, 5);
 
 /// Workload clients, not counting subscribers and probes.
 const CLIENTS: usize = 10;
@@ -67,7 +73,7 @@ pub(crate) fn run(seed: u64, keep_trace: bool) -> Outcome {
     quorate_raft::seed_simulation(seed);
     let mut run = Run::new(seed, keep_trace);
     let violation = run.execute().err();
-    let entries = run.invariants.applied_anywhere();
+    let counts = run.record.lock().summary(&run.invariants, run.memory_level.is_some());
     let record = Arc::clone(&run.record);
     let nodes = run.nodes;
     // Dropping the nodes outside the simulation would use a network that is not running. The process exits soon anyway.
@@ -77,7 +83,7 @@ pub(crate) fn run(seed: u64, keep_trace: bool) -> Outcome {
         trace: record.trace.digest,
         text: record.trace.text().map(str::to_owned),
         history: record.history.clone(),
-        summary: format!("{nodes} nodes, {}", record.summary(entries)),
+        summary: format!("{nodes} nodes, {counts}"),
         violation,
     }
 }
@@ -99,6 +105,12 @@ pub(crate) struct Run {
     /// No further fault begins.
     pub(crate) is_over: bool,
     pub(crate) load: Arc<Clients>,
+    /// Whether a node may crash again while it starts.
+    pub(crate) crashes_in_recovery: bool,
+    /// Makes this a run at level `memory`.
+    pub(crate) memory_level: Option<MemoryLevel>,
+    /// A change that was confirmed to be on disk just before an outage.
+    pub(crate) confirmation: Option<Confirmation>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
     busy_until: Duration,
@@ -112,16 +124,20 @@ impl Run {
         let seeds = Seeds::new(seed);
         let latency_max = between(&seeds, 2, 15);
         let scenario = Scenario::of(seed);
-        let nodes = if seeds.below(6) == 0 { 5 } else { 3 };
+        let memory_level = MemoryLevel::of(seed);
+        let outage = memory_level.as_ref().and_then(|level| level.outage);
+        let nodes = if seeds.below(6) == 0 || outage.is_some_and(Outage::needs_five_nodes) { 5 } else { 3 };
         let nodes = scenario.as_ref().map_or(nodes, |scenario| scenario.nodes);
         let quotas = scenario.as_ref().map(|scenario| scenario.quotas).unwrap_or_default();
         let window_bytes = (4 << 10) << seeds.below(8);
         let mut sim = Sim::new(TICK, Network::new(seeds.draw(), latency_max, window_bytes));
         let record = Record::new(seed, nodes, keep_trace);
         let skewed_node = 1 + seeds.below(u64::from(nodes)) as u32;
-        // Liveness is a guarantee of the default timeouts, and the memory ceiling one of the newest feature level.
+        // Liveness is a guarantee of the default timeouts, and the memory ceiling and level `memory` need the
+        // newest feature level.
         let hold = scenario.is_none().then(|| between(&seeds, 300, 2_500));
-        let is_mixed = seeds.below(5) == 0 && quotas.memory_bytes.is_none();
+        let is_mixed = seeds.below(5) == 0 && quotas.memory_bytes.is_none() && memory_level.is_none();
+        let has_priorities = seed % PRIORITY_SEEDS.0 == PRIORITY_SEEDS.1 && scenario.is_none();
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
         let hosts = (1..=nodes).map(|number| {
@@ -135,6 +151,8 @@ impl Run {
                 disk_pause,
                 levels_behind: if is_mixed { seeds.below(3) as u32 } else { 0 },
                 hold,
+                leader_priority: if has_priorities { (seed / 3 + u64::from(number)) % 3 * 50 } else { 0 },
+                records_entries: memory_level.is_some(),
                 quotas,
             };
             (number, Host::new(&mut sim, config, &seeds, &record))
@@ -178,6 +196,9 @@ impl Run {
             is_over: false,
             probe_reads,
             load,
+            crashes_in_recovery: true,
+            memory_level,
+            confirmation: None,
             scenario,
             busy_until,
             steps: 0,
@@ -185,13 +206,18 @@ impl Run {
     }
 
     fn execute(&mut self) -> Result<(), String> {
-        let is_formed = self.seeds.below(16) > 0 || self.scenario.is_some();
+        let is_formed = self.seeds.below(16) > 0 || self.scenario.is_some() || self.memory_level.is_some();
         if is_formed {
             self.until("the cluster forms", FORMATION_TIMEOUT, Run::all_serve)?;
+        }
+        if self.memory_level.is_some() {
+            self.enter_memory_level()?;
         }
         self.add_clients();
         if let Some(scenario) = self.scenario.take() {
             self.check_liveness(&scenario)?;
+        } else if let Some(level) = self.memory_level.clone() {
+            self.inject_at_memory_level(&level)?;
         } else {
             for planned in plan::draw(&self.seeds, self.nodes, is_formed) {
                 self.inject(planned)?;
@@ -205,6 +231,9 @@ impl Run {
         *self.load.to_probe.lock() = (1..=self.nodes).collect();
         self.until("all nodes serve again, and answer", RECOVERY_TIMEOUT, |run| {
             run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
+        })?;
+        self.until("no node is in doubt", RECOVERY_TIMEOUT, |run| {
+            run.nodes().all(|(_, node)| !node.durability().in_doubt)
         })?;
         // Retransmit now, so that the rest of the run is short.
         network::with(Network::resend);
@@ -220,13 +249,16 @@ impl Run {
         self.until("all is back that nobody got", PENDING_DELIVERY_MAX, Run::all_settled)?;
         self.load.start_final_reads.store(true, Ordering::Relaxed);
         self.until("all is read", FINISH_TIMEOUT, |run| run.load.final_reads_done.load(Ordering::Relaxed))?;
+        self.check_confirmation()?;
         self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
         let record = self.record.lock();
-        replies::check(&record.history, &self.invariants.time, self.nodes)?;
+        let losses = self.invariants.losses.found();
+        replies::check(&record.history, &self.invariants.time, self.nodes, losses)?;
         deliveries::check(
             &record.history,
             &record.written_to_clients,
             record.redelivery_from.unwrap_or(u64::MAX),
+            losses,
         )
     }
 
@@ -260,7 +292,7 @@ impl Run {
         Ok(())
     }
 
-    fn restore_membership(&mut self) -> Result<(), String> {
+    pub(crate) fn restore_membership(&mut self) -> Result<(), String> {
         let (done, voters) = (Arc::new(AtomicU32::new(0)), self.nodes);
         // Use two nodes, since one may be about to learn that it was removed.
         for (number, node) in self.nodes().take(2) {
@@ -341,9 +373,17 @@ impl Run {
     /// Checks the invariants on each node.
     fn check_invariants(&mut self) -> Result<(), String> {
         let (now, mut record) = (sim::now(), self.record.lock());
-        record.batches.drain(..).try_for_each(|batch| self.invariants.origins.check(batch))?;
+        for (number, applied) in std::mem::take(&mut record.applied) {
+            self.invariants.check_applied(number, applied, &mut record.trace)?;
+        }
         for (number, host) in &self.hosts {
-            let Some(node) = &*host.node.lock() else { continue };
+            let node = host.node.lock();
+            if self.memory_level.is_some() {
+                self.invariants.losses.check_host(*number, node.as_ref())?;
+            }
+            let Some(node) = node.as_ref().filter(|_| !self.invariants.losses.is_absent(*number)) else {
+                continue;
+            };
             if node.applied() == self.invariants.applied(*number) && !self.steps.is_multiple_of(SAMPLE_STRIDE)
             {
                 continue;
@@ -401,6 +441,8 @@ impl Run {
                 Some(Phase::Failed(error @ Error::Diverged { .. })) => {
                     return Err(format!("node {number}: {error}"));
                 }
+                // It may have applied entries that the others have given up.
+                Some(Phase::Failed(_)) if self.invariants.losses.is_absent(*number) => {}
                 Some(Phase::Failed(error)) if host.disk_is_healthy => {
                     return Err(format!("node {number} failed without a fault of its disk: {error}"));
                 }

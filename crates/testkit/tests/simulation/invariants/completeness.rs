@@ -1,4 +1,5 @@
-//! Leader completeness: the newest leader's log has every entry that any node has applied.
+//! Leader completeness: the newest leader's log has every entry that any node has applied. At level `memory`, a
+//! leader may lack entries after all voters have crashed; `losses` then checks which.
 
 use super::Sample;
 
@@ -19,12 +20,21 @@ impl Completeness {
         self.recent.1
     }
 
-    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.settled.1 = self.settled.1.min(first - 1);
+        self.recent.1 = self.recent.1.min(first - 1);
+    }
+
+    pub(super) fn check(&mut self, sample: &Sample, may_lose: impl Fn() -> bool) -> Result<(), String> {
         let report = &sample.report;
         let follows = report.leader.map(|leader| (report.term, leader));
         self.highest = self.highest.max(follows);
         let leads = follows.is_some() && follows == self.highest && report.leader == sample.id;
-        if leads && self.settled.0 + STALENESS_MAX < sample.now && report.last_log < self.settled.1 {
+        if leads
+            && self.settled.0 + STALENESS_MAX < sample.now
+            && report.last_log < self.settled.1
+            && !may_lose()
+        {
             return Err(format!(
                 "node {} leads in term {} with {} entries, and entry {} was applied",
                 sample.number, report.term, report.last_log, self.settled.1

@@ -11,6 +11,7 @@ use quorate::session::Backend;
 use quorate_history::{Action, History, Outcome, Reply};
 use tokio::io::AsyncWrite;
 
+use super::losses::Loss;
 use crate::history::SharedRecord;
 
 /// The feature level from which elements are put back.
@@ -60,12 +61,13 @@ struct Queue<'a> {
 }
 
 /// Checks a history that ends with all queues drained. `written` is everything that nodes wrote to clients, and `from`
-/// is the time from which elements are put back, in microseconds.
-pub(crate) fn check(history: &History, written: &[u8], from: u64) -> Result<(), String> {
+/// is the time from which elements are put back, in microseconds. A push that overlaps one of the `losses` may be lost.
+pub(crate) fn check(history: &History, written: &[u8], from: u64, losses: &[Loss]) -> Result<(), String> {
     let mut queues: BTreeMap<&str, Queue<'_>> = BTreeMap::new();
     for operation in &history.operations {
+        let may_be_lost = losses.iter().any(|loss| loss.overlaps(operation));
         match &operation.action {
-            Action::Push { queue, elements } if operation.reply().is_some() => {
+            Action::Push { queue, elements } if operation.reply().is_some() && !may_be_lost => {
                 let pushed = elements.iter().map(String::as_str);
                 queues.entry(queue).or_default().pushed.extend(pushed);
             }

@@ -19,6 +19,10 @@ impl Matching {
         self.proposers.values().next_back().copied().unwrap_or_default()
     }
 
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.proposers.retain(|index, _| *index < first);
+    }
+
     pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
         let Some(entry) = sample.entry else { return Ok(()) };
         let (leader, index) = (entry.leader, entry.index);

@@ -8,6 +8,7 @@ mod clock_rate;
 mod completeness;
 pub(crate) mod deliveries;
 mod leaders;
+pub(crate) mod losses;
 mod matching;
 pub(crate) mod membership;
 pub(crate) mod origins;
@@ -44,6 +45,14 @@ pub(crate) struct Sample {
     pub(crate) gauges: Gauges,
 }
 
+/// Something that a node has applied.
+#[derive(Debug)]
+pub(crate) enum Applied {
+    /// An entry, with the ids of the voters if it is a membership entry. Only runs at level `memory` record entries.
+    Entry(LogId, Option<Vec<u64>>),
+    Batch(origins::AppliedBatch),
+}
+
 /// The state of all invariant checks.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
@@ -51,7 +60,8 @@ pub(crate) struct Invariants {
     matching: matching::Matching,
     completeness: completeness::Completeness,
     states: states::States,
-    pub(crate) origins: origins::Origins,
+    origins: origins::Origins,
+    pub(crate) losses: losses::Losses,
     pub(crate) time: time::Time,
     clock_rate: clock_rate::ClockRate,
     pub(crate) reads: reads::Reads,
@@ -67,6 +77,44 @@ impl Invariants {
         self.nodes.remove(&number);
         self.leaders.restarted(number);
         self.time.restarted(number);
+        self.losses.restarted(number);
+    }
+
+    /// Checks an entry or a batch that a node has applied. Must be called in their order, before the step's samples.
+    pub(crate) fn check_applied(
+        &mut self,
+        number: u32,
+        applied: Applied,
+        trace: &mut Trace,
+    ) -> Result<(), String> {
+        if matches!(applied, Applied::Entry(id, _) if self.losses.rejoins(number, id)) {
+            self.nodes.remove(&number);
+        }
+        match applied {
+            _ if self.losses.is_absent(number) => Ok(()),
+            Applied::Batch(batch) => {
+                self.losses.note_batch(number, batch.index);
+                self.origins.check(batch)
+            }
+            Applied::Entry(id, voters) => {
+                if let Some(loss) = self.losses.check_entry(number, id, voters)? {
+                    trace.note(loss.until.as_millis(), format_args!("{loss:?}"));
+                    self.forget_from(loss.first);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Forgets the entries from `first` on, which were lost.
+    fn forget_from(&mut self, first: u64) {
+        self.matching.forget_from(first);
+        self.completeness.forget_from(first);
+        self.states.forget_from(first);
+        self.origins.forget_from(first);
+        self.time.forget_from(first);
+        self.reads.forget_from(first);
+        self.clock_rate = clock_rate::ClockRate::default();
     }
 
     /// Returns the last index that a node was seen to have applied.
@@ -136,7 +184,7 @@ impl Invariants {
         );
         self.leaders.check(&sample)?;
         self.matching.check(&sample)?;
-        self.completeness.check(&sample)?;
+        self.completeness.check(&sample, || self.losses.is_possible())?;
         self.states.check(&sample)?;
         self.time.check(&sample)?;
         self.clock_rate.check(&sample)?;

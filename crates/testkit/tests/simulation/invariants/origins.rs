@@ -19,6 +19,10 @@ pub(crate) struct Origins {
 }
 
 impl Origins {
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.nodes.values_mut().for_each(|batches| batches.retain(|_, index| *index < first));
+    }
+
     /// Checks a batch. Must be called for every batch that any node applies, in that order.
     pub(crate) fn check(
         &mut self,

@@ -11,7 +11,20 @@ use quorate::session::{Backend, ReadMode};
 
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    stale: Arc<Mutex<Option<String>>>,
+    stale: Arc<Mutex<Vec<StaleRead>>>,
+    /// The first index of each loss. A read need not see the entries that were lost while it waited.
+    lost_from: Vec<u64>,
+}
+
+#[derive(Debug)]
+struct StaleRead {
+    number: u32,
+    mode: ReadMode,
+    /// The last entry that it saw, and the last that was applied when it began.
+    at: u64,
+    applied: u64,
+    /// The number of losses before it began.
+    losses: usize,
 }
 
 impl Reads {
@@ -23,17 +36,26 @@ impl Reads {
         mode: ReadMode,
         applied: u64,
     ) -> impl Future<Output = ()> + use<> {
-        let stale = Arc::clone(&self.stale);
+        let (stale, losses) = (Arc::clone(&self.stale), self.lost_from.len());
         async move {
             if node.barrier(mode).await.is_ok() && node.applied() < applied {
-                let at = node.applied();
-                *stale.lock() =
-                    Some(format!("a stale read: node {number} reads at entry {at} of {applied} ({mode:?})"));
+                stale.lock().push(StaleRead { number, mode, at: node.applied(), applied, losses });
             }
         }
     }
 
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.lost_from.push(first);
+    }
+
     pub(crate) fn check(&self) -> Result<(), String> {
-        self.stale.lock().take().map_or(Ok(()), Err)
+        for StaleRead { number, mode, at, applied, losses } in std::mem::take(&mut *self.stale.lock()) {
+            if self.lost_from[losses..].iter().all(|first| at + 1 < *first) {
+                return Err(format!(
+                    "a stale read: node {number} reads at entry {at} of {applied} ({mode:?})"
+                ));
+            }
+        }
+        Ok(())
     }
 }

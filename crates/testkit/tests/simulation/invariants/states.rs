@@ -19,6 +19,10 @@ impl States {
         index.is_multiple_of(COMPARISON_STRIDE)
     }
 
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.digests.retain(|index, _| *index < first);
+    }
+
     pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
         let (index, Some(digest)) = (sample.report.applied, sample.digest) else { return Ok(()) };
         let (known, other) = *self.digests.entry(index).or_insert((digest, sample.number));

@@ -48,6 +48,10 @@ impl Time {
         started.len() > nodes as usize / 2 && lost <= behind
     }
 
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.clocks.retain(|index, _| *index < first);
+    }
+
     pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
         let index @ 1.. = sample.report.applied else { return Ok(()) };
         let (number, clock) = (sample.number, sample.clock);

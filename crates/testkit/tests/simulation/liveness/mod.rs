@@ -51,7 +51,11 @@ impl Run {
     /// The faults of a liveness run. They are all healed when it returns.
     pub(crate) fn check_liveness(&mut self, scenario: &Scenario) -> Result<(), String> {
         self.note(format_args!("liveness: {:?}, {:?}", scenario.theme, scenario.quotas));
-        let transient = scenario.transient_faults();
+        let mut transient = scenario.transient_faults();
+        if self.memory_level.is_some() {
+            // The majority needs an operator if all of its nodes are in doubt.
+            self.limit_crashes(&mut transient, 1);
+        }
         let is_calm = transient.is_empty();
         if is_calm && scenario.has_late_replies() {
             self.confirm_replaced_leader(scenario)?;
@@ -136,7 +140,7 @@ impl Run {
         }
     }
 
-    fn pass(&mut self, time: Duration) -> Result<(), String> {
+    pub(crate) fn pass(&mut self, time: Duration) -> Result<(), String> {
         let until = sim::now() + time;
         while sim::now() < until {
             self.step()?;

@@ -1,0 +1,279 @@
+//! Crashes of many voters within one fsync, at level `memory`.
+//!
+//! ```text
+//! writes create the markers ─► fsyncs become slow ─► writes commit in memory ─► nodes crash ─► nodes restart
+//! ```
+//!
+//! Random faults rarely meet all these conditions, so a run can begin with one outage, on a healthy cluster.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quorate::{Client, Node, Phase, Value};
+
+use crate::liveness::scenario::FOREVER;
+use crate::plan::{Death, Fault, Victim};
+use crate::run::{RECOVERY_TIMEOUT, Run};
+use crate::sim;
+use crate::world::{Seeds, between};
+
+/// Every voter has created its marker after writes for this long.
+const WARM_UP: Duration = Duration::from_millis(160);
+const WRITE_INTERVAL: Duration = Duration::from_millis(16);
+/// Time for a step of an outage. The outage continues if the step has not happened by then.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for the remaining voters to serve after an operator has begun to accept the loss.
+const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The operator repeats the command, since a restart forgets it.
+const ACCEPTANCE_INTERVAL: Duration = Duration::from_millis(200);
+/// The key or the user that must survive.
+const CONFIRMED: &str = "confirmed";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outage {
+    /// All nodes crash, sometimes long after commits in memory must have stopped.
+    Blackout,
+    /// All voters crash, and a learner keeps running.
+    RunningLearner,
+    /// All nodes crash. One restarts alone, and ends again while it is in doubt.
+    SecondCrash,
+    /// One voter is partitioned, and the others crash. They must wait for it, and lose nothing.
+    AllButOne,
+    /// One voter stays away, crashed or partitioned, until an operator has accepted the loss.
+    AbsentVoter,
+    /// All nodes crash right after the reply to `WAITAOF` or `ACL SETUSER`.
+    Confirmation,
+    /// All nodes crash right after a membership change is applied.
+    MembershipChange,
+}
+
+impl Outage {
+    /// Returns whether the outage demotes a voter. Commits in memory need three that remain.
+    pub(crate) fn needs_five_nodes(self) -> bool {
+        matches!(self, Outage::RunningLearner | Outage::MembershipChange)
+    }
+}
+
+/// A change whose reply means that it is on disk.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Confirmation {
+    User,
+    /// A write, and then `WAITAOF` with these counts.
+    Write {
+        local: i64,
+        replicas: i64,
+    },
+}
+
+impl Confirmation {
+    /// Makes the change, and returns whether the node confirmed it.
+    async fn request(self, client: &Client) -> bool {
+        let Confirmation::Write { local, replicas } = self else {
+            return client.execute(&["ACL", "SETUSER", CONFIRMED]).await.is_ok();
+        };
+        if client.set(CONFIRMED, "v").await.is_err() {
+            return false;
+        }
+        let counts = [local.to_string(), replicas.to_string()];
+        let reply = client.execute(&["WAITAOF", counts[0].as_str(), counts[1].as_str(), "0"]).await;
+        let Ok(Value::Array(reply)) = reply else { return false };
+        matches!(reply[..], [Value::Integer(here), Value::Integer(others)] if here >= local && others >= replicas)
+    }
+
+    /// Returns a command that replies with a null if the change is missing.
+    fn query(self) -> &'static [&'static str] {
+        match self {
+            Confirmation::User => &["ACL", "GETUSER", CONFIRMED],
+            Confirmation::Write { .. } => &["GET", CONFIRMED],
+        }
+    }
+}
+
+impl Run {
+    /// Runs an outage, until the crashed nodes have started again.
+    pub(crate) fn inject_outage(&mut self, outage: Outage, seeds: &Seeds) -> Result<(), String> {
+        self.note(format_args!("outage: {outage:?}"));
+        self.restore_membership()?;
+        let chosen = 1 + seeds.below(u64::from(self.nodes)) as u32;
+        let learner = if outage == Outage::RunningLearner { self.demote_follower()? } else { 0 };
+        self.write_until(WARM_UP, |_| false)?;
+        let latency = between(seeds, 150, 450);
+        self.hosts.values().for_each(|host| host.pace.set_between(latency * 4 / 5, latency));
+        // A fast fsync may still be in progress.
+        self.write_until(self.disk_pause * 2, |_| false)?;
+        let (window, down) = (between(seeds, 50, 110), between(seeds, 20, 400));
+        let death = if seeds.below(3) == 0 { Death::Kill } else { Death::PowerCut };
+        match outage {
+            Outage::Blackout => {
+                self.write_until(between(seeds, 50, 400).min(latency * 3 / 4), |_| false)?;
+                self.crash_all_but(0, death, down);
+            }
+            Outage::RunningLearner => {
+                self.write_until(window, |_| false)?;
+                self.crash_all_but(learner, death, down);
+                self.pass(down)?;
+                self.heal();
+            }
+            Outage::SecondCrash => {
+                self.write_until(window, |_| false)?;
+                self.end_twice(chosen, death, seeds)?;
+            }
+            Outage::AllButOne => {
+                // The partition begins before the last writes, or after them.
+                let before = if seeds.below(2) == 0 { window } else { Duration::ZERO };
+                self.write_until(window - before, |_| false)?;
+                let length = between(seeds, 2_000, 3_500);
+                self.begin(Fault::Isolate { victim: Victim::Node(chosen), length });
+                self.write_until(before, |_| false)?;
+                self.crash_all_but(chosen, death, down);
+            }
+            Outage::AbsentVoter => {
+                self.write_until(window, |_| false)?;
+                self.recover_without(chosen, down, seeds)?;
+            }
+            Outage::Confirmation => {
+                self.confirm_change(chosen, seeds)?;
+                self.crash_all_but(0, death, down);
+            }
+            Outage::MembershipChange => {
+                self.demote_follower()?;
+                self.crash_all_but(0, death, down);
+                self.pass(down)?;
+                self.heal();
+            }
+        }
+        while !self.repairs.is_empty() {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the change that was confirmed before the outage is still there.
+    pub(crate) fn check_confirmation(&mut self) -> Result<(), String> {
+        let Some(confirmation) = self.confirmation else { return Ok(()) };
+        let (number, node) = self.any_node().ok_or("no node is running")?;
+        let (client, reply) = (node.client(), Arc::new(std::sync::OnceLock::new()));
+        let result = Arc::clone(&reply);
+        self.sim.spawn(number, async move {
+            loop {
+                if let Ok(value) = client.execute(confirmation.query()).await {
+                    result.get_or_init(|| matches!(value, Value::Null));
+                    return;
+                }
+                tokio::time::sleep(ACCEPTANCE_INTERVAL).await;
+            }
+        });
+        self.until("the confirmed change is read", RECOVERY_TIMEOUT, |_| reply.get().is_some())?;
+        if reply.get() == Some(&true) {
+            return Err(format!("a change that was confirmed to be on disk is lost: {confirmation:?}"));
+        }
+        Ok(())
+    }
+
+    /// Keeps the clients busy and adds writes, since some workloads only read.
+    fn write_until(&mut self, timeout: Duration, reached: impl Fn(&Run) -> bool) -> Result<(), String> {
+        let (deadline, mut next_write) = (sim::now() + timeout, sim::now());
+        while sim::now() < deadline && !reached(self) {
+            if sim::now() >= next_write
+                && let Some((number, node)) = self.any_node()
+            {
+                next_write = sim::now() + WRITE_INTERVAL;
+                let client = node.client();
+                self.sim.spawn(number, async move { drop(client.set("outage", "v").await) });
+                self.wake_clients();
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Crashes all nodes but `spared`, which is 0 for none, and makes the disks fast again.
+    fn crash_all_but(&mut self, spared: u32, death: Death, down: Duration) {
+        for number in (1..=self.nodes).filter(|number| *number != spared) {
+            self.begin(Fault::Crash { victim: Victim::Node(number), death, down });
+        }
+        self.hosts.values().for_each(|host| host.pace.set(self.disk_pause));
+    }
+
+    /// Demotes a follower until the faults are healed, and returns its number as soon as the change is applied.
+    fn demote_follower(&mut self) -> Result<u32, String> {
+        let excluded = [self.number(Victim::Leader), self.permanent_voter()];
+        let number = (1..=self.nodes).find(|number| !excluded.contains(number)).expect("there are five");
+        // The joint configuration, and the final one.
+        let memberships = self.invariants.losses.memberships() + 2;
+        self.begin(Fault::Demote { victim: Victim::Node(number), length: FOREVER });
+        self.write_until(STEP_TIMEOUT, |run| run.invariants.losses.memberships() >= memberships)?;
+        Ok(number)
+    }
+
+    fn end_twice(&mut self, number: u32, death: Death, seeds: &Seeds) -> Result<(), String> {
+        let (victim, down) = (Victim::Node(number), between(seeds, 20, 100));
+        self.crash_all_but(number, death, between(seeds, 3_000, 3_500));
+        self.begin(Fault::Crash { victim, death, down });
+        // Long enough for the query to its peers to time out, and then for an unused marker to be removed.
+        self.pass(between(seeds, 2_300, 2_800))?;
+        let is_graceful = seeds.below(3) == 0;
+        self.begin(if is_graceful {
+            Fault::Stop { victim, down }
+        } else {
+            Fault::Crash { victim, death, down }
+        });
+        Ok(())
+    }
+
+    fn confirm_change(&mut self, number: u32, seeds: &Seeds) -> Result<(), String> {
+        let confirmation = match seeds.below(4) {
+            0 => Confirmation::User,
+            1 => Confirmation::Write { local: 1, replicas: 0 },
+            _ => Confirmation::Write { local: 0, replicas: i64::from(self.nodes / 2) },
+        };
+        let client = self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.client();
+        let is_confirmed = Arc::new(AtomicBool::new(false));
+        let result = Arc::clone(&is_confirmed);
+        self.sim.spawn(number, async move {
+            result.store(confirmation.request(&client).await, Ordering::Relaxed);
+        });
+        self.write_until(STEP_TIMEOUT, |_| is_confirmed.load(Ordering::Relaxed))?;
+        self.confirmation = is_confirmed.load(Ordering::Relaxed).then_some(confirmation);
+        self.note(format_args!("confirmed: {:?}", self.confirmation));
+        Ok(())
+    }
+
+    /// Crashes the other voters, requires them to serve once the loss is accepted, and then lets `absent` return.
+    fn recover_without(&mut self, absent: u32, down: Duration, seeds: &Seeds) -> Result<(), String> {
+        let victim = Victim::Node(absent);
+        self.begin(match seeds.below(2) {
+            0 => Fault::Isolate { victim, length: FOREVER },
+            _ => Fault::Crash { victim, death: Death::PowerCut, down: FOREVER },
+        });
+        self.crash_all_but(absent, Death::PowerCut, down);
+        let leader = self.invariants.losses.last_proposer();
+        self.pass(between(seeds, 1_000, 2_000))?;
+
+        let operated = absent % self.nodes + 1;
+        self.note(format_args!("the operator accepts the loss on node {operated}"));
+        self.invariants.losses.give_up_on(absent, leader);
+        let is_recovered = |(number, node): &(u32, Node)| {
+            *number != absent
+                && matches!(*node.phase().borrow(), Phase::Serving)
+                && !node.durability().in_doubt
+        };
+        let deadline = sim::now() + ACCEPTANCE_TIMEOUT;
+        while self.nodes().filter(is_recovered).count() < self.nodes as usize - 1 {
+            if sim::now() > deadline {
+                return Err(format!("no progress after the loss was accepted{}", self.describe_nodes()));
+            }
+            if let Some((_, node)) = self.nodes().find(|(number, _)| *number == operated) {
+                self.sim.spawn(operated, async move {
+                    let _was_in_doubt = node.accept_loss();
+                });
+            }
+            self.pass(ACCEPTANCE_INTERVAL)?;
+        }
+        self.heal();
+        self.until("the absent voter rejoins or restarts", RECOVERY_TIMEOUT, |run| {
+            !run.invariants.losses.is_absent(absent)
+        })
+    }
+}
