@@ -47,7 +47,10 @@ impl Footprint {
         match entry {
             EntryData::Tick(_) | EntryData::Check(_) => {}
             // Like a node timeout, the first batch after a restart returns the node's pending deliveries.
-            EntryData::Batch { sequence: 1, .. } | EntryData::NodeTimedOut(..) | EntryData::Level(..) => {
+            EntryData::Batch { sequence: 1, .. }
+            | EntryData::NodeTimedOut(..)
+            | EntryData::Level(..)
+            | EntryData::LossReport(_) => {
                 return None;
             }
             EntryData::Batch { requests, .. } => {
