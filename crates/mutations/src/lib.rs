@@ -66,10 +66,10 @@ mutations! {
     OldDisk "old-disk" "a node keeps running on a disk that was rolled back"
     RememberedIgnored "remembered-ignored" "a node whose log has lost committed entries elects a leader without them"
 
+    // Commits in memory.
     LossUnreported "loss-unreported" "a leader that may have lost acknowledged writes does not report it"
     WaitaofCountsReceipts "waitaof-counts-receipts" "WAITAOF takes every committed write for fsynced on a majority"
     DoubtEndsAtStart "doubt-ends-at-start" "a node that crashed with unsynced entries trusts its log at once"
-    // Commits in memory.
     MajorityOfReceipts "majority-of-receipts" "an entry commits when a majority has it in memory"
     MarkerSkipped "marker-skipped" "receipts count although no marker is on disk"
     MarkerRemovedInDoubt "marker-removed-in-doubt" "a node in doubt removes its marker"

@@ -150,7 +150,7 @@ impl Raft {
         };
         let mut machine = MachineStore::new(&network.storage, &network.replication, machine);
         machine.restore().await.map_err(Error::Stopped)?;
-        let stopped = CancellationToken::new();
+        let stopped = network.storage.stopped.clone();
         let tasks = transport.critical_tasks().until(&stopped, &TaskTracker::new());
         let raft = Arc::new(tasks.adopting(Consensus::start(node, config, network, machine)).await?);
 

@@ -4,7 +4,13 @@
 //! committed log. A snapshot is captured on the apply path in O(1) and written by another task. It is fsynced and
 //! renamed, and its directory fsynced, before openraft learns of it, so the log is never purged too early.
 
-use std::{future::poll_fn, io, sync::Arc, task::Poll, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::Poll,
+    time::Duration,
+};
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::{
@@ -29,9 +35,8 @@ const CHUNK_ENTRIES_MAX: usize = 1024;
 const CHUNK_BYTES_MAX: usize = 4 << 20;
 /// Entries replayed at startup before yielding to other tasks, such as the one that stops the node.
 const REPLAY_ENTRIES_MAX: u64 = 64;
-/// How long a snapshot waits until its entries are on a majority of disks. The wait must end, because on full disks only
-/// the snapshot frees the space for them. An entry on one voter's disk is lost only if an operator accepts a loss.
-const DURABLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a snapshot that waits for a majority of disks checks the free space.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A complete snapshot, open for reading. `None` is a placeholder for a snapshot that openraft will ignore.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
@@ -322,8 +327,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             membership::encode_stored(self.membership.log_id().as_ref().map(types::log_id), &members);
         let (storage, replication) = (Arc::clone(&self.storage), Arc::clone(&self.replication));
         self.storage.snapshot_stats.lock().is_running = true;
-        if let Some(last) = last {
-            let _is_durable = timeout(DURABLE_TIMEOUT, replication.durability.wait_durable(last.index)).await;
+        let durable = wait_until_durable(&storage, &replication, last.map_or(0, |last| last.index));
+        if storage.stopped.run_until_cancelled(durable).await.is_none() {
+            return Ok(empty_snapshot());
         }
         let started = Instant::now();
         let write = move || write(&storage, &replication, capture, last, membership);
@@ -351,6 +357,16 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 Ok(empty_snapshot())
             }
             Err(error) => Err(self.storage.fail(Fault::new(error))),
+        }
+    }
+}
+
+/// Waits until the entries of a snapshot are on a majority of disks, or space is short: on full disks only the snapshot
+/// frees the space for them. Such a snapshot survives a crash of all voters, unless its node is absent at an accepted loss.
+async fn wait_until_durable(storage: &Storage, replication: &Replication, index: u64) {
+    while timeout(SPACE_CHECK_INTERVAL, replication.durability.wait_durable(index)).await.is_err() {
+        if storage.space.is_short.load(Relaxed) || storage.log.state().disk_full {
+            return;
         }
     }
 }

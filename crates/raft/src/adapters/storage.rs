@@ -9,6 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_storage::{Executor, Log, LogId, SnapshotStore};
 use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
 
 use super::{replay::ReplayTime, space::Space};
 use crate::{Fault, Instruments, RaftOptions, SnapshotStats};
@@ -24,6 +25,8 @@ pub(crate) struct Storage {
     pub(crate) unarchived: AtomicU64,
     /// Notified when entries or a vote have become durable.
     pub(crate) written: Notify,
+    /// Cancelled when Raft shuts down.
+    pub(crate) stopped: CancellationToken,
     /// The number of snapshots that found no disk space, and the last error.
     pub(crate) snapshot_failed: watch::Sender<(u64, String)>,
     /// Snapshot statistics, except `newest_ms`, which comes from the store.
@@ -46,6 +49,7 @@ impl Storage {
             instruments: Arc::default(),
             unarchived: AtomicU64::new(0),
             written: Notify::new(),
+            stopped: CancellationToken::new(),
             snapshot_failed: watch::Sender::default(),
             snapshot_stats: Mutex::default(),
             replay: Mutex::default(),
