@@ -65,7 +65,7 @@ impl UnsyncedMarker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DataDir, DataDirOptions, NodeId, disk::sim::SimDisk};
+    use crate::{DataDir, DataDirOptions, LogOptions, NodeId, disk::sim::SimDisk};
 
     #[test]
     fn the_marker_and_its_removal_survive_a_power_failure() {
@@ -74,7 +74,8 @@ mod tests {
             let restart = || {
                 disk.cut_power();
                 disk.restart();
-                let options = DataDirOptions::new(NodeId(1));
+                let log = LogOptions { segment_bytes: 4096, ..LogOptions::default() };
+                let options = DataDirOptions { log, ..DataDirOptions::new(NodeId(1)) };
                 DataDir::open(Arc::new(disk.clone()), options).expect("the directory opens").marker
             };
             let marker = restart();
