@@ -62,7 +62,7 @@ pub(super) struct AppendStream<'s, S> {
     acknowledged: Option<OLogId>,
     /// The last entry for which the follower has given a receipt that counts.
     held: u64,
-    /// The last entry that openraft was told the follower has.
+    /// The last entry that openraft was told the follower has. It accepts none before the start of the stream.
     reported: u64,
     /// An acknowledged index whose local fsync completion is still to be delivered. tokio runs the task woken last
     /// first, so delivering it after the response lets the core handle both in one wake-up.
@@ -81,6 +81,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             notices: client.network.replication.commit_notices.timer_for(client.target),
             client,
             vote: types::vote(&first.vote),
+            reported: first.prev_log_id.map_or(0, |id| id.index),
             first: Some(first),
             input: Some(input),
             stream,
@@ -92,7 +93,6 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             in_flight: None,
             acknowledged: None,
             held: 0,
-            reported: 0,
             unreleased: None,
             withheld: VecDeque::new(),
             untold: None,

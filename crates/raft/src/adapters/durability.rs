@@ -76,7 +76,7 @@ impl Durability {
             return false;
         }
         // With `rule` still locked: no stream may report a release before the commit index knows of it.
-        self.learn(released, durable);
+        self.learn(rule.leader(), released, durable);
         drop(rule);
         let count = released.saturating_sub(before.0.max(durable));
         if count > 0 {
@@ -131,8 +131,8 @@ impl Durability {
     }
 
     /// Records a leader's commit index and durable commit index. Must be called before openraft learns of them.
-    pub(super) fn learn(&self, committed: u64, durable: u64) {
-        self.change_commit(|commit| commit.learn(committed, durable));
+    pub(super) fn learn(&self, leader: LeaderId, committed: u64, durable: u64) {
+        self.change_commit(|commit| commit.learn(leader, committed, durable));
     }
 
     pub(crate) fn committed(&self) -> Option<LogId> {

@@ -258,7 +258,11 @@ fn admit(
         return Err(fault);
     }
     if let Some(committed) = request.leader_commit {
-        durability.learn(committed.index, options.durable_commit.unwrap_or(committed.index));
+        durability.learn(
+            types::vote(&request.vote).leader,
+            committed.index,
+            options.durable_commit.unwrap_or(committed.index),
+        );
     }
     Ok(())
 }

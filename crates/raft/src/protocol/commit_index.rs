@@ -7,7 +7,7 @@
 //! Invariant: `volatile_end` is raised before openraft can learn of a commit by the memory rule. A later commit is
 //! therefore durable.
 
-use quorate_storage::LogId;
+use quorate_storage::{LeaderId, LogId};
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitIndex {
@@ -17,6 +17,8 @@ pub(crate) struct CommitIndex {
     durable: u64,
     /// The last entry that is known to be committed by the memory rule.
     volatile_end: u64,
+    /// The latest leader whose log is known to have all entries that are committed here.
+    leader: LeaderId,
 }
 
 impl CommitIndex {
@@ -26,15 +28,20 @@ impl CommitIndex {
 
     pub(crate) fn record(&mut self, id: LogId) {
         self.committed = self.committed.max(Some(id));
+        self.leader = self.leader.max(id.leader);
         self.durable_part(id.index);
     }
 
-    /// Records that entries are committed up to `committed`, and on a majority of disks up to `durable`.
-    pub(crate) fn learn(&mut self, committed: u64, durable: u64) {
+    /// Records that the log of `leader` is committed up to `committed`, and on a majority of disks up to `durable`.
+    pub(crate) fn learn(&mut self, leader: LeaderId, committed: u64, durable: u64) {
+        // A later leader may have other entries at the indexes that were committed in memory.
+        if leader <= self.leader || self.lagging().is_none() {
+            self.leader = self.leader.max(leader);
+            self.durable = self.durable.max(durable);
+        }
         if durable < committed {
             self.volatile_end = self.volatile_end.max(committed);
         }
-        self.durable = self.durable.max(durable);
     }
 
     /// Returns how far the committed entries up to `index` are on a majority of disks. The result never decreases.
@@ -60,13 +67,16 @@ impl CommitIndex {
 mod tests {
     use super::*;
 
+    const FIRST: LeaderId = LeaderId { term: 1, node: 1 };
+    const SECOND: LeaderId = LeaderId { term: 2, node: 3 };
+
     #[test]
     fn commits_are_durable_unless_the_memory_rule_made_them() {
         let mut commit = CommitIndex::default();
         assert_eq!((commit.durable_part(5), commit.lagging()), (5, None));
-        commit.learn(9, 3);
+        commit.learn(FIRST, 9, 3);
         assert_eq!((commit.durable_part(8), commit.lagging()), (5, Some(5)));
-        commit.learn(9, 7);
+        commit.learn(FIRST, 9, 7);
         assert_eq!([6, 9].map(|index| commit.durable_part(index)), [6, 7]);
         commit.record(LogId::new(1, 1, 10));
         assert_eq!(
@@ -74,6 +84,17 @@ mod tests {
             (9, None),
             "a commit by disk covers all before"
         );
+    }
+
+    #[test]
+    fn a_later_leader_says_nothing_about_commits_in_memory_until_its_log_matches() {
+        let mut commit = CommitIndex::default();
+        commit.learn(FIRST, 9, 5);
+        commit.learn(SECOND, 20, 18);
+        assert_eq!(commit.durable_part(9), 5);
+        commit.record(LogId { leader: SECOND, index: 10 });
+        commit.learn(SECOND, 20, 18);
+        assert_eq!(commit.durable_part(20), 18);
     }
 
     #[test]

@@ -194,6 +194,10 @@ impl MemoryRule {
         if self.leader == leader { self.released } else { 0 }
     }
 
+    pub(crate) fn leader(&self) -> LeaderId {
+        self.leader
+    }
+
     /// Returns the last released entry, and the last entry on a majority of disks.
     pub(crate) fn indexes(&self) -> (u64, u64) {
         (self.released, self.durable)
