@@ -3,12 +3,19 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate::Node;
 use quorate::session::{Backend, ReadMode};
+use quorate::{Client, Node};
 
 use crate::expiry::cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// An embedded client starts in read mode `index`, whatever the node's default is.
+async fn lease_client(node: &Node) -> Client {
+    let client = node.client();
+    client.execute(&["CLIENT", "READMODE", "LEASE"]).await.expect("a reply");
+    client
+}
 
 /// Writes to one key until dropped.
 async fn keep_writing(node: &Node, key: &str) {
@@ -20,7 +27,7 @@ async fn keep_writing(node: &Node, key: &str) {
 
 /// Returns once a read was local although an entry was pending from before it began until after it ended.
 async fn read_ahead_of_a_pending_entry(follower: &Node) {
-    let client = follower.client();
+    let client = lease_client(follower).await;
     loop {
         let (before, received) = (follower.metrics(), follower.facts().last_log);
         let reply = client.execute(&["STRLEN", "k"]).await.expect("a reply");
@@ -47,7 +54,7 @@ async fn a_read_stays_local_during_writes_to_other_keys_and_sees_writes_to_its_o
     let follower = nodes.iter().find(|node| !leads(node)).expect("a follower");
     let reads = async {
         read_ahead_of_a_pending_entry(follower).await;
-        let (writer, reader) = (leader.client(), follower.client());
+        let (writer, reader) = (leader.client(), lease_client(follower).await);
         for _ in 0..100 {
             let written = writer.execute(&["APPEND", "k", "x"]).await.expect("a reply");
             let read = reader.execute(&["STRLEN", "k"]).await.expect("a reply");

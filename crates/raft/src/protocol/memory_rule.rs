@@ -64,7 +64,7 @@ pub(crate) struct MemoryRule {
     /// The releases above `durable`, with their times. The replication window bounds their number.
     exposed: VecDeque<(u64, Instant)>,
     /// An entry that some voter has not received, and since when another one has it.
-    awaited: Option<(u64, Instant)>,
+    straggling: Option<(u64, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -132,9 +132,9 @@ impl MemoryRule {
 
         let received = self.all(|node| node.received);
         let newest = self.of_voters(|node| node.received).max().unwrap_or_default();
-        self.awaited.take_if(|(index, _)| *index <= received);
+        self.straggling.take_if(|(index, _)| *index <= received);
         if received < newest {
-            self.awaited.get_or_insert((newest, now));
+            self.straggling.get_or_insert((newest, now));
         }
 
         let held = match Mutation::MajorityOfReceipts.is_on() {
@@ -181,7 +181,9 @@ impl MemoryRule {
 
     /// Returns whether the voters should give `leader` receipts that count.
     pub(crate) fn is_wanted(&self, leader: LeaderId, now: Instant) -> bool {
-        self.leader == leader && self.is_applicable() && self.awaited.is_none_or(|(_, at)| now - at < LAG_MAX)
+        self.leader == leader
+            && self.is_applicable()
+            && self.straggling.is_none_or(|(_, at)| now - at < LAG_MAX)
     }
 
     /// Returns whether `node` is known to be a voter of `leader`.
