@@ -94,12 +94,13 @@ def tutorial(reader: Reader):
 
 
 def failover(reader: Reader):
-    (settings,) = reader.take("Failover and timeouts")
-    reader.at = str(settings)
     here = reader.site["here"]
-    here.write("/root/timeouts.toml", settings.text)
     alone = "--node 1 --peers 1=127.0.0.1:16379 --peer-bind 127.0.0.1:16379"
-    here.sh(f"quorate serve --config /root/timeouts.toml {alone} --print-config")
+    for heading in ("Failover and timeouts", "Preferred leader"):
+        (settings,) = reader.take(heading)
+        reader.at = str(settings)
+        here.write("/root/failover.toml", settings.text)
+        here.sh(f"quorate serve --config /root/failover.toml {alone} --print-config")
 
 
 DATA = """

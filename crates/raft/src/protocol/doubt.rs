@@ -23,7 +23,8 @@ const MARKER_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) enum Doubt {
     #[default]
     Sure,
-    InDoubt,
+    /// In doubt.
+    Unresolved,
     /// In doubt, and an operator prefers losing those entries to waiting for all voters.
     LossAccepted,
 }
@@ -39,7 +40,7 @@ pub(crate) struct Marker {
 
 impl Marker {
     pub(crate) fn new(was_found: bool) -> Self {
-        let doubt = if was_found { Doubt::InDoubt } else { Doubt::Sure };
+        let doubt = if was_found { Doubt::Unresolved } else { Doubt::Sure };
         Self { is_present: was_found, doubt, last_wanted: None }
     }
 
@@ -53,7 +54,7 @@ impl Marker {
 
     /// Returns false, and does nothing, if the node is not in doubt.
     pub(crate) fn accept_loss(&mut self) -> bool {
-        if self.doubt == Doubt::InDoubt {
+        if self.doubt == Doubt::Unresolved {
             self.doubt = Doubt::LossAccepted;
         }
         self.doubt == Doubt::LossAccepted
@@ -171,11 +172,11 @@ mod tests {
             (1..).zip(grants).for_each(|(voter, doubt)| ballot.grant(candidate, NodeId(voter), *doubt));
             ballot.verdict(candidate, &voters)
         };
-        assert_eq!(verdict(&[InDoubt, InDoubt]), None);
-        assert_eq!(verdict(&[InDoubt, Sure]), Some(Verdict::Vouched));
-        assert_eq!(verdict(&[LossAccepted, InDoubt, Sure]), Some(Verdict::Vouched));
-        assert_eq!(verdict(&[InDoubt, InDoubt, InDoubt]), Some(Verdict::MayHaveLost));
-        assert_eq!(verdict(&[InDoubt, LossAccepted]), Some(Verdict::MayHaveLost));
+        assert_eq!(verdict(&[Unresolved, Unresolved]), None);
+        assert_eq!(verdict(&[Unresolved, Sure]), Some(Verdict::Vouched));
+        assert_eq!(verdict(&[LossAccepted, Unresolved, Sure]), Some(Verdict::Vouched));
+        assert_eq!(verdict(&[Unresolved, Unresolved, Unresolved]), Some(Verdict::MayHaveLost));
+        assert_eq!(verdict(&[Unresolved, LossAccepted]), Some(Verdict::MayHaveLost));
     }
 
     #[test]
@@ -183,7 +184,7 @@ mod tests {
         let [earlier, later] = [3, 4].map(|term| LeaderId { term, node: 1 });
         let (mut ballot, voters) = (Ballot::default(), (1..=3).map(NodeId).collect());
         ballot.grant(earlier, NodeId(2), Sure);
-        ballot.grant(later, NodeId(1), InDoubt);
+        ballot.grant(later, NodeId(1), Unresolved);
         ballot.grant(earlier, NodeId(3), Sure);
         assert_eq!(ballot.verdict(later, &voters), None);
         assert_eq!(ballot.verdict(earlier, &voters), Some(Verdict::Superseded));

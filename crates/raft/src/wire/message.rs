@@ -291,7 +291,7 @@ pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>, doubt: Dou
     put_log_id(&mut body, answer.last_log_id.as_ref());
     match doubt {
         Doubt::Sure => {}
-        Doubt::InDoubt => body.put_u8(1),
+        Doubt::Unresolved => body.put_u8(1),
         Doubt::LossAccepted => body.put_u8(2),
     }
     body.freeze()
@@ -304,7 +304,7 @@ pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<(VoteResponse<Type
     let doubt = match body.first() {
         None => Doubt::Sure,
         Some(2) => Doubt::LossAccepted,
-        Some(_) => Doubt::InDoubt,
+        Some(_) => Doubt::Unresolved,
     };
     Ok((answer, doubt))
 }
@@ -535,7 +535,7 @@ mod tests {
         let ask = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
         assert_eq!(decode_vote(encode_vote(&ask)).expect("just encoded"), ask);
         let answer = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };
-        for doubt in [Doubt::Sure, Doubt::InDoubt, Doubt::LossAccepted] {
+        for doubt in [Doubt::Sure, Doubt::Unresolved, Doubt::LossAccepted] {
             let decoded = decode_vote_response(encode_vote_response(&answer, doubt)).expect("just encoded");
             assert_eq!(decoded, (answer.clone(), doubt));
         }
