@@ -48,8 +48,8 @@ mod durability;
 mod membership;
 pub(crate) mod read_index;
 
-/// How long a shutdown waits for the removal of the marker.
-const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a shutdown waits for the removal of the marker. The node allows Raft 2 s to stop.
+const MARKER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The storage, state machine and transport that Raft runs on.
 pub struct Components<M> {

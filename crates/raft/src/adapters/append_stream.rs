@@ -104,7 +104,6 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
     pub(super) async fn next(&mut self) -> Option<StreamItem> {
         runtime::defer_wakeup(0);
         let replication = Arc::clone(&self.client.network.replication);
-        let mut has_released = false;
         while !self.is_finished {
             if let Some(index) = self.unreleased.take() {
                 replication.completions.acknowledged(index);
@@ -132,10 +131,6 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             let request = tokio::select! {
                 biased;
                 released = replication.durability.released_after(leader, self.reported), if self.held > self.reported => {
-                    // A commit needs the other streams too, and they run next.
-                    if has_released {
-                        runtime::defer_wakeup(CORE_MESSAGES_PER_RESPONSE);
-                    }
                     self.reported = released.min(self.held);
                     return Some(Ok(Ok(Some(types::o_log_id(LogId { leader, index: self.reported })))));
                 }
@@ -146,7 +141,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
                     }
                 }
                 answer = answers.recv() => {
-                    match self.on_frame(answer, &mut has_released) {
+                    match self.on_frame(answer) {
                         Some(item) => return Some(item),
                         None => continue,
                     }
@@ -195,9 +190,8 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
         }
     }
 
-    /// Handles a response or a receipt, and drops those of earlier streams. Sets `has_released` if a receipt was the last
-    /// one that the memory rule needed.
-    fn on_frame(&mut self, answer: Option<Received>, has_released: &mut bool) -> Option<StreamItem> {
+    /// Handles a response or a receipt, and drops those of earlier streams.
+    fn on_frame(&mut self, answer: Option<Received>) -> Option<StreamItem> {
         let peer = || format!("node {}", self.client.target);
         let Some(received) = answer else { return Some(self.broken(CallError::Broken(peer()))) };
         if (received.id >> 32) as u32 != self.stream {
@@ -205,11 +199,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
         }
         let (is_response, body) = (received.class == Class::Response, received.body.freeze());
         if is_response && received.kind == message::RECEIPT {
-            return self
-                .on_receipt(body)
-                .map(|released| *has_released = released)
-                .err()
-                .map(|error| self.malformed(error));
+            return self.on_receipt(body).err().map(|error| self.malformed(error));
         }
         // One response may stand for those before it.
         let position = self.inflight.iter().position(|(id, _)| *id == received.id);
@@ -224,15 +214,15 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
         self.on_response(body).unwrap_or_else(|error| Some(self.malformed(error)))
     }
 
-    /// Returns whether the receipt has released entries.
-    fn on_receipt(&mut self, body: Bytes) -> Result<bool, Error> {
+    fn on_receipt(&mut self, body: Bytes) -> Result<(), Error> {
         let (last, what) = message::decode_receipt(body)?;
         let Client { network, target, .. } = &*self.client;
         if what == Confirmation::Held {
             self.held = last.index;
         }
         network.replication.acknowledge(self.vote, *target, last.index);
-        Ok(network.replication.durability.confirm(self.vote.leader, *target, last, what))
+        network.replication.durability.confirm(self.vote.leader, *target, last, what);
+        Ok(())
     }
 
     /// Converts a response for openraft. Drops a repeated one if more will follow.

@@ -39,7 +39,8 @@ use crate::{
     wire::message::{self, AppendOptions},
 };
 
-/// The most completions that are deferred in a row. openraft accepts at most 64 messages without responding.
+/// The most completions that are deferred in a row, and the most messages that they may cover. openraft stops reading a
+/// stream when it has not responded to 64 messages.
 const DEFERRED_MAX: usize = 16;
 
 /// Completions that are delivered immediately after a request that may wait for one has reached openraft.
@@ -77,11 +78,12 @@ impl Completions {
     /// Handles the fsync of entries up to `last`: responds to the leader, and defers or delivers the completion.
     pub(crate) fn synced(&self, last: LogId, vote: Option<Vote>, completion: IOFlushed<TypeConfig>) {
         let stream = self.stream.lock().clone();
-        let has_responded = stream.is_some_and(|stream| stream.durable(last, vote));
+        let ahead = stream.and_then(|stream| stream.durable(last, vote));
         let is_own = last.leader.node == self.node.0 && vote.is_some_and(|vote| vote.leader == last.leader);
         let needs_others = is_own && self.needs_others.load(Ordering::Acquire);
         let mut state = self.state.lock();
-        let may_wait = has_responded || needs_others && state.acknowledged < last.index;
+        let may_wait = ahead.is_some_and(|ahead| ahead <= DEFERRED_MAX)
+            || needs_others && state.acknowledged < last.index;
         if may_wait && state.eager == 0 && state.count < DEFERRED_MAX {
             state.deferred = Some(completion);
             state.count += 1;
@@ -101,7 +103,7 @@ impl Completions {
             queue.messages.iter().rfind(|message| message.last == Some(last) && message.vote == vote)?;
         let (id, options) = (message.id, message.options);
         drop(queue);
-        options.wants_receipt.then_some(Receipt { stream, id, wants_memory: options.wants_memory })
+        options.wants_receipt.then_some(Receipt { stream, id, options })
     }
 
     /// Records that a follower has the entries up to `index`, and delivers the deferred completion.
@@ -153,7 +155,7 @@ impl Completions {
 pub(crate) struct Receipt {
     stream: Arc<PendingAppends>,
     id: u64,
-    pub(crate) wants_memory: bool,
+    pub(crate) options: AppendOptions,
 }
 
 impl Receipt {
@@ -191,8 +193,9 @@ impl PendingAppends {
         self.queue.lock().messages.push_back(Message { id, vote, last, options });
     }
 
-    /// Responds to the messages whose entries are now durable. Returns whether there were any.
-    fn durable(&self, durable: LogId, vote: Option<Vote>) -> bool {
+    /// Responds to the messages whose entries are now durable. If there were any, returns how many responses
+    /// openraft is behind.
+    fn durable(&self, durable: LogId, vote: Option<Vote>) -> Option<usize> {
         let mut queue = self.queue.lock();
         let is_complete = |message: &Message| {
             let is_there = message.last.is_some_and(|last| last.index <= durable.index);
@@ -207,7 +210,7 @@ impl PendingAppends {
             }
             self.respond(&mut queue, message.id, &Ok(message.last.map(types::o_log_id)), false);
         }
-        any
+        any.then_some(queue.ahead)
     }
 
     /// Takes openraft's response to the next message, and sends it unless that message already has one.
@@ -310,6 +313,16 @@ mod tests {
         assert_eq!((receipt.kind, receipt.id), (message::RECEIPT, 12));
         assert!(!is_delivered(&completions, 2, 6, 2));
         assert_eq!(answer(&mut reader).await, (12, Some(6)));
+    }
+
+    #[tokio::test]
+    async fn an_fsync_of_many_messages_is_delivered_before_openraft_stops_reading() {
+        let (near, _far) = tokio::io::duplex(1 << 16);
+        let completions = Completions::new(ME);
+        let stream = completions.start_stream(AppendResponder::to(Box::new(near)));
+        (1..=24)
+            .for_each(|index| stream.arrived(index, vote(2), Some(id(2, index)), AppendOptions::default()));
+        assert_eq!([8, 16, 24].map(|index| is_delivered(&completions, 2, index, 2)), [false, false, true]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -66,14 +66,14 @@ impl Durability {
         Confirmation::Received
     }
 
-    /// On the leader: changes the rule's state, and publishes what follows. Returns whether entries were released.
-    pub(super) fn update(&self, change: impl FnOnce(&mut MemoryRule)) -> bool {
+    /// On the leader: changes the rule's state, and publishes what follows.
+    pub(super) fn update(&self, change: impl FnOnce(&mut MemoryRule)) {
         let mut rule = self.rule.lock();
         let before = rule.indexes();
         change(&mut rule);
         let (released, durable) = rule.indexes();
         if (released, durable) == before {
-            return false;
+            return;
         }
         // With `rule` still locked: no stream may report a release before the commit index knows of it.
         self.learn(rule.leader(), released, durable);
@@ -83,12 +83,11 @@ impl Durability {
             self.instruments.memory_commits.fetch_add(count, Ordering::Relaxed);
             self.released.notify_waiters();
         }
-        count > 0
     }
 
-    /// On the leader: records what `node` has confirmed. Returns whether that released entries.
-    pub(super) fn confirm(&self, leader: LeaderId, node: NodeId, id: LogId, what: Confirmation) -> bool {
-        self.update(|rule| rule.confirm(leader, node, id, what, now()))
+    /// On the leader: records what `node` has confirmed.
+    pub(super) fn confirm(&self, leader: LeaderId, node: NodeId, id: LogId, what: Confirmation) {
+        self.update(|rule| rule.confirm(leader, node, id, what, now()));
     }
 
     /// Waits until the memory rule has committed an entry after `index`, and returns the last one.

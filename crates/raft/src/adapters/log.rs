@@ -78,8 +78,9 @@ impl LogStore {
         let Replication { durability, completions, .. } = &*self.replication;
         let vote = self.elections.settled_vote().filter(|vote| vote.leader == last.leader)?;
         if is_own(&self.replication, last, Some(vote)) {
-            let is_wanted = durability.is_enabled() && durability.rule.lock().is_wanted(last.leader, now());
-            is_wanted.then_some(Recipient::OwnRule)
+            let rule = durability.is_enabled().then(|| durability.rule.lock())?;
+            rule.is_wanted(last.leader, now())
+                .then(|| Recipient::OwnRule { is_lazy: rule.is_ahead_of_disks() })
         } else {
             completions.wanted_receipt(last, vote).map(Recipient::Leader)
         }
@@ -90,7 +91,7 @@ impl LogStore {
         let Replication { durability, node, .. } = &*self.replication;
         let what = if recipient.wants_memory() { durability.hold() } else { Confirmation::Received };
         match recipient {
-            Recipient::OwnRule => drop(durability.confirm(last.leader, *node, last, what)),
+            Recipient::OwnRule { .. } => durability.confirm(last.leader, *node, last, what),
             Recipient::Leader(receipt) => receipt.send(last, what),
         }
     }
@@ -99,15 +100,24 @@ impl LogStore {
 /// The recipient of a confirmation that precedes the fsync.
 enum Recipient {
     /// This node leads, and uses the memory rule.
-    OwnRule,
+    OwnRule {
+        is_lazy: bool,
+    },
     Leader(Receipt),
 }
 
 impl Recipient {
     fn wants_memory(&self) -> bool {
         match self {
-            Self::OwnRule => true,
-            Self::Leader(receipt) => receipt.wants_memory,
+            Self::OwnRule { .. } => true,
+            Self::Leader(receipt) => receipt.options.wants_memory,
+        }
+    }
+
+    fn is_lazy(&self) -> bool {
+        match self {
+            Self::OwnRule { is_lazy } => *is_lazy,
+            Self::Leader(receipt) => receipt.options.is_lazy,
         }
     }
 }
@@ -249,9 +259,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         }
         let recipient = last.and_then(|last| self.recipient(last));
-        let is_lazy = recipient.as_ref().is_some_and(Recipient::wants_memory)
-            && replication.durability.is_enabled()
-            && replication.durability.marker.lock().counts();
+        let is_lazy = recipient.as_ref().is_some_and(Recipient::is_lazy);
         let done = move |result: Result<(), Arc<quorate_storage::Error>>| {
             match (result, last) {
                 (Ok(()), Some(last)) if is_lazy && is_followed_in_group(&storage, last) => return,

@@ -83,6 +83,7 @@ impl Replication {
         let rule = self.durability.rule.lock();
         let is_voter = rule.is_voter(leader, target);
         let wants_memory = is_voter && self.durability.is_enabled() && rule.is_wanted(leader, now);
+        let is_lazy = wants_memory && rule.is_ahead_of_disks();
         drop(rule);
         let mut durable_commit = None;
         if is_voter || Mutation::LearnerAhead.is_on() {
@@ -94,7 +95,7 @@ impl Replication {
             request.leader_commit = durable.map(types::o_log_id);
         }
         let wants_receipt = wants_memory || self.lease_holders.lock().is_holder(target, now);
-        AppendOptions { wants_receipt, wants_memory, durable_commit }
+        AppendOptions { wants_receipt, wants_memory, durable_commit, is_lazy }
     }
 
     /// Records a receipt or an acknowledgement. Returns whether openraft may count it now; otherwise await [`Self::countable`].

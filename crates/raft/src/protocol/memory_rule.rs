@@ -33,6 +33,8 @@ use quorate_storage::{LeaderId, LogId, NodeId};
 pub const MEMORY_COMMIT_BOUND: Duration = Duration::from_millis(100);
 /// When a voter lags this long, the others are told to stop counting, so that they remove their markers.
 const LAG_MAX: Duration = Duration::from_millis(500);
+/// When the disks have committed this many entries in a row, fsyncs are no longer delayed.
+const DISK_COMMITS_MAX: u64 = 8;
 /// With fewer voters, a majority needs the leader's disk.
 const VOTERS_MIN: usize = 3;
 
@@ -186,6 +188,11 @@ impl MemoryRule {
             && self.straggling.is_none_or(|(_, at)| now - at < LAG_MAX)
     }
 
+    /// Returns whether commits have recently not waited for the disks, so that fsyncs may be delayed to save CPU time.
+    pub(crate) fn is_ahead_of_disks(&self) -> bool {
+        self.released > 0 && self.durable < self.released + DISK_COMMITS_MAX
+    }
+
     /// Returns whether `node` is known to be a voter of `leader`.
     pub(crate) fn is_voter(&self, leader: LeaderId, node: NodeId) -> bool {
         self.leader == leader && self.voters.contains(&node)
@@ -297,6 +304,18 @@ mod tests {
         let now = now + MEMORY_COMMIT_BOUND;
         assert_eq!(confirm(&mut rule, &[1, 2, 3], 8, Held, now), (7, 5));
         assert_eq!(confirm(&mut rule, &[1, 2], 6, Durable, now), (8, 6));
+    }
+
+    #[test]
+    fn fsyncs_are_not_delayed_while_the_disks_commit() {
+        let now = Instant::now();
+        let mut rule = established(&[1, 2, 3], now);
+        assert!(!rule.is_ahead_of_disks());
+        confirm(&mut rule, &[1, 2, 3], 6, Held, now);
+        confirm(&mut rule, &[1, 2], 7, Durable, now);
+        assert!(rule.is_ahead_of_disks());
+        confirm(&mut rule, &[1, 2], 6 + DISK_COMMITS_MAX, Durable, now);
+        assert!(!rule.is_ahead_of_disks());
     }
 
     #[test]

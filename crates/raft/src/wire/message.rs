@@ -140,6 +140,8 @@ pub(crate) struct AppendOptions {
     pub(crate) wants_memory: bool,
     /// Flag 4: the durable commit index, if it is below the commit index.
     pub(crate) durable_commit: Option<u64>,
+    /// Flag 8: the fsync may be delayed, because the leader does not expect to wait for it.
+    pub(crate) is_lazy: bool,
 }
 
 /// Encodes an AppendEntries message as slices for a vectored write.
@@ -154,9 +156,12 @@ pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>, options: 
     put_vote(&mut head, &request.vote);
     put_log_id(&mut head, request.prev_log_id.as_ref());
     put_log_id(&mut head, request.leader_commit.as_ref());
-    let AppendOptions { wants_receipt, wants_memory, durable_commit } = options;
+    let AppendOptions { wants_receipt, wants_memory, durable_commit, is_lazy } = options;
     head.put_u8(
-        u8::from(wants_receipt) | u8::from(wants_memory) << 1 | u8::from(durable_commit.is_some()) << 2,
+        u8::from(wants_receipt)
+            | u8::from(wants_memory) << 1
+            | u8::from(durable_commit.is_some()) << 2
+            | u8::from(is_lazy) << 3,
     );
     head.put_u32_le(u32::try_from(request.entries.len()).expect("entries are bounded by the options"));
     for entry in request.entries {
@@ -210,8 +215,12 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<Typ
         entries.push(types::o_entry(Entry { id, kind, payload })?);
     }
     let durable_commit = (flags & 4 != 0).then(|| u64_of(&mut body)).transpose()?;
-    let options =
-        AppendOptions { wants_receipt: flags & 1 != 0, wants_memory: flags & 2 != 0, durable_commit };
+    let options = AppendOptions {
+        wants_receipt: flags & 1 != 0,
+        wants_memory: flags & 2 != 0,
+        durable_commit,
+        is_lazy: flags & 8 != 0,
+    };
     Ok((AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, options))
 }
 
@@ -486,9 +495,10 @@ mod tests {
 
     #[test]
     fn the_additions_for_receipts_leave_the_released_fields_in_place() {
-        let options = AppendOptions { wants_receipt: true, wants_memory: true, durable_commit: Some(1) };
+        let options =
+            AppendOptions { wants_receipt: true, wants_memory: true, durable_commit: Some(1), is_lazy: true };
         let mut expected = encode_append(request(), AppendOptions::default()).concat();
-        expected[67] = 7;
+        expected[67] = 15;
         expected.extend(1_u64.to_le_bytes());
         assert_eq!(encode_append(request(), options).concat(), expected);
         assert_eq!(decode_append(expected.into()).expect("just encoded").1, options);
