@@ -78,12 +78,13 @@ impl Cluster {
     async fn check_priorities(&self, preference: &mut Preference, committed: u64) {
         let fit = self.fit_voters(committed).await;
         let Some(successor) = preference.choose(Instant::now(), self.priority, &fit) else { return };
-        // After a longer wait for a membership change, the reports would be stale.
         let Ok(_one_at_a_time) = tokio::time::timeout(CHECK_INTERVAL, self.change_lock.lock()).await else {
             return;
         };
+        // The successor may have been drained or stopped meanwhile.
+        let is_still_fit = self.fit_voters(committed).await.contains_key(&successor);
         let leads = self.raft.leadership().borrow().leader_is_me;
-        if !leads || rules::check_not_joint(&self.raft.members()).is_err() {
+        if !is_still_fit || !leads || rules::check_not_joint(&self.raft.members()).is_err() {
             return;
         }
         tracing::info!(to = successor.0, "transferring leadership to a voter with a higher leader-priority");
