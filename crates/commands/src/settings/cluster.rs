@@ -313,7 +313,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         SavePoints,
         "",
-        "RDB save points. Quorate's log is always durable, and its size triggers snapshots.",
+        "RDB save points. Quorate writes a log instead, whose size triggers snapshots.",
     )
     .compatibility_only(),
     Setting::new("appendonly", Cluster, Switch, "no", "Enable the AOF. Quorate always writes its Raft log.")
@@ -323,7 +323,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Choice(&["everysec", "always", "no"]),
         "everysec",
-        "AOF fsync policy. Quorate always fsyncs before it replies.",
+        "AOF fsync policy. The setting `acknowledge` decides whether Quorate fsyncs before it replies.",
     )
     .compatibility_only(),
     Setting::new(

@@ -36,7 +36,7 @@ Setting::new("undo-until", Cluster, Integer(0, i64::MAX), "0",
      as a change for `WATCH`. Needs feature level 5.").since(State::UNDO_GUARD),
 Setting::new("acknowledge", Cluster, Choice(&["disk", "memory"]), "disk",
     "When a write is acknowledged. `disk`: a majority of voters has fsynced it. `memory`: that, or all voters hold it in \
-     memory; a crash of all voters can then lose the writes of the last 100 ms. Needs feature level 5.").since(State::MEMORY_COMMITS),
+     memory; a crash of all voters can then lose up to 100 ms of writes. Needs feature level 5.").since(State::MEMORY_COMMITS),
 Setting::new("loss-after-ms", Cluster, Integer(0, i64::MAX), "0",
     "Set by Quorate after a crash of all voters: writes acknowledged after this cluster time, in milliseconds since the \
      Unix epoch, may be missing. Needs feature level 5.").since(State::MEMORY_COMMITS),
