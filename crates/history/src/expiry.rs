@@ -34,14 +34,14 @@ impl ExpiryBounds {
 
     /// Returns the time until which a key that was set after `from` must exist.
     pub(crate) fn earliest(&self, from: u64, ttl_ms: u64) -> u64 {
-        let ttl = ttl_ms * 1000;
-        from + ttl - ttl / self.rules.drift
+        let ttl = ttl_ms.saturating_mul(1000);
+        from.saturating_add(ttl - ttl / self.rules.drift)
     }
 
     /// Returns the time from which a key that was set before `from` must be gone, for a read at `now`. Keys do not
     /// expire while there is no leader.
     pub(crate) fn latest(&self, from: u64, ttl_ms: u64, now: u64) -> u64 {
-        let ttl = ttl_ms * 1000;
+        let ttl = ttl_ms.saturating_mul(1000);
         let until = |time: u64| {
             let count = self.pauses.partition_point(|(end, _)| *end <= time);
             let over = count.checked_sub(1).map_or(0, |last| self.pauses[last].1);
@@ -49,7 +49,9 @@ impl ExpiryBounds {
             self.pauses.get(count).map_or(over, |(end, sum)| sum.saturating_sub(end - time).max(over))
         };
         let paused = until(now.saturating_add(PAUSE_MIN)).saturating_sub(until(from));
-        from + ttl + ttl / self.rules.drift + self.rules.late_micros + paused
+        [ttl, ttl / self.rules.drift, self.rules.late_micros, paused]
+            .into_iter()
+            .fold(from, u64::saturating_add)
     }
 }
 
