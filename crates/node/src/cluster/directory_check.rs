@@ -16,8 +16,9 @@
 //! [`crate::node::start`] does the quarantining. Invariant: a copy never replaces a running node.
 //!
 //! Limit: peers remember only what they have seen since they started, and the incarnations that have written to the
-//! log. If all nodes restart at once or are rolled back together, none knows more. Version 0.1.0 does not answer the
-//! query.
+//! log. If all nodes restart at once or are rolled back together, none knows more. A start that ends before this check
+//! still counts as an incarnation, so later starts may be caught only by the length of their log. Version 0.1.0 does
+//! not answer the query.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
