@@ -34,6 +34,7 @@ use crate::{
 mod engine;
 pub(crate) mod inspection;
 mod metrics;
+mod pacing;
 mod segments;
 mod sled_engine;
 mod space;
@@ -225,13 +226,18 @@ impl Log {
     }
 
     /// Like [`Log::append`], for entries whose fsync nobody waits for. While only such entries are queued, the writer
-    /// thread starts at most one write per 2 ms, which saves CPU time.
+    /// thread starts at most one write per 10 ms, which saves CPU time.
     pub fn append_lazily(
         &self,
         entries: Vec<Entry>,
         done: impl FnOnce(Result<(), Arc<Error>>) + Send + 'static,
     ) {
         self.handle.append(entries, true, Box::new(done));
+    }
+
+    /// Writes lazy appends without delay: those that are queued, and those of the next 10 ms.
+    pub fn expedite(&self) {
+        self.handle.expedite();
     }
 
     /// Calls `done(Ok)` once all earlier operations are durable.

@@ -24,7 +24,7 @@ fn lazy_appends_start_one_write_per_interval() {
         wait().expect("the disk works");
     }
     assert_eq!(log.metrics().syncs.load(Relaxed), 20);
-    assert!(began.elapsed().as_millis() >= 19 * 2);
+    assert!(began.elapsed().as_millis() >= 19 * 10);
 }
 
 #[test]

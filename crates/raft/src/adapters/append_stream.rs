@@ -6,8 +6,8 @@
 //! - Later, while a [lease holder](crate::protocol::lease_holders) lacks the entry.
 //! - Earlier, when the [memory rule](crate::protocol::memory_rule) has released the entry.
 //!
-//! Responses arrive in order. A message stays in the window until it is durable, so the window also bounds the entries
-//! that are only in memory.
+//! Responses arrive in order. A message stays in the [window](super::window) until it is durable, so the window also
+//! bounds the entries that are only in memory.
 
 use std::{collections::VecDeque, future::Future, sync::Arc};
 
@@ -19,9 +19,11 @@ use tokio::time::Instant;
 
 use super::{
     commit_notices::NoticeTimer,
+    durability::Release,
     network::{Client, RpcError, format_error, rpc_error},
     outflow::InFlight,
     runtime,
+    window::{Message, Window},
 };
 use crate::{
     CallError, Error,
@@ -51,9 +53,7 @@ pub(super) struct AppendStream<'s, S> {
     last_sent: Option<OLogId>,
     /// When the last request was polled from openraft.
     polled_at: Instant,
-    /// Ids and sizes of the requests without a response.
-    inflight: VecDeque<(u64, usize)>,
-    inflight_bytes: usize,
+    window: Window,
     /// Set while any message has no reply.
     in_flight: Option<InFlight>,
     /// The leader's vote in these requests.
@@ -67,6 +67,9 @@ pub(super) struct AppendStream<'s, S> {
     /// An acknowledged index whose local fsync completion is still to be delivered. tokio runs the task woken last
     /// first, so delivering it after the response lets the core handle both in one wake-up.
     unreleased: Option<u64>,
+    /// A release that this stream has reported first. Waking the other streams afterwards runs them before the core,
+    /// which then handles all reports in one wake-up.
+    release: Option<Release>,
     /// Acknowledgements withheld from openraft until every lease holder has the entry too.
     withheld: VecDeque<OLogId>,
     /// A commit that a learner must be told of once it is durable.
@@ -79,6 +82,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
     pub(super) fn new(client: &'s mut Client, stream: u32, first: Request, input: S) -> Self {
         Self {
             notices: client.network.replication.commit_notices.timer_for(client.target),
+            window: Window::new(&client.network.options),
             client,
             vote: types::vote(&first.vote),
             reported: first.prev_log_id.map_or(0, |id| id.index),
@@ -88,12 +92,11 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             sent: 0,
             last_sent: None,
             polled_at: Instant::now(),
-            inflight: VecDeque::new(),
-            inflight_bytes: 0,
             in_flight: None,
             acknowledged: None,
             held: 0,
             unreleased: None,
+            release: None,
             withheld: VecDeque::new(),
             untold: None,
             is_finished: false,
@@ -103,17 +106,16 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
     /// Sends requests until there is something to tell openraft.
     pub(super) async fn next(&mut self) -> Option<StreamItem> {
         runtime::defer_wakeup(0);
+        self.release = None;
         let replication = Arc::clone(&self.client.network.replication);
         while !self.is_finished {
             if let Some(index) = self.unreleased.take() {
                 replication.completions.acknowledged(index);
             }
-            if self.input.is_none() && self.inflight.is_empty() && self.withheld.is_empty() {
+            if self.input.is_none() && self.window.is_empty() && self.withheld.is_empty() {
                 return None;
             }
-            let options = &self.client.network.options;
-            let is_window_open = self.inflight.len() < options.append_inflight_max
-                && self.inflight_bytes < options.append_inflight_bytes_max;
+            let is_window_open = self.window.is_open();
             let index = |id: Option<&OLogId>| id.map_or(0, |id| id.index);
             let (leader, activity) = (self.vote.leader, &self.client.activity);
             let due =
@@ -131,8 +133,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             let request = tokio::select! {
                 biased;
                 released = replication.durability.released_after(leader, self.reported), if self.held > self.reported => {
-                    self.reported = released.min(self.held);
-                    return Some(Ok(Ok(Some(types::o_log_id(LogId { leader, index: self.reported })))));
+                    return Some(self.report_release(released));
                 }
                 () = replication.countable(index(self.withheld.front())), if !self.withheld.is_empty() => {
                     match self.withheld.pop_front().and_then(|has| self.report(has)) {
@@ -175,13 +176,13 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
         let id = u64::from(self.stream) << 32 | u64::from(self.sent);
         self.sent = self.sent.wrapping_add(1);
         let committed = request.leader_commit;
-        let options = network.replication.prepare(&network.storage.log, *target, &mut request);
+        let mut options = network.replication.prepare(&network.storage.log, *target, &mut request);
+        options.is_lazy = options.is_lazy && self.window.may_delay_fsync();
+        let starts_fsync = !options.is_lazy && !request.entries.is_empty();
         self.untold = committed.filter(|_| request.leader_commit != committed);
         let body = message::encode_append(request, options);
         let frame = Frame { class: Class::Request, kind: message::APPEND, id, body };
-        let bytes = frame.body_bytes();
-        self.inflight.push_back((id, bytes));
-        self.inflight_bytes += bytes;
+        self.window.push(Message { id, bytes: frame.body_bytes(), starts_fsync });
         self.in_flight.get_or_insert_with(|| activity.in_flight());
         match appending {
             // Never waits for long: the queue holds more frames than the window.
@@ -199,30 +200,35 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
         }
         let (is_response, body) = (received.class == Class::Response, received.body.freeze());
         if is_response && received.kind == message::RECEIPT {
-            return self.on_receipt(body).err().map(|error| self.malformed(error));
+            return self.on_receipt(body).unwrap_or_else(|error| Some(self.malformed(error)));
         }
-        // One response may stand for those before it.
-        let position = self.inflight.iter().position(|(id, _)| *id == received.id);
-        let Some(position) = position.filter(|_| is_response) else {
+        if !is_response || !self.window.acknowledge(received.id) {
             return Some(self.broken(CallError::Broken(peer())));
-        };
-        self.inflight_bytes -= self.inflight.drain(..=position).map(|(_, bytes)| bytes).sum::<usize>();
-        if self.inflight.is_empty() {
-            assert_eq!(self.inflight_bytes, 0, "an empty window holds no bytes");
+        }
+        if self.window.is_empty() {
             self.in_flight = None;
         }
         self.on_response(body).unwrap_or_else(|error| Some(self.malformed(error)))
     }
 
-    fn on_receipt(&mut self, body: Bytes) -> Result<(), Error> {
+    /// Records a receipt. If it is the last one that an entry lacked, reports the release.
+    fn on_receipt(&mut self, body: Bytes) -> Result<Option<StreamItem>, Error> {
         let (last, what) = message::decode_receipt(body)?;
         let Client { network, target, .. } = &*self.client;
         if what == Confirmation::Held {
             self.held = last.index;
         }
         network.replication.acknowledge(self.vote, *target, last.index);
-        network.replication.durability.confirm(self.vote.leader, *target, last, what);
-        Ok(())
+        let release = network.replication.durability.confirm(self.vote.leader, *target, last, what);
+        self.release = release.filter(|release| release.index.min(self.held) > self.reported);
+        let released = self.release.as_ref().map(|release| release.index);
+        Ok(released.map(|index| self.report_release(index)))
+    }
+
+    /// Reports the released entries that the follower holds as acknowledged.
+    fn report_release(&mut self, released: u64) -> StreamItem {
+        self.reported = released.min(self.held);
+        Ok(Ok(Some(types::o_log_id(LogId { leader: self.vote.leader, index: self.reported }))))
     }
 
     /// Converts a response for openraft. Drops a repeated one if more will follow.
@@ -239,7 +245,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             return Ok(Some(Ok(result)));
         };
         self.unreleased = Some(has.index);
-        if self.acknowledged.replace(has) == Some(has) && !self.inflight.is_empty() {
+        if self.acknowledged.replace(has) == Some(has) && !self.window.is_empty() {
             return Ok(None);
         }
         let may_count = replication.acknowledge(self.vote, target, has.index);

@@ -64,10 +64,11 @@ impl CommitNotices {
         }
     }
 
-    pub(crate) fn has_eager_follower(&self) -> bool {
+    /// Returns whether a follower that `matches` is waiting for commits.
+    pub(crate) fn has_eager_follower(&self, matches: impl Fn(NodeId) -> bool) -> bool {
         let mut state = self.0.lock();
         state.eager_until.retain(|_, until| *until > Instant::now());
-        !state.eager_until.is_empty()
+        state.eager_until.keys().any(|node| matches(*node))
     }
 
     /// Returns the timer for a new replication stream.

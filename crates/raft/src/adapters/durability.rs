@@ -32,9 +32,22 @@ pub(crate) struct Durability {
     /// Wakes the task that creates the marker.
     pub(super) marker_wanted: Notify,
     pub(super) rule: Mutex<MemoryRule>,
-    released: Notify,
+    released: Arc<Notify>,
     commit: Mutex<CommitIndex>,
     durable_advanced: Notify,
+}
+
+/// Entries that the memory rule has just committed. Dropping this wakes the replication streams, which report them.
+pub(super) struct Release {
+    /// The last of these entries.
+    pub(super) index: u64,
+    streams: Arc<Notify>,
+}
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        self.streams.notify_waiters();
+    }
 }
 
 impl Durability {
@@ -67,27 +80,31 @@ impl Durability {
     }
 
     /// On the leader: changes the rule's state, and publishes what follows.
-    pub(super) fn update(&self, change: impl FnOnce(&mut MemoryRule)) {
+    pub(super) fn update(&self, change: impl FnOnce(&mut MemoryRule)) -> Option<Release> {
         let mut rule = self.rule.lock();
         let before = rule.indexes();
         change(&mut rule);
         let (released, durable) = rule.indexes();
         if (released, durable) == before {
-            return;
+            return None;
         }
         // With `rule` still locked: no stream may report a release before the commit index knows of it.
         self.learn(rule.leader(), released, durable);
         drop(rule);
         let count = released.saturating_sub(before.0.max(durable));
-        if count > 0 {
-            self.instruments.memory_commits.fetch_add(count, Ordering::Relaxed);
-            self.released.notify_waiters();
-        }
+        self.instruments.memory_commits.fetch_add(count, Ordering::Relaxed);
+        (count > 0).then(|| Release { index: released, streams: Arc::clone(&self.released) })
     }
 
     /// On the leader: records what `node` has confirmed.
-    pub(super) fn confirm(&self, leader: LeaderId, node: NodeId, id: LogId, what: Confirmation) {
-        self.update(|rule| rule.confirm(leader, node, id, what, now()));
+    pub(super) fn confirm(
+        &self,
+        leader: LeaderId,
+        node: NodeId,
+        id: LogId,
+        what: Confirmation,
+    ) -> Option<Release> {
+        self.update(|rule| rule.confirm(leader, node, id, what, now()))
     }
 
     /// Waits until the memory rule has committed an entry after `index`, and returns the last one.

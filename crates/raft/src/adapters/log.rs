@@ -80,7 +80,7 @@ impl LogStore {
         if is_own(&self.replication, last, Some(vote)) {
             let rule = durability.is_enabled().then(|| durability.rule.lock())?;
             rule.is_wanted(last.leader, now())
-                .then(|| Recipient::OwnRule { is_lazy: rule.is_ahead_of_disks() })
+                .then(|| Recipient::OwnRule { is_lazy: self.replication.may_delay_fsyncs(&rule) })
         } else {
             completions.wanted_receipt(last, vote).map(Recipient::Leader)
         }
@@ -91,7 +91,7 @@ impl LogStore {
         let Replication { durability, node, .. } = &*self.replication;
         let what = if recipient.wants_memory() { durability.hold() } else { Confirmation::Received };
         match recipient {
-            Recipient::OwnRule { .. } => durability.confirm(last.leader, *node, last, what),
+            Recipient::OwnRule { .. } => drop(durability.confirm(last.leader, *node, last, what)),
             Recipient::Leader(receipt) => receipt.send(last, what),
         }
     }

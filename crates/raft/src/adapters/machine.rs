@@ -140,7 +140,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        if self.replication.commit_notices.has_eager_follower() {
+        if self.replication.commit_notices.has_eager_follower(|_| true) {
             // Let the commit notice go out first, so that leader and follower apply in parallel.
             yield_to_ready_tasks().await;
         }

@@ -24,6 +24,7 @@ mod space;
 mod standby;
 mod storage;
 pub(crate) mod tasks;
+mod window;
 
 use quorate_storage::Executor;
 use tokio::sync::oneshot;

@@ -13,7 +13,7 @@ use super::{
     standby::Standby,
 };
 use crate::{
-    protocol::lease_holders::LeaseHolders,
+    protocol::{lease_holders::LeaseHolders, memory_rule::MemoryRule},
     types::{self, TypeConfig},
     wire::message::AppendOptions,
 };
@@ -83,7 +83,7 @@ impl Replication {
         let rule = self.durability.rule.lock();
         let is_voter = rule.is_voter(leader, target);
         let wants_memory = is_voter && self.durability.is_enabled() && rule.is_wanted(leader, now);
-        let is_lazy = wants_memory && rule.is_ahead_of_disks();
+        let is_lazy = wants_memory && self.may_delay_fsyncs(&rule);
         drop(rule);
         let mut durable_commit = None;
         if is_voter || Mutation::LearnerAhead.is_on() {
@@ -96,6 +96,12 @@ impl Replication {
         }
         let wants_receipt = wants_memory || self.lease_holders.lock().is_holder(target, now);
         AppendOptions { wants_receipt, wants_memory, durable_commit, is_lazy }
+    }
+
+    /// On the leader: returns whether no client is expected to wait for an fsync. The clients of a learner do.
+    pub(super) fn may_delay_fsyncs(&self, rule: &MemoryRule) -> bool {
+        let is_learner = |node| !rule.is_voter(rule.leader(), node);
+        rule.is_ahead_of_disks() && !self.commit_notices.has_eager_follower(is_learner)
     }
 
     /// Records a receipt or an acknowledgement. Returns whether openraft may count it now; otherwise await [`Self::countable`].
@@ -135,5 +141,30 @@ pub(crate) struct LeaseSuspension<'a>(&'a Replication);
 impl Drop for LeaseSuspension<'_> {
     fn drop(&mut self) {
         self.0.lease_holders.lock().resume();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_storage::LeaderId;
+
+    use super::*;
+    use crate::protocol::memory_rule::Confirmation;
+
+    #[tokio::test(start_paused = true)]
+    async fn fsyncs_are_not_delayed_while_the_clients_of_a_learner_wait() {
+        let (leader, voters) = (LeaderId { term: 2, node: 1 }, [1, 2, 3].map(NodeId));
+        let (replication, mut rule) = (Replication::default(), MemoryRule::default());
+        rule.set_voters(leader, 1, voters.to_vec(), now());
+        for (index, what) in [(1, Confirmation::Durable), (2, Confirmation::Held)] {
+            assert!(!replication.may_delay_fsyncs(&rule), "nothing was committed from memory");
+            for voter in voters {
+                rule.confirm(leader, voter, LogId { leader, index }, what, now());
+            }
+        }
+        replication.commit_notices.notify_eagerly(NodeId(3));
+        assert!(replication.may_delay_fsyncs(&rule));
+        replication.commit_notices.notify_eagerly(NodeId(4));
+        assert!(!replication.may_delay_fsyncs(&rule));
     }
 }

@@ -6,6 +6,11 @@ use super::Raft;
 use crate::protocol::doubt::Doubt;
 
 impl Raft {
+    /// Suspends the delay of this node's fsyncs for a short time, because a client waits for its disk.
+    pub fn expedite_fsyncs(&self) {
+        self.raft.storage.log.expedite();
+    }
+
     /// Returns the last entry that is known to be committed and on a majority of disks. Unlike [`Raft::committed`], it
     /// survives a crash of all voters.
     #[must_use]

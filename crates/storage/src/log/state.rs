@@ -1,8 +1,8 @@
 //! State shared by the log writer and its callers: the operation queue and the in-memory tail.
 
-use std::{collections::VecDeque, ops::Range, time::Instant};
+use std::{collections::VecDeque, ops::Range};
 
-use super::{Done, LogEngine, LogState, Record, view::LogView};
+use super::{Done, LogEngine, LogState, Record, pacing::Pacing, view::LogView};
 use crate::{
     error::Error,
     id::{Entry, LogId, Vote},
@@ -43,10 +43,7 @@ pub(super) struct State {
     pub(super) closing: bool,
     /// The writer is idle, and must be woken or scheduled.
     pub(super) sleeping: bool,
-    /// The writer delays lazy appends, and must be woken for any other operation.
-    pub(super) pacing: bool,
-    /// When the last write began.
-    pub(super) last_write: Option<Instant>,
+    pub(super) pacing: Pacing,
     /// The writer takes the engine out while it writes.
     pub(super) engine: Option<Box<dyn LogEngine>>,
 }

@@ -16,6 +16,7 @@ use super::{
     Done, Executor, Later, LogEngine, LogMetrics, LogOptions, LogReader, LogSpace, LogState, Record,
     Recovered, WhenFull,
     engine::Recovery,
+    pacing::Pacing,
     space::Allocator,
     state::{Operation, State},
     view::LogView,
@@ -28,9 +29,6 @@ use crate::{
 
 /// How often waiting appends are retried while the disk is full.
 const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(25);
-
-/// The shortest time between the starts of two writes, if the second has only lazy appends.
-const LAZY_WRITE_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The writer's name in panic errors.
 const WRITER: &str = "the log writer";
@@ -75,8 +73,7 @@ impl Handle {
             poisoned: None,
             closing: false,
             sleeping: !executor.has_threads(),
-            pacing: false,
-            last_write: None,
+            pacing: Pacing::default(),
             engine: None,
         };
         let recovered = Recovered { state: state.log_state(), is_new: recovery.is_new };
@@ -129,6 +126,14 @@ impl Handle {
         state.tail_bytes += bytes;
         let records = entries.into_iter().map(Record::Entry).collect();
         self.shared.submit(state, Operation { records, bytes, is_append: true, is_lazy, done: Some(done) });
+    }
+
+    pub(super) fn expedite(&self) {
+        let mut state = self.shared.state.lock();
+        state.pacing.expedited = Some(Instant::now());
+        if state.pacing.is_waiting {
+            self.shared.wake.notify_one();
+        }
     }
 
     pub(super) fn save_vote(&self, vote: Vote, done: Done) {
@@ -272,7 +277,8 @@ impl Drop for Handle {
 impl Shared {
     fn submit(self: &Arc<Self>, mut state: MutexGuard<'_, State>, operation: Operation) {
         state.unsynced_bytes += operation.bytes as u64;
-        let is_urgent = state.disk_full && !operation.is_append || state.pacing && !operation.is_lazy;
+        let is_urgent =
+            state.disk_full && !operation.is_append || state.pacing.is_waiting && !operation.is_lazy;
         state.queue.push_back(operation);
         match self.executor {
             Executor::Inline => self.drain(&mut state),
@@ -345,12 +351,15 @@ impl Shared {
 
     /// On the writer thread: lets lazy appends accumulate until their write is due, or another operation is queued.
     fn pace(&self, state: &mut MutexGuard<'_, State>) {
-        let Some(last_write) = state.last_write.filter(|_| self.executor.has_threads()) else { return };
         let is_lazy = !state.queue.is_empty() && state.queue.iter().all(|operation| operation.is_lazy);
-        if is_lazy && !state.closing {
-            state.pacing = true;
-            self.wake.wait_until(state, last_write + LAZY_WRITE_INTERVAL);
-            state.pacing = false;
+        if is_lazy
+            && !state.closing
+            && self.executor.has_threads()
+            && let Some(due) = state.pacing.delay_until(Instant::now())
+        {
+            state.pacing.is_waiting = true;
+            self.wake.wait_until(state, due);
+            state.pacing.is_waiting = false;
         }
     }
 
@@ -378,7 +387,7 @@ impl Shared {
             return true;
         }
         let started = Instant::now();
-        state.last_write = Some(started);
+        state.pacing.last_write = Some(started);
         let result = MutexGuard::unlocked(state, || catch_panic(WRITER, || engine.write(&records)));
         self.metrics.sync_time.record(started.elapsed());
         match result {
