@@ -60,6 +60,7 @@ impl Run {
         }
         let now = sim::now();
         self.record.lock().fault(now, format!("{fault:?}"));
+        self.invariants.rollbacks.cancel();
         match fault {
             Fault::Crash { victim, death, down } => self.crash(self.number(victim), death, down),
             Fault::Stop { victim, down } => self.stop(victim, down),
@@ -367,9 +368,13 @@ impl Run {
         let is_remembered = witness.is_some();
         let host = self.host_mut(number);
         let decays = std::mem::take(&mut host.corrupt_at_start) && is_remembered;
+        let mut restored = None;
         if let Some(image) = host.image.take().filter(|image| is_remembered || image.is_empty()) {
+            let id = host.identity().map(|identity| identity.node_id);
             host.disk.restore_image(&image);
             host.has_lost_data = true;
+            // Peers forget an id that the node has given up since the image was taken.
+            restored = host.identity().filter(|identity| Some(identity.node_id) == id);
         }
         if decays {
             host.has_lost_data = true;
@@ -386,6 +391,8 @@ impl Run {
         }
         if decays {
             self.corrupt_byte(number);
+        } else if let Some((image, witness)) = restored.zip(witness) {
+            self.invariants.rolled_back(number, image, witness);
         }
     }
 
@@ -434,6 +441,7 @@ impl Run {
     }
 
     fn start(&mut self, number: u32) {
+        self.invariants.rollbacks.cancel();
         self.lose_data(number);
         self.invariants.restarted(number);
         self.sim.start(number);

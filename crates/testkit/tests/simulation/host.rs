@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate::{Extensions, Node, Phase};
+use quorate_storage::Identity;
 use quorate_storage::disk::sim::SimDisk;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -158,6 +159,11 @@ impl Host {
             }
         });
         host
+    }
+
+    /// Returns the identity on the disk, if it has a readable one.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        Identity::load(&self.disk).ok().flatten()
     }
 
     /// Returns the node's phase, if it is neither starting nor serving.

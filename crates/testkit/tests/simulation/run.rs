@@ -393,6 +393,7 @@ impl Run {
                 record.redelivery_from = u64::try_from(now.as_micros()).ok();
             }
         }
+        self.invariants.rollbacks.check(&self.hosts)?;
         self.invariants.reads.check()
     }
 

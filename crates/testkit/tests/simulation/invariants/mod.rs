@@ -15,6 +15,7 @@ pub(crate) mod origins;
 pub(crate) mod readiness;
 mod reads;
 pub(crate) mod replies;
+mod rollbacks;
 mod states;
 mod time;
 
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use quorate::admin::NodeReport;
 use quorate::session::Backend;
 use quorate::{Gauges, Node};
-use quorate_storage::LogId;
+use quorate_storage::{Identity, LogId};
 
 use crate::history::Trace;
 use crate::world::Quotas;
@@ -65,6 +66,7 @@ pub(crate) struct Invariants {
     pub(crate) time: time::Time,
     clock_rate: clock_rate::ClockRate,
     pub(crate) reads: reads::Reads,
+    pub(crate) rollbacks: rollbacks::Rollbacks,
     /// The highest term of any node.
     term: u64,
     /// For each node, since its start: term, leader and last applied entry.
@@ -78,6 +80,13 @@ impl Invariants {
         self.leaders.restarted(number);
         self.time.restarted(number);
         self.losses.restarted(number);
+    }
+
+    /// Notes that a node is about to start on an old disk image, while `witness` is running and reachable.
+    pub(crate) fn rolled_back(&mut self, number: u32, image: Identity, witness: u32) {
+        let later = self.origins.first_index_after(image.node_id.0, image.incarnation);
+        let is_known = later.is_some_and(|index| index <= self.applied(witness));
+        self.rollbacks.pending = is_known.then_some(rollbacks::Rollback { number, image, witness });
     }
 
     /// Checks an entry or a batch that a node has applied. Must be called in their order, before the step's samples.

@@ -23,6 +23,11 @@ impl Origins {
         self.nodes.values_mut().for_each(|batches| batches.retain(|_, index| *index < first));
     }
 
+    /// Returns the log index of a node's first batch from a later incarnation than this one.
+    pub(super) fn first_index_after(&self, node: u64, incarnation: u64) -> Option<u64> {
+        self.nodes.get(&node)?.range((incarnation + 1, 0)..).next().map(|(_, index)| *index)
+    }
+
     /// Checks a batch. Must be called for every batch that any node applies, in that order.
     pub(crate) fn check(
         &mut self,
