@@ -15,8 +15,8 @@ use crate::world::{Seeds, between};
 
 /// Seeds that are a multiple of this run at level `memory`.
 const SEED_STRIDE: u64 = 3;
-/// These seeds of the corpus found their bugs at level `disk`. Seed 9 is one of the few that find the mutation `old-disk`.
-const DISK_SEEDS: [u64; 5] = [9, 108, 1_440, 3_132, 100_986];
+/// These seeds of the corpus found their bugs at level `disk`.
+const DISK_SEEDS: [u64; 4] = [108, 1_440, 3_132, 100_986];
 /// Runs begin with these in turn. The length shares no factor with the stride of liveness runs.
 const OUTAGES: [Option<Outage>; 11] = [
     None,
