@@ -345,6 +345,7 @@ impl Raft {
                 if self.durable() >= index {
                     return;
                 }
+                self.expedite_fsyncs();
                 written.await;
             }
         };

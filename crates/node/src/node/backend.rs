@@ -397,6 +397,7 @@ impl Running {
 
     /// Waits until this node has applied and fsynced an entry. Either may happen first.
     pub(crate) async fn wait_durable(&self, index: u64) {
+        // A follower may learn of the commit late, and its fsync need not wait for that.
         self.raft.expedite_fsyncs();
         self.shared.wait_applied(index).await;
         self.raft.wait_durable(index).await;

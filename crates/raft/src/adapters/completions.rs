@@ -99,8 +99,9 @@ impl Completions {
     pub(crate) fn wanted_receipt(&self, last: LogId, vote: Vote) -> Option<Receipt> {
         let stream = self.stream.lock().clone()?;
         let queue = stream.queue.lock();
+        // The first match has the entries. Later ones only advance the commit index.
         let message =
-            queue.messages.iter().rfind(|message| message.last == Some(last) && message.vote == vote)?;
+            queue.messages.iter().find(|message| message.last == Some(last) && message.vote == vote)?;
         let (id, options) = (message.id, message.options);
         drop(queue);
         options.wants_receipt.then_some(Receipt { stream, id, options })
@@ -313,6 +314,17 @@ mod tests {
         assert_eq!((receipt.kind, receipt.id), (message::RECEIPT, 12));
         assert!(!is_delivered(&completions, 2, 6, 2));
         assert_eq!(answer(&mut reader).await, (12, Some(6)));
+    }
+
+    #[tokio::test]
+    async fn a_commit_notice_does_not_replace_the_options_of_the_entries_before_it() {
+        let (near, _far) = tokio::io::duplex(1 << 16);
+        let completions = Completions::new(ME);
+        let stream = completions.start_stream(AppendResponder::to(Box::new(near)));
+        let options = AppendOptions { wants_receipt: true, ..AppendOptions::default() };
+        stream.arrived(11, vote(2), Some(id(2, 5)), options);
+        stream.arrived(12, vote(2), Some(id(2, 5)), AppendOptions { is_lazy: true, ..options });
+        assert!(!completions.wanted_receipt(id(2, 5), vote(2)).expect("wanted").options.is_lazy);
     }
 
     #[tokio::test]

@@ -156,8 +156,8 @@ mod tests {
         let (leader, voters) = (LeaderId { term: 2, node: 1 }, [1, 2, 3].map(NodeId));
         let (replication, mut rule) = (Replication::default(), MemoryRule::default());
         rule.set_voters(leader, 1, voters.to_vec(), now());
-        for (index, what) in [(1, Confirmation::Durable), (2, Confirmation::Held)] {
-            assert!(!replication.may_delay_fsyncs(&rule), "nothing was committed from memory");
+        for index in 1..100 {
+            let what = if index == 1 { Confirmation::Durable } else { Confirmation::Held };
             for voter in voters {
                 rule.confirm(leader, voter, LogId { leader, index }, what, now());
             }

@@ -40,8 +40,8 @@ impl Window {
         self.messages.len() < self.messages_max && self.bytes < self.bytes_max
     }
 
-    /// Returns whether the follower may delay the fsync of the next message. Delayed messages fill at most half of the
-    /// window, which leaves the other half for those that are sent during the fsync.
+    /// Returns whether the follower may delay the fsync of the next message. It may not once delayed messages fill half of
+    /// the window, which leaves the other half for those that are sent during the fsync.
     pub(super) fn may_delay_fsync(&self) -> bool {
         let delayed = self.messages.iter().rev().take_while(|message| !message.starts_fsync);
         let (count, bytes) = delayed.fold((1, 0), |(count, bytes), next| (count + 1, bytes + next.bytes));

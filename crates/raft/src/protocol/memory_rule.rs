@@ -35,6 +35,10 @@ pub const MEMORY_COMMIT_BOUND: Duration = Duration::from_millis(100);
 const LAG_MAX: Duration = Duration::from_millis(500);
 /// When the disks have committed this many entries in a row, fsyncs are no longer delayed.
 const DISK_COMMITS_MAX: u64 = 8;
+/// Fsyncs are delayed after this many releases. Until then the disks compete without a handicap.
+const STREAK_MIN: u32 = 8;
+/// The streak restarts at this length, because the delay itself may be why the disks lose.
+const STREAK_MAX: u32 = 1024;
 /// With fewer voters, a majority needs the leader's disk.
 const VOTERS_MIN: usize = 3;
 
@@ -63,6 +67,8 @@ pub(crate) struct MemoryRule {
     /// The last entry of this term that is on a majority of disks; 0 if none.
     durable: u64,
     released: u64,
+    /// The number of releases since the disks last committed [`DISK_COMMITS_MAX`] entries in a row.
+    streak: u32,
     /// The releases above `durable`, with their times. The replication window bounds their number.
     exposed: VecDeque<(u64, Instant)>,
     /// An entry that some voter has not received, and since when another one has it.
@@ -148,6 +154,9 @@ impl MemoryRule {
         if held > self.released.max(self.durable) && is_within_bound && self.is_applicable() {
             self.released = held;
             self.exposed.push_back((held, now));
+            self.streak = (self.streak + 1) % STREAK_MAX;
+        } else if self.durable >= self.released + DISK_COMMITS_MAX {
+            self.streak = 0;
         }
     }
 
@@ -190,7 +199,7 @@ impl MemoryRule {
 
     /// Returns whether commits have recently not waited for the disks, so that fsyncs may be delayed to save CPU time.
     pub(crate) fn is_ahead_of_disks(&self) -> bool {
-        self.released > 0 && self.durable < self.released + DISK_COMMITS_MAX
+        self.streak >= STREAK_MIN
     }
 
     /// Returns whether `node` is known to be a voter of `leader`.
@@ -310,12 +319,28 @@ mod tests {
     fn fsyncs_are_not_delayed_while_the_disks_commit() {
         let now = Instant::now();
         let mut rule = established(&[1, 2, 3], now);
-        assert!(!rule.is_ahead_of_disks());
-        confirm(&mut rule, &[1, 2, 3], 6, Held, now);
-        confirm(&mut rule, &[1, 2], 7, Durable, now);
+        let last = 5 + u64::from(STREAK_MIN);
+        for index in 6..=last {
+            assert!(!rule.is_ahead_of_disks());
+            confirm(&mut rule, &[1, 2, 3], index, Held, now);
+        }
+        confirm(&mut rule, &[1, 2], last + 1, Durable, now);
         assert!(rule.is_ahead_of_disks());
-        confirm(&mut rule, &[1, 2], 6 + DISK_COMMITS_MAX, Durable, now);
+        confirm(&mut rule, &[1, 2], last + DISK_COMMITS_MAX, Durable, now);
         assert!(!rule.is_ahead_of_disks());
+        confirm(&mut rule, &[1, 2, 3], last + DISK_COMMITS_MAX + 1, Held, now);
+        assert!(!rule.is_ahead_of_disks(), "one slow fsync is no streak");
+    }
+
+    #[test]
+    fn the_disks_regularly_compete_without_a_delay() {
+        let now = Instant::now();
+        let mut rule = established(&[1, 2, 3], now);
+        let undelayed = (6..).take(3 * STREAK_MAX as usize).filter(|index| {
+            confirm(&mut rule, &[1, 2, 3], *index, Held, now);
+            !rule.is_ahead_of_disks()
+        });
+        assert_eq!(undelayed.count(), 3 * STREAK_MIN as usize);
     }
 
     #[test]
