@@ -13,6 +13,8 @@ class Fault:
     consequences = ()
     # Findings about the whole cluster that the doctor may report while the fault sets in or fades. No alert may.
     transients = ()
+    # The same about the faulty node.
+    node_transients = ()
 
     def __init__(self, host):
         self.host = host
@@ -28,6 +30,8 @@ class Fault:
 class DeadNode(Fault):
     finding = "node-unreachable"
     consequences = ("no-fault-tolerance",)
+    # The restarted node replies before it is ready.
+    node_transients = ("node-not-ready",)
 
     def inject(self):
         self.host.kill()

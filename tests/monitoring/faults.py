@@ -94,6 +94,7 @@ class Case:
         cause = (self.fault.finding, self.victim.number)
         allowed = {cause} | {(finding, None) for finding in self.fault.consequences}
         transients = {(finding, None) for finding in self.fault.transients}
+        transients |= {(finding, self.victim.number) for finding in self.fault.node_transients}
         self.expect_silence("before the fault", 30)
 
         self.fault.inject()
