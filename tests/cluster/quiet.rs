@@ -1,9 +1,10 @@
 //! While a peer is down, a node logs only that it is unreachable, and that it is reachable again. The doctor logs its
-//! finding once in the whole cluster.
+//! finding once in the whole cluster. A graceful shutdown logs no error.
 
 use quorate_resp::Value;
 use quorate_testkit::{Cluster, wait_until};
 
+use crate::load::{Load, Written, recorded_writes};
 use crate::start_cluster;
 
 /// How long the leader runs without the node.
@@ -41,4 +42,24 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     cluster.spawn(follower);
     wait_until("the leader hears of it", || count_lines(&cluster, "peer reachable again") > 0);
     assert_eq!(count_lines(&cluster, &about), 2, "{}", cluster.log_tail(number));
+}
+
+#[test]
+fn a_graceful_shutdown_under_load_logs_no_error() {
+    let (mut cluster, written) = (start_cluster(3, &[]), Written::default());
+    for round in 0..6 {
+        let stopped = round % 3;
+        let writer =
+            |number| recorded_writes(&cluster, (stopped + 1) % 3, &format!("{round}.{number}"), &written);
+        let load = Load::start((0..8).map(writer));
+        load.wait_more(50);
+        cluster.stop(stopped);
+        load.stop();
+        assert!(
+            !cluster.has_logged(stopped, " ERROR "),
+            "{}",
+            cluster.log_tail(cluster.nodes[stopped].number)
+        );
+        cluster.start_node(stopped);
+    }
 }

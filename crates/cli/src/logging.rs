@@ -20,6 +20,7 @@ use quorate_server::{LOG_LINES_DROPPED, Log};
 use quorate_settings::{LogFormat, printable};
 use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::reload::Handle;
 
@@ -32,11 +33,19 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 const WRITE_BACKOFF: Duration = Duration::from_millis(20);
 /// How long the process waits at exit for queued lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// openraft logs an error for each request that finds it stopped, which is routine in a graceful shutdown. The node logs
+/// the cause of any other stop itself.
+const SILENCED_TARGETS: &str = "openraft::raft::raft_inner=off,openraft::raft::stream_append=off";
+
+/// Builds the filter. A directive for exactly one of the silenced targets turns it on again.
+fn parse_filter(directives: &str) -> Result<EnvFilter, ParseError> {
+    EnvFilter::builder().parse(format!("{SILENCED_TARGETS},{directives}"))
+}
 
 /// Installs the subscriber of the process. Called once, before the first line.
 pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), Failure> {
     let log_level = effective_log_filter(&settings.log_level);
-    let filter = EnvFilter::builder().parse(&log_level).map_err(|e| usage(format!("log-level: {e}")))?;
+    let filter = parse_filter(&log_level).map_err(|e| usage(format!("log-level: {e}")))?;
     let writer = LogWriter::spawn(io::stderr()).map_err(|e| usage(format!("logging: {e}")))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer.clone());
     let (installed, level) = match settings.log_format {
@@ -111,7 +120,7 @@ impl Log for Level {
     fn set_level(&self, wanted: &'static str) -> Result<(), String> {
         let known = LEVELS.iter().find(|(name, _)| *name == wanted);
         let (name, level) = *known.ok_or_else(|| format!("unknown log level {wanted}"))?;
-        let filter = EnvFilter::builder().parse(self.directives(level)).map_err(|error| error.to_string())?;
+        let filter = parse_filter(&self.directives(level)).map_err(|error| error.to_string())?;
         let mut now = self.current.lock();
         (self.reload)(filter)?;
         *now = name;
@@ -271,6 +280,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_silenced_target_logs_only_on_request() {
+        let filter = |directives: &str| parse_filter(directives).expect("a valid filter").to_string();
+        assert!(filter("info,openraft=error").contains("raft_inner=off"));
+        assert!(!filter("info,openraft::raft::raft_inner=error").contains("raft_inner=off"));
+    }
+
+    #[test]
     fn a_field_cannot_control_the_terminal() {
         assert_eq!(
             escaped(b"\x1b[32mINFO\x1b[0m name=\x1b[2J\r\n"),
@@ -319,7 +335,8 @@ mod tests {
             let in_force = handle.with_current(ToString::to_string).expect("the layer lives");
             assert!(in_force.contains("debug"), "{in_force}");
             level.set_level("nothing").expect("the layer lives");
-            assert_eq!(handle.with_current(ToString::to_string).expect("the layer lives"), "off");
+            let highest = handle.with_current(EnvFilter::max_level_hint).expect("the layer lives");
+            assert_eq!(highest, Some(LevelFilter::OFF));
         }
     }
 
