@@ -52,6 +52,7 @@ typedef Voter {
     byte before_start; /* in doubt: the batches that existed when the node started */
     byte dropped;      /* history: entries lost in a crash with the marker */
     unsigned term : 2; /* durable; a term has one candidate, so this is also the vote */
+    unsigned forced : 2; /* in the marker: the last forced election in which it voted */
     bit is_leader;
     bit marker;
     bit in_doubt;
@@ -73,7 +74,7 @@ bit loss_accepted;
 
 /* Scratch variables, which are not part of the state. */
 hidden Voter spare;
-hidden int a, b, entry, rest, active_terms, holders, disks, votes, sure_votes;
+hidden int a, b, entry, rest, active_terms, holders, disks, votes, sure_votes, unvouched;
 
 /* The properties have names so that a counterexample says which one failed. */
 hidden byte loss_needs_all_crashes, durable_survives, loss_is_reported, nodes_agree, learner_agrees;
@@ -126,6 +127,12 @@ hidden byte unreached;
 #define REPORTED(t) OF_TERM(t)
 #endif
 
+#ifdef FORCED_ELECTION_FORGOTTEN
+#define RECORDED(t) 0
+#else
+#define RECORDED(t) (t)
+#endif
+
 inline check_properties() {
     CHECK(durable_survives, (LOST & durable) == 0);
     EACH(a) {
@@ -135,7 +142,7 @@ inline check_properties() {
     CHECK(learner_agrees, CONTAINS(surviving, learned));
 
     /* The first surviving batch after each lost entry follows a report. */
-    rest = (loss_accepted -> 0 : LOST);
+    rest = LOST;
     do
     :: rest != 0 ->
         entry = surviving & BATCH_BITS & ~UP_TO(LOWEST(rest));
@@ -165,14 +172,14 @@ inline copy(to, from) {
     to.log = from.log; to.disk = from.disk; to.applied = from.applied;
     to.held = from.held; to.synced = from.synced;
     to.before_start = from.before_start; to.dropped = from.dropped;
-    to.term = from.term; to.is_leader = from.is_leader;
+    to.term = from.term; to.forced = from.forced; to.is_leader = from.is_leader;
     to.marker = from.marker; to.in_doubt = from.in_doubt; to.was_absent = from.was_absent
 }
 
 #define KEY1(v) (v.is_leader << 28 | v.term << 26 | v.marker << 25 | v.in_doubt << 24 \
     | v.log << 16 | v.disk << 8 | v.applied)
 #define KEY2(v) (v.held << 16 | v.synced << 8 | v.dropped)
-#define KEY3(v) (v.before_start << 1 | v.was_absent)
+#define KEY3(v) (v.before_start << 3 | v.forced << 1 | v.was_absent)
 #define PRECEDES(v, w) (KEY1(v) > KEY1(w) || KEY1(v) == KEY1(w) \
     && (KEY2(v) > KEY2(w) || KEY2(v) == KEY2(w) && KEY3(v) > KEY3(w)))
 
@@ -241,7 +248,7 @@ inline clean_up() {
 }
 
 inline end_doubt(v) {
-    v.in_doubt = false; v.before_start = 0
+    v.in_doubt = false; v.before_start = 0; v.forced = 0
 }
 
 /* Each voter applies what its leader has committed, and every durable entry that it has. */
@@ -288,17 +295,22 @@ inline campaign(granting) {
     if
     :: IS_MAJORITY(votes) ->
         last_term++;
-        /* With neither a sure vote nor all votes, an operator has accepted the loss. */
+        /* With neither a sure vote nor all votes, an operator has forced the election. */
         rest = sure_votes == 0 && votes < VOTERS;
+        unvouched = (sure_votes == 0 -> last_term : 0);
         loss_accepted = loss_accepted || rest;
         EACH(a) {
             if
             :: ((granting) >> a & 1) && voter[a].log <= me.log ->
+                unvouched = (voter[a].forced > unvouched -> voter[a].forced : unvouched);
+                voter[a].forced = (rest -> RECORDED(last_term) : voter[a].forced);
                 voter[a].term = last_term; voter[a].is_leader = false
             :: else -> voter[a].was_absent = voter[a].was_absent || rest
             fi
         }
-        reports = reports | (sure_votes == 0 -> REPORTED(last_term) : 0);
+        /* A batch of the unvouched term, or of a later one, shows that its loss is reported. */
+        rest = unvouched != 0 && (me.log & BATCH_BITS) < LOWEST(OF_TERM(unvouched));
+        reports = reports | (rest -> REPORTED(last_term) : 0);
         me.log = me.log | BLANK(last_term);
         me.is_leader = true
     :: else

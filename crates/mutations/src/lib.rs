@@ -68,6 +68,7 @@ mutations! {
 
     // Commits in memory.
     LossUnreported "loss-unreported" "a leader that may have lost acknowledged writes does not report it"
+    ForcedElectionForgotten "forced-election-forgotten" "only the winner of a forced election reports its loss"
     WaitaofCountsReceipts "waitaof-counts-receipts" "WAITAOF takes every committed write for fsynced on a majority"
     DoubtEndsAtStart "doubt-ends-at-start" "a node that crashed with unsynced entries trusts its log at once"
     MajorityOfReceipts "majority-of-receipts" "an entry commits when a majority has it in memory"

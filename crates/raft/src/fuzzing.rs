@@ -65,9 +65,11 @@ pub fn messages(bytes: &[u8]) -> bool {
         1 => round_trips(body, message::decode_append_response, |(result, full)| {
             message::encode_append_response(&result, full)
         }),
-        2 => round_trips(body, message::decode_vote, |vote| message::encode_vote(&vote)),
-        3 => round_trips(body, message::decode_vote_response, |(answer, doubt)| {
-            message::encode_vote_response(&answer, doubt)
+        2 => round_trips(body, message::decode_vote, |(vote, is_forced)| {
+            message::encode_vote(&vote, is_forced)
+        }),
+        3 => round_trips(body, message::decode_vote_response, |(answer, state)| {
+            message::encode_vote_response(&answer, state)
         }),
         4 => round_trips(body, message::decode_transfer, |transfer| message::encode_transfer(&transfer)),
         5 => round_trips(body, message::decode_begin, |begin| message::encode_begin(&begin)),

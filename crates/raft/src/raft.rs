@@ -39,7 +39,7 @@ use crate::{
         service::Service,
         tasks::{fast_election, heartbeat, marker, missing, observe, policy, watchdog::Watchdog},
     },
-    protocol::votes::Votes,
+    protocol::{doubt::Marker, votes::Votes},
     raft::read_index::ReadState,
     types::{self, Data, RejectionResponder, TypeConfig},
 };
@@ -140,7 +140,9 @@ impl Raft {
         let votes =
             Votes::new(state.vote, peer_committed, missing.filter(|id| Some(*id) > state.last), now());
         let storage = Arc::new(Storage::new(options.clone(), log, snapshots, executor));
-        let durability = Durability::new(is_enabled, marker.was_found(), Arc::clone(&storage.instruments));
+        let marker_state =
+            Marker::new(marker.was_found(), marker.forced_election(), state.vote.map(|vote| vote.leader));
+        let durability = Durability::new(is_enabled, marker_state, Arc::clone(&storage.instruments));
         let network = Network {
             storage,
             elections: Arc::new(Elections::new(options.clone(), votes)),

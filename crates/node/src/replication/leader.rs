@@ -91,14 +91,6 @@ impl Leader {
         Some(Timestamp { time: self.time.next_timestamp(term)?, seed })
     }
 
-    /// Returns whether the leader of `term` has yet to apply its loss report, which is its first timestamped entry.
-    fn owes_loss_report(&self, raft: &Raft, shared: &SharedState, term: u64) -> bool {
-        raft.may_have_lost_writes(term)
-            && shared.level() >= State::MEMORY_COMMITS
-            && shared.proposers().stamped != LeaderId { term, node: self.peers.transport().identity().node.0 }
-            && !Mutation::LossUnreported.is_on()
-    }
-
     /// Runs until `stop`.
     pub(crate) async fn run(
         self: Arc<Leader>,
@@ -196,7 +188,7 @@ impl Leader {
             times.ticked();
         }
         times.stamped(stamp.time);
-        let data = if self.owes_loss_report(raft, shared, term) {
+        let data = if owes_loss_report(raft, shared, term) {
             batch::loss_report(stamp)
         } else if checks {
             batch::check(stamp)
@@ -220,7 +212,7 @@ impl Leader {
         if batch::raises_to(&data).is_some_and(|level| level >= level::EXPIRY_BY_LOG) {
             self.time.end_legacy_reads();
         }
-        let ready = leading.filter(|term| !self.owes_loss_report(raft, shared, *term));
+        let ready = leading.filter(|term| !owes_loss_report(raft, shared, *term));
         let Some(stamp) = ready.and_then(|term| self.timestamp(term, seed)) else {
             return refused(LeaderRejection::Retry("the leader is not ready"));
         };
@@ -275,6 +267,15 @@ impl Leader {
         self.time.take_over(leader, takeover, raft.members_watch(), ask).await;
         Some(())
     }
+}
+
+/// Returns whether the leader of `term` has yet to apply a loss report. A timestamp from the unvouched election or a later
+/// one proves that the report was made, because no leader proposes anything before it. A snapshot does not tell whose
+/// timestamp it holds, so a leader that has applied none since its snapshot may repeat the report.
+fn owes_loss_report(raft: &Raft, shared: &SharedState, term: u64) -> bool {
+    raft.unvouched_election(term).is_some_and(|election| shared.proposers().stamped < election)
+        && shared.level() >= State::MEMORY_COMMITS
+        && !Mutation::LossUnreported.is_on()
 }
 
 /// Schedules a leader's ticks.

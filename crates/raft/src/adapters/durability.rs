@@ -18,7 +18,7 @@ use crate::{
     Instruments,
     protocol::{
         commit_index::CommitIndex,
-        doubt::{Doubt, Marker},
+        doubt::{Doubt, Marker, VoterState},
         memory_rule::{Confirmation, MemoryRule},
     },
 };
@@ -29,8 +29,10 @@ pub(crate) struct Durability {
     is_enabled: Arc<AtomicBool>,
     instruments: Arc<Instruments>,
     pub(crate) marker: Mutex<Marker>,
-    /// Wakes the task that creates the marker.
+    /// Wakes the task that writes the marker.
     pub(super) marker_wanted: Notify,
+    /// Wakes the votes that wait for the marker.
+    pub(super) marker_changed: Notify,
     pub(super) rule: Mutex<MemoryRule>,
     released: Arc<Notify>,
     commit: Mutex<CommitIndex>,
@@ -51,8 +53,8 @@ impl Drop for Release {
 }
 
 impl Durability {
-    pub(crate) fn new(is_enabled: Arc<AtomicBool>, has_marker: bool, instruments: Arc<Instruments>) -> Self {
-        Self { is_enabled, instruments, marker: Mutex::new(Marker::new(has_marker)), ..Self::default() }
+    pub(crate) fn new(is_enabled: Arc<AtomicBool>, marker: Marker, instruments: Arc<Instruments>) -> Self {
+        Self { is_enabled, instruments, marker: Mutex::new(marker), ..Self::default() }
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -61,6 +63,16 @@ impl Durability {
 
     pub(crate) fn doubt(&self) -> Doubt {
         self.marker.lock().doubt()
+    }
+
+    pub(crate) fn end_doubt(&self) {
+        self.marker.lock().end_doubt();
+        self.marker_changed.notify_waiters();
+    }
+
+    pub(super) fn voter_state(&self) -> VoterState {
+        let marker = self.marker.lock();
+        VoterState { doubt: marker.doubt(), forced: marker.forced() }
     }
 
     /// Returns what this node can confirm about entries that are queued in its log, and requests the marker.

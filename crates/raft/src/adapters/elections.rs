@@ -20,7 +20,7 @@ use super::{now, runtime};
 use crate::{
     RaftOptions,
     protocol::{
-        doubt::{Ballot, Doubt, Verdict},
+        doubt::{Ballot, Verdict, VoterState},
         election_backoff::ElectionBackoff,
         failure_detector::FailureDetector,
         votes::Votes,
@@ -40,21 +40,21 @@ pub(crate) struct Elections {
     pub(super) down_leader: watch::Sender<Option<Vote>>,
     /// The last vote that each peer has granted this node since it started.
     pub(crate) granted: Mutex<BTreeMap<NodeId, LeaderId>>,
-    /// The pre-votes and the votes of this node as a candidate in doubt.
+    /// The pre-votes and the votes that this node has received as a candidate.
     pre_ballot: watch::Sender<Ballot>,
     ballot: watch::Sender<Ballot>,
-    /// The last term in which this node has counted votes although no voter vouched for its log.
-    unvouched: Mutex<Option<u64>>,
     server: OnceLock<ServerMetrics>,
 }
 
-/// A vote or pre-vote for this node, while it is in doubt.
+/// A vote or pre-vote for this node.
 pub(super) struct Grant {
     pub(super) is_pre_vote: bool,
+    /// Whether the request was marked as forced.
+    pub(super) is_forced: bool,
     pub(super) candidate: LeaderId,
-    pub(super) own_doubt: Doubt,
+    pub(super) own_state: VoterState,
     pub(super) voter: NodeId,
-    pub(super) doubt: Doubt,
+    pub(super) state: VoterState,
 }
 
 impl Elections {
@@ -76,29 +76,37 @@ impl Elections {
 
     /// Waits until openraft may count a grant ([`crate::protocol::doubt`]). False if a later election has begun.
     pub(super) async fn admit(&self, grant: Grant) -> bool {
-        let Grant { is_pre_vote, candidate, own_doubt, voter, doubt } = grant;
+        let Grant { is_pre_vote, is_forced, candidate, own_state, voter, state } = grant;
         let ballot = if is_pre_vote { &self.pre_ballot } else { &self.ballot };
         ballot.send_modify(|ballot| {
-            ballot.grant(candidate, NodeId(candidate.node), own_doubt);
-            ballot.grant(candidate, voter, doubt);
+            ballot.grant(candidate, NodeId(candidate.node), own_state);
+            ballot.grant(candidate, voter, state);
         });
         let (voters, mut changes) = (self.voters(), ballot.subscribe());
         loop {
             let verdict = changes.borrow_and_update().verdict(candidate, &voters);
-            if verdict == Some(Verdict::MayHaveLost) && !is_pre_vote {
-                *self.unvouched.lock() = Some(candidate.term);
+            match verdict {
+                Some(Verdict::Vouched) => return true,
+                Some(Verdict::Superseded) => return false,
+                Some(Verdict::Unanimous) => break,
+                Some(Verdict::Forced) if is_pre_vote || is_forced => break,
+                // `self` holds the sender, so this cannot fail.
+                Some(Verdict::Forced) | None => drop(changes.changed().await),
             }
-            if let Some(verdict) = verdict {
-                return verdict != Verdict::Superseded;
-            }
-            // `self` holds the sender.
-            let _never_closed = changes.changed().await;
         }
+        ballot.send_modify(|ballot| ballot.count_unvouched(candidate));
+        true
     }
 
-    /// Returns whether this node has counted votes in `term` although no voter vouched for its log.
-    pub(crate) fn is_unvouched(&self, term: u64) -> bool {
-        *self.unvouched.lock() == Some(term)
+    /// Returns whether the pre-votes for `candidate` allow only a forced election.
+    pub(super) fn must_force(&self, candidate: LeaderId) -> bool {
+        let voters = self.voters();
+        self.pre_ballot.borrow().verdict(candidate, &voters) == Some(Verdict::Forced)
+    }
+
+    /// Returns the latest unvouched election that this node knows of, as the winner of `term`.
+    pub(crate) fn unvouched(&self, term: u64) -> Option<LeaderId> {
+        self.ballot.borrow().unvouched(term)
     }
 
     /// Returns the durable vote, or `None` while another one is pending.

@@ -29,10 +29,11 @@ use super::{
     machine::{OSnapshot, SnapshotFile},
     outflow::Activity,
     runtime, snapshot_transfer,
+    tasks::marker,
 };
 use crate::{
     CallError, Channel, Error, NodeInfo, RaftOptions, Transport,
-    protocol::{doubt::Doubt, heartbeat::RoundTrips, memory_rule::Confirmation},
+    protocol::{heartbeat::RoundTrips, memory_rule::Confirmation},
     transport::Link,
     types::{self, OVote, TypeConfig},
     wire::{frame::Received, message},
@@ -154,16 +155,20 @@ impl Client {
             message::PRE_VOTE => options.election_max * PRE_VOTE_TIMEOUT_FACTOR,
             _ => runtime::RPC_TIMEOUT.max(options.election_max),
         };
-        let (candidate, own_doubt) =
-            (types::vote(&request.vote).leader, self.network.replication.durability.doubt());
-        let answer = self.control(kind, message::encode_vote(&request), timeout).await?;
-        let (answer, doubt) = message::decode_vote_response(answer).map_err(format_error)?;
-        let (elections, is_pre_vote) = (&self.network.elections, kind == message::PRE_VOTE);
+        let Network { storage, elections, replication, .. } = &self.network;
+        let (candidate, is_pre_vote) = (types::vote(&request.vote).leader, kind == message::PRE_VOTE);
+        let is_forced = !is_pre_vote && elections.must_force(candidate);
+        if is_forced && !marker::record_forced(storage, &replication.durability, candidate).await {
+            return Ok(self.rejection());
+        }
+        let own_state = replication.durability.voter_state();
+        let answer = self.control(kind, message::encode_vote(&request, is_forced), timeout).await?;
+        let (answer, state) = message::decode_vote_response(answer).map_err(format_error)?;
         if answer.vote_granted && !is_pre_vote {
             elections.granted.lock().insert(self.target, candidate);
         }
-        if answer.vote_granted && own_doubt != Doubt::Sure {
-            let grant = Grant { is_pre_vote, candidate, own_doubt, voter: self.target, doubt };
+        if answer.vote_granted {
+            let grant = Grant { is_pre_vote, is_forced, candidate, own_state, voter: self.target, state };
             if tokio::time::timeout(timeout, elections.admit(grant)).await != Ok(true) {
                 return Ok(self.rejection());
             }

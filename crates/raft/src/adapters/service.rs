@@ -25,9 +25,12 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Consensus, completions::Completions, log::may_acknowledge, now, snapshot_transfer};
+use super::{
+    Consensus, completions::Completions, log::may_acknowledge, now, snapshot_transfer, tasks::marker,
+};
 use crate::{
     Campaign, Fault,
+    protocol::doubt::VoterState,
     transport::{AppendResponder, RaftService, RequestError, ServiceError},
     types::{self, TypeConfig},
     wire::message::{self, AppendOptions},
@@ -75,7 +78,10 @@ impl RaftService for Service {
                 message::VOTE | message::PRE_VOTE => {
                     // Before the vote: doubt that ends later says nothing about the log that was compared.
                     let doubt = self.raft.replication.durability.doubt();
-                    message::encode_vote_response(&self.vote(kind, body).await?, doubt)
+                    let response = self.vote(kind, body).await?;
+                    // After the vote, so that it covers every forced election in which this node has voted before.
+                    let forced = self.raft.replication.durability.voter_state().forced;
+                    message::encode_vote_response(&response, VoterState { doubt, forced })
                 }
                 message::CONFIRM_LEADER => {
                     let is_settled = elections.settled_vote() == Some(leader(body)?);
@@ -170,15 +176,18 @@ impl Service {
     /// Handles a vote or pre-vote request.
     async fn vote(&self, kind: u8, body: Bytes) -> Result<VoteResponse<TypeConfig>, ServiceError> {
         let Consensus { storage, elections, replication, .. } = &*self.raft;
+        let (request, is_forced) = message::decode_vote(body)?;
+        let candidate = types::vote(&request.vote).leader;
+        let may_vote = !is_forced || marker::record_forced(storage, &replication.durability, candidate).await;
         let delivered = replication.completions.deliver_eagerly();
-        let request = message::decode_vote(body)?;
         if Mutation::VoteNotNoted.is_on() {
             return Ok(VoteResponse::new(request.vote, None, true));
         }
         let (log, is_pre_vote) = (storage.log.state(), kind == message::PRE_VOTE);
         let may_lead = elections.votes.lock().may_lead(request.last_log_id.as_ref().map(types::log_id));
         // A leader that has suspended its heartbeats because of its own disk must be replaced without its help.
-        if !may_lead || is_pre_vote && log.durable < log.last && replication.outflow.is_any_suspended() {
+        let is_stalled = || log.durable < log.last && replication.outflow.is_any_suspended();
+        if !may_vote || !may_lead || is_pre_vote && is_stalled() {
             let own = types::o_vote(log.vote.unwrap_or_default());
             Ok(VoteResponse::new(own, log.last.map(types::o_log_id), false))
         } else if is_pre_vote {

@@ -3,7 +3,8 @@
 //! An election needs three fsyncs in sequence: the candidate's vote, the voters' votes, and the winner's. If they take
 //! longer than the election timeout, each election is interrupted by the next one. So after a node has saved a vote it
 //! starts no election for a multiple of that fsync's latency, and for twice as long after each election that failed.
-//! With fast disks the first backoff is shorter than the election timeout and has no effect.
+//! With fast disks the first backoff is shorter than the election timeout and has no effect. A
+//! [forced election](super::doubt) needs more fsyncs, but only in its first attempt.
 //!
 //! Invariant: the backoff only delays this node's own candidacy, by a bounded time after its vote is durable.
 

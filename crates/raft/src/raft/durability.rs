@@ -1,6 +1,6 @@
 //! The node's view of `acknowledge = memory`: the durable commit index, and doubt after a crash.
 
-use quorate_storage::LogId;
+use quorate_storage::{LeaderId, LogId};
 
 use super::Raft;
 use crate::protocol::doubt::Doubt;
@@ -33,7 +33,7 @@ impl Raft {
 
     /// Ends this node's doubt. Call it once the node has applied a proposal that it made after this start.
     pub fn end_doubt(&self) {
-        self.raft.replication.durability.marker.lock().end_doubt();
+        self.raft.replication.durability.end_doubt();
     }
 
     /// Lets a majority that includes this node elect a leader, although all of them are in doubt. Returns false if this
@@ -42,10 +42,10 @@ impl Raft {
         self.raft.replication.durability.marker.lock().accept_loss()
     }
 
-    /// On the leader of `term`: returns whether only nodes in doubt have elected it, so that its log may lack entries
-    /// that were committed in memory.
+    /// On the leader of `term`: returns the candidate of an election that may have lost entries which were committed in
+    /// memory. That is this leader, if only nodes in doubt have elected it, or a forced election that a voter named.
     #[must_use]
-    pub fn may_have_lost_writes(&self, term: u64) -> bool {
-        self.raft.elections.is_unvouched(term)
+    pub fn unvouched_election(&self, term: u64) -> Option<LeaderId> {
+        self.raft.elections.unvouched(term)
     }
 }

@@ -21,7 +21,8 @@
 //! 0  17  vote                                        0  17  vote of the responder
 //! 17 25  last entry of the candidate                 17  1  granted
 //! 42  1  1 in a transfer of leadership               18 25  its last entry
-//!                                                    43  1  1 in doubt, 2 loss accepted; absent otherwise
+//! 43  1  1 in a forced election; absent otherwise    43  1  1 in doubt, 2 loss accepted; absent otherwise
+//!                                                    44 16  term and node of its last forced election, if any
 //!
 //! transfer (kind 4)                                  response
 //! 0  17  vote of the leader                          0   1  0 accepted, 1 another vote, 2 log not flushed
@@ -55,7 +56,10 @@ use quorate_storage::{Entry, LeaderId, LogId, Vote};
 
 use crate::{
     Error,
-    protocol::{doubt::Doubt, memory_rule::Confirmation},
+    protocol::{
+        doubt::{Doubt, VoterState},
+        memory_rule::Confirmation,
+    },
     types::{self, OEntry, OLogId, OVote, TypeConfig},
 };
 
@@ -104,23 +108,29 @@ fn u32_of(body: &mut Bytes) -> Result<u32> {
     body.try_get_u32_le().map_err(|_| truncated())
 }
 
+fn put_leader(body: &mut BytesMut, leader: LeaderId) {
+    body.put_u64_le(leader.term);
+    body.put_u64_le(leader.node);
+}
+
+fn leader_of(body: &mut Bytes) -> Result<LeaderId> {
+    Ok(LeaderId { term: u64_of(body)?, node: u64_of(body)? })
+}
+
 fn put_vote(body: &mut BytesMut, vote: &OVote) {
     let vote = types::vote(vote);
-    body.put_u64_le(vote.leader.term);
-    body.put_u64_le(vote.leader.node);
+    put_leader(body, vote.leader);
     body.put_u8(u8::from(vote.committed));
 }
 
 fn vote_of(body: &mut Bytes) -> Result<OVote> {
-    let leader = LeaderId { term: u64_of(body)?, node: u64_of(body)? };
-    Ok(types::o_vote(Vote { leader, committed: u8_of(body)? != 0 }))
+    Ok(types::o_vote(Vote { leader: leader_of(body)?, committed: u8_of(body)? != 0 }))
 }
 
 fn put_log_id(body: &mut BytesMut, id: Option<&OLogId>) {
     let stored = id.map(types::log_id).unwrap_or_default();
     body.put_u8(u8::from(id.is_some()));
-    body.put_u64_le(stored.leader.term);
-    body.put_u64_le(stored.leader.node);
+    put_leader(body, stored.leader);
     body.put_u64_le(stored.index);
 }
 
@@ -279,43 +289,52 @@ pub(crate) fn decode_append_response(mut body: Bytes) -> Result<(StreamAppendRes
     Ok((result, disk_full))
 }
 
-pub(crate) fn encode_vote(request: &VoteRequest<TypeConfig>) -> Bytes {
-    let mut body = BytesMut::with_capacity(43);
+pub(crate) fn encode_vote(request: &VoteRequest<TypeConfig>, is_forced: bool) -> Bytes {
+    let mut body = BytesMut::with_capacity(44);
     put_vote(&mut body, &request.vote);
     put_log_id(&mut body, request.last_log_id.as_ref());
     body.put_u8(u8::from(request.leadership_transfer));
-    body.freeze()
-}
-
-pub(crate) fn decode_vote(mut body: Bytes) -> Result<VoteRequest<TypeConfig>> {
-    let vote = vote_of(&mut body)?;
-    let last_log_id = log_id_of(&mut body)?;
-    Ok(VoteRequest { vote, last_log_id, leadership_transfer: u8_of(&mut body)? != 0 })
-}
-
-pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>, doubt: Doubt) -> Bytes {
-    let mut body = BytesMut::with_capacity(44);
-    put_vote(&mut body, &answer.vote);
-    body.put_u8(u8::from(answer.vote_granted));
-    put_log_id(&mut body, answer.last_log_id.as_ref());
-    match doubt {
-        Doubt::Sure => {}
-        Doubt::Unresolved => body.put_u8(1),
-        Doubt::LossAccepted => body.put_u8(2),
+    if is_forced {
+        body.put_u8(1);
     }
     body.freeze()
 }
 
-pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<(VoteResponse<TypeConfig>, Doubt)> {
+/// Returns the request, and whether the election is forced.
+pub(crate) fn decode_vote(mut body: Bytes) -> Result<(VoteRequest<TypeConfig>, bool)> {
+    let vote = vote_of(&mut body)?;
+    let last_log_id = log_id_of(&mut body)?;
+    let request = VoteRequest { vote, last_log_id, leadership_transfer: u8_of(&mut body)? != 0 };
+    Ok((request, body.first() == Some(&1)))
+}
+
+pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>, state: VoterState) -> Bytes {
+    let mut body = BytesMut::with_capacity(60);
+    put_vote(&mut body, &answer.vote);
+    body.put_u8(u8::from(answer.vote_granted));
+    put_log_id(&mut body, answer.last_log_id.as_ref());
+    match state.doubt {
+        Doubt::Sure => return body.freeze(),
+        Doubt::Unresolved => body.put_u8(1),
+        Doubt::LossAccepted => body.put_u8(2),
+    }
+    if let Some(candidate) = state.forced {
+        put_leader(&mut body, candidate);
+    }
+    body.freeze()
+}
+
+pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<(VoteResponse<TypeConfig>, VoterState)> {
     let vote = vote_of(&mut body)?;
     let vote_granted = u8_of(&mut body)? != 0;
     let answer = VoteResponse { vote, vote_granted, last_log_id: log_id_of(&mut body)? };
-    let doubt = match body.first() {
+    let doubt = match body.try_get_u8().ok() {
         None => Doubt::Sure,
         Some(2) => Doubt::LossAccepted,
         Some(_) => Doubt::Unresolved,
     };
-    Ok((answer, doubt))
+    let forced = body.has_remaining().then(|| leader_of(&mut body)).transpose()?;
+    Ok((answer, VoterState { doubt, forced }))
 }
 
 pub(crate) fn encode_transfer(request: &TransferLeaderRequest<TypeConfig>) -> Bytes {
@@ -465,8 +484,8 @@ mod tests {
             ("append-nothing", encode_append_response(&Ok(None), false)),
             ("append-conflict", answer(Err(StreamAppendError::Conflict(id(1))))),
             ("append-higher-vote", answer(Err(StreamAppendError::HigherVote(vote())))),
-            ("vote", encode_vote(&vote_request)),
-            ("vote-answer", encode_vote_response(&granted, Doubt::Sure)),
+            ("vote", encode_vote(&vote_request, false)),
+            ("vote-answer", encode_vote_response(&granted, VoterState::default())),
             ("transfer", encode_transfer(&TransferLeaderRequest::new(vote(), 3, Some(id(8))))),
             ("begin", encode_begin(&begin)),
             ("begin-answer", go_on(Some(12))),
@@ -543,11 +562,19 @@ mod tests {
             higher
         );
         let ask = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
-        assert_eq!(decode_vote(encode_vote(&ask)).expect("just encoded"), ask);
+        for is_forced in [false, true] {
+            assert_eq!(
+                decode_vote(encode_vote(&ask, is_forced)).expect("just encoded"),
+                (ask.clone(), is_forced)
+            );
+        }
         let answer = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };
-        for doubt in [Doubt::Sure, Doubt::Unresolved, Doubt::LossAccepted] {
-            let decoded = decode_vote_response(encode_vote_response(&answer, doubt)).expect("just encoded");
-            assert_eq!(decoded, (answer.clone(), doubt));
+        let forced = Some(LeaderId { term: 7, node: 2 });
+        for (doubt, forced) in [(Doubt::Sure, None), (Doubt::Unresolved, forced), (Doubt::LossAccepted, None)]
+        {
+            let state = VoterState { doubt, forced };
+            let decoded = decode_vote_response(encode_vote_response(&answer, state)).expect("just encoded");
+            assert_eq!(decoded, (answer.clone(), state));
         }
         let transfer = TransferLeaderRequest::new(vote(), 3, Some(id(8)));
         assert_eq!(decode_transfer(encode_transfer(&transfer)).expect("just encoded"), transfer);

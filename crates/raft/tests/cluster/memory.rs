@@ -3,8 +3,8 @@
 use std::{sync::atomic::Ordering, thread, time::Duration};
 
 use parking_lot::{Condvar, Mutex};
-use quorate_raft::{Executor, NodeId};
-use quorate_storage::Later;
+use quorate_raft::{Executor, LeaderId};
+use quorate_storage::{Later, UnsyncedMarker};
 
 use crate::harness::{Cluster, propose_until_applied, retry, test_options};
 
@@ -103,39 +103,93 @@ async fn a_graceful_shutdown_leaves_no_doubt() {
     cluster.shutdown().await;
 }
 
+/// Restarts nodes as after a crash with unsynced entries.
+async fn restart_in_doubt(cluster: &mut Cluster, ids: &[u64]) {
+    for id in ids {
+        cluster.kill(*id).await;
+        let disk = std::sync::Arc::new(cluster.disks[*id as usize - 1].clone());
+        UnsyncedMarker::open(disk).and_then(|marker| marker.create()).expect("the disk works");
+    }
+    for id in ids {
+        cluster.boot(*id).await;
+        assert!(cluster.node(*id).raft.is_in_doubt());
+    }
+}
+
+/// Returns the leader, and the unvouched election that it knows of.
+async fn leader_and_unvouched(cluster: &Cluster) -> (LeaderId, Option<LeaderId>) {
+    let leader = cluster.leader().await;
+    let term = leader.raft.leadership().borrow().term;
+    (LeaderId { term, node: leader.id.0 }, leader.raft.unvouched_election(term))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_in_doubt_elect_a_leader_only_with_all_votes_or_an_accepted_loss() {
     let mut cluster = Cluster::formed(3, test_options()).await;
-    for id in 1..=3 {
-        cluster.kill(id).await;
-        let disk = std::sync::Arc::new(cluster.disks[id as usize - 1].clone());
-        quorate_storage::UnsyncedMarker::open(disk)
-            .and_then(|marker| marker.create())
-            .expect("the disk works");
-    }
-    for id in 1..=2 {
-        cluster.boot(id).await;
-        assert!(cluster.node(id).raft.is_in_doubt());
-    }
+    restart_in_doubt(&mut cluster, &[3]).await;
+    cluster.kill(3).await;
+    restart_in_doubt(&mut cluster, &[1, 2]).await;
     // Both have had several election timeouts by then.
     assert!(tokio::time::timeout(test_options().election_max * 3, cluster.leader()).await.is_err());
-    let may_have_lost = |cluster: &Cluster, id: NodeId| {
-        let raft = &cluster.node(id.0).raft;
-        raft.may_have_lost_writes(raft.leadership().borrow().term)
-    };
 
     cluster.boot(3).await;
-    let leader = cluster.leader().await.id;
-    assert!(may_have_lost(&cluster, leader));
+    let (leader, unvouched) = leader_and_unvouched(&cluster).await;
+    assert_eq!(unvouched, Some(leader));
 
-    cluster.stop(leader.0).await;
+    cluster.stop(leader.node).await;
     assert!(cluster.running().next().expect("two nodes run").raft.accept_loss());
-    let successor = cluster.leader().await.id;
-    assert!(may_have_lost(&cluster, successor));
+    let (successor, unvouched) = leader_and_unvouched(&cluster).await;
+    assert_eq!(unvouched, Some(successor));
 
-    let other = cluster.running().find(|node| node.id != successor).expect("two nodes run");
-    other.raft.end_doubt();
+    cluster.running().for_each(|node| node.raft.end_doubt());
+    let other = cluster.running().find(|node| node.id.0 != successor.node).expect("two nodes run");
     retry("the transfer", || async { cluster.leader().await.raft.transfer_leader(other.id).await }).await;
-    assert!(!may_have_lost(&cluster, other.id));
+    assert_eq!(leader_and_unvouched(&cluster).await.1, None);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_accepted_loss_ends_when_its_node_stops() {
+    let mut cluster = Cluster::formed(5, test_options()).await;
+    let no_leader = async |cluster: &Cluster| {
+        assert!(tokio::time::timeout(test_options().election_max * 4, cluster.leader()).await.is_err());
+    };
+    cluster.agree(0).await;
+    restart_in_doubt(&mut cluster, &[1, 2, 3, 4, 5]).await;
+    for id in 3..=5 {
+        cluster.kill(id).await;
+    }
+    restart_in_doubt(&mut cluster, &[1, 2]).await;
+    assert!(cluster.node(2).raft.accept_loss());
+    // Node 1 collects the pre-vote of node 2 meanwhile.
+    no_leader(&cluster).await;
+    cluster.kill(2).await;
+    cluster.boot(3).await;
+    cluster.boot(4).await;
+    no_leader(&cluster).await;
+
+    assert!(cluster.node(3).raft.accept_loss());
+    let (leader, unvouched) = leader_and_unvouched(&cluster).await;
+    assert_eq!(unvouched, Some(leader));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_the_absent_voter_vouches_for_knows_of_the_forced_election() {
+    let mut cluster = Cluster::formed(3, test_options()).await;
+    cluster.stop(3).await;
+    restart_in_doubt(&mut cluster, &[1, 2]).await;
+    assert!(cluster.node(1).raft.accept_loss());
+    let (forced, _) = leader_and_unvouched(&cluster).await;
+
+    // The winner never returns, and the other voter remembers only what is on its disk.
+    let other = 3 - forced.node;
+    cluster.kill(forced.node).await;
+    cluster.kill(other).await;
+    cluster.boot(other).await;
+    cluster.boot(3).await;
+    assert!(!cluster.node(3).raft.is_in_doubt());
+    let (successor, unvouched) = leader_and_unvouched(&cluster).await;
+    assert!(unvouched >= Some(forced) && unvouched < Some(successor), "{unvouched:?} after {forced:?}");
     cluster.shutdown().await;
 }

@@ -40,7 +40,8 @@ pub(crate) enum Outage {
     SecondCrash,
     /// One voter is partitioned, and the others crash. They must wait for it, and lose nothing.
     AllButOne,
-    /// One voter stays away, crashed or partitioned, until an operator has accepted the loss.
+    /// One voter stays away, crashed or partitioned, until an operator has accepted the loss. Sometimes the new leader
+    /// crashes before its loss report.
     AbsentVoter,
     /// All nodes crash right after the reply to `WAITAOF` or `ACL SETUSER`.
     Confirmation,
@@ -240,7 +241,7 @@ impl Run {
         Ok(())
     }
 
-    /// Crashes the other voters, requires them to serve once the loss is accepted, and then lets `absent` return.
+    /// Crashes the other voters, requires them to recover once the loss is accepted, and then lets `absent` return.
     fn recover_without(&mut self, absent: u32, down: Duration, seeds: &Seeds) -> Result<(), String> {
         let victim = Victim::Node(absent);
         self.begin(match seeds.below(2) {
@@ -259,8 +260,13 @@ impl Run {
                 && matches!(*node.phase().borrow(), Phase::Serving)
                 && !node.durability().in_doubt
         };
+        let is_interrupted = seeds.below(2) == 0;
+        let is_over = |run: &Run| match is_interrupted {
+            true => run.invariants.losses.last_proposer() > leader,
+            false => run.nodes().filter(is_recovered).count() >= run.nodes as usize - 1,
+        };
         let deadline = sim::now() + ACCEPTANCE_TIMEOUT;
-        while self.nodes().filter(is_recovered).count() < self.nodes as usize - 1 {
+        while !is_over(self) {
             if sim::now() > deadline {
                 return Err(format!("no progress after the loss was accepted{}", self.describe_nodes()));
             }
@@ -269,7 +275,13 @@ impl Run {
                     let _was_in_doubt = node.accept_loss();
                 });
             }
-            self.pass(ACCEPTANCE_INTERVAL)?;
+            let next = sim::now() + ACCEPTANCE_INTERVAL;
+            self.until("the operator tries again", ACCEPTANCE_TIMEOUT, |run| {
+                is_over(run) || sim::now() >= next
+            })?;
+        }
+        if is_interrupted {
+            self.begin(Fault::Crash { victim: Victim::Leader, death: Death::PowerCut, down });
         }
         self.heal();
         self.until("the absent voter rejoins or restarts", RECOVERY_TIMEOUT, |run| {
