@@ -300,18 +300,17 @@ impl ReadIndexSource {
         } else {
             let leader = leadership.leader?;
             let may_promise = wants_lease && !self.lease_unanswered.load(Ordering::Relaxed);
-            let answer = match if may_promise { self.raft.promise() } else { None } {
+            let promise = if may_promise { self.raft.promise() } else { None };
+            let ack = promise.or_else(|| self.raft.leadership_ack());
+            let answer = match promise {
                 Some(promise) => {
                     self.lease_unanswered.store(true, Ordering::Relaxed);
                     self.peers.lease(leader, promise, ATTEMPT_TIMEOUT).await.ok()?
                 }
-                None => (
-                    self.peers.read_index(leader, self.raft.leadership_ack(), ATTEMPT_TIMEOUT).await.ok()?,
-                    None,
-                ),
+                None => (self.peers.read_index(leader, ack, ATTEMPT_TIMEOUT).await.ok()?, None),
             };
             self.lease_unanswered.store(false, Ordering::Relaxed);
-            answer
+            self.raft.may_read_at(ack, answer.0.index).then_some(answer)?
         };
         if let Some(lease) = lease {
             self.raft.hold_lease(lease, requested);

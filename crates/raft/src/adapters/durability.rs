@@ -168,7 +168,7 @@ impl Durability {
     }
 
     /// Returns whether a current leader whose log has these entries has replaced one that is committed here.
-    pub(super) fn is_contradicted_by(&self, mut ids: impl Iterator<Item = LogId>) -> bool {
+    pub(crate) fn is_contradicted_by(&self, mut ids: impl Iterator<Item = LogId>) -> bool {
         let commit = self.commit.lock();
         ids.any(|id| commit.is_contradicted_by(id))
     }

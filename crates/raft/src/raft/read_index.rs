@@ -98,24 +98,51 @@ impl Raft {
     /// began.
     ///
     /// # Errors
-    /// If this node is not the leader, or no quorum responds.
+    /// If this node is not the leader, no quorum responds, or the follower confirms an earlier leader.
     pub fn read_index_with(
         &self,
         requester: Option<(NodeId, LeadershipAck)>,
     ) -> BoxFuture<'_, Result<u64, LeaderRejection>> {
         Box::pin(async move {
-            match self.confirmed_index(requester, message::CONFIRM_LEADER).await {
-                Some(index) => Ok(index),
-                None => self.openraft_read_index().await,
-            }
+            let index = match self.confirmed_index(requester, message::CONFIRM_LEADER).await {
+                Some(index) => index,
+                None => self.openraft_read_index().await?,
+            };
+            self.check_requester(requester).map(|()| index)
         })
+    }
+
+    /// On a follower: returns whether it may read once it has applied `index`, which the leader returned for `ack`.
+    ///
+    /// A read index is an entry of the leader's own term. A voter that kept running through an accepted loss has
+    /// committed another entry there, so its applied index proves nothing. Without an ack the leader's term is unknown,
+    /// and only a node whose committed entries cannot be lost may read.
+    #[must_use]
+    pub fn may_read_at(&self, ack: Option<LeadershipAck>, index: u64) -> bool {
+        let Some(LeadershipAck { vote }) = ack else { return self.committed() <= self.durable_commit() };
+        !self
+            .raft
+            .replication
+            .durability
+            .is_contradicted_by([LogId { leader: vote.leader, index }].into_iter())
+    }
+
+    /// Rejects an ack for an earlier leader, because [`Raft::may_read_at`] takes the term of the read index from it.
+    fn check_requester(&self, requester: Option<(NodeId, LeadershipAck)>) -> Result<(), LeaderRejection> {
+        let own = || self.raft.elections.votes.lock().submitted().unwrap_or_default().leader;
+        match requester {
+            Some((_, ack)) if ack.vote.leader < own() => {
+                Err(LeaderRejection::Retry("the follower's term is outdated"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the read index and a lease, for this node or for a follower that sent its [`promise`](Raft::promise). No
     /// lease is granted to a lagging follower or during a membership change.
     ///
     /// # Errors
-    /// If this node is not the leader, or no quorum responds.
+    /// If this node is not the leader, no quorum responds, or the follower confirms an earlier leader.
     pub fn lease(
         &self,
         requester: Option<(NodeId, LeadershipAck)>,
@@ -123,8 +150,10 @@ impl Raft {
         Box::pin(async move {
             let began = Instant::now();
             let Some(index) = self.confirmed_index(requester, message::PROMISE).await else {
-                return Ok((self.openraft_read_index().await?, None));
+                let index = self.openraft_read_index().await?;
+                return self.check_requester(requester).map(|()| (index, None));
             };
+            self.check_requester(requester)?;
             let (elapsed, holders) = (began.elapsed(), &self.raft.replication.lease_holders);
             let from = match requester {
                 None => {

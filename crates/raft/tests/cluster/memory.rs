@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering, thread, time::Duration};
 
 use parking_lot::{Condvar, Mutex};
-use quorate_raft::{Executor, LeaderId};
+use quorate_raft::{Executor, LeaderId, LeadershipAck};
 use quorate_storage::{Later, UnsyncedMarker};
 
 use crate::harness::{Cluster, propose_until_applied, retry, test_options};
@@ -100,6 +100,33 @@ async fn a_graceful_shutdown_leaves_no_doubt() {
         assert!(!cluster.node(id).raft.is_in_doubt());
     }
     cluster.agree(count).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_reads_only_at_an_index_that_matches_its_committed_entries() {
+    let cluster = Cluster::formed(3, test_options()).await;
+    propose_until_applied(&cluster, 1).await;
+    cluster.agree(1).await;
+    let old = cluster.leader().await;
+    let followers: Vec<_> = cluster.running().filter(|node| node.id != old.id).collect();
+    let (reader, successor) = (followers[0], followers[1]);
+    let old_ack = reader.raft.leadership_ack().expect("it follows the leader");
+    let committed = reader.raft.committed().expect("applied");
+
+    // A later leader that returned this index would have replaced the entry.
+    let mut later = old_ack.encode().to_vec();
+    later[..8].copy_from_slice(&(committed.leader.term + 1).to_le_bytes());
+    let later = LeadershipAck::decode(later.into());
+    assert!(reader.raft.may_read_at(Some(old_ack), committed.index));
+    assert!(!reader.raft.may_read_at(later, committed.index));
+    assert!(reader.raft.may_read_at(later, committed.index + 1));
+
+    retry("the transfer", || async { cluster.leader().await.raft.transfer_leader(successor.id).await }).await;
+    propose_until_applied(&cluster, 2).await;
+    let (leader, outdated) = (&cluster.leader().await.raft, Some((reader.id, old_ack)));
+    assert!(leader.read_index_with(outdated).await.is_err() && leader.lease(outdated).await.is_err());
+    assert!(leader.read_index().await.is_ok());
     cluster.shutdown().await;
 }
 
