@@ -39,7 +39,7 @@ pub(crate) async fn run(raft: Arc<Consensus>, file: UnsyncedMarker, closing: Can
     remove(&raft, &file).await;
 }
 
-/// Waits until the marker names the forced election of `candidate`. Returns false if this node must not vote in it.
+/// Waits until the marker covers the forced election of `candidate`. Returns false if this node must not vote in it.
 pub(crate) async fn record_forced(storage: &Storage, durability: &Durability, candidate: LeaderId) -> bool {
     let recorded = async {
         loop {
