@@ -6,8 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_storage::LogOptions;
-
+use crate::host::budget::Budget;
 use crate::host::memory;
 use crate::membership::level::MEMORY_CEILING;
 use crate::node::Inner;
@@ -23,10 +22,9 @@ const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// A limit that differs by less than this fraction is not reported: the memory of a virtual machine fluctuates.
 const TOLERANCE: u64 = 128;
 
-/// How much of the log stays in memory. The ceiling does not count it, so a small node keeps 1/32 of its limit at most.
-pub(crate) fn log_cache_bytes(inner: &Inner) -> usize {
-    let share = limit(inner).and_then(|bytes| usize::try_from(bytes / 32).ok());
-    LogOptions::default().recent_bytes_max.min(share.unwrap_or(usize::MAX))
+/// The node's memory budget.
+pub(crate) fn budget(inner: &Inner) -> Budget {
+    Budget::of(limit(inner))
 }
 
 /// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.

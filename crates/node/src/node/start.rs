@@ -212,7 +212,7 @@ impl Startup {
             log: LogOptions {
                 segment_bytes: self.inner.options.segment_bytes,
                 when_full: WhenFull::Wait,
-                recent_bytes_max: memory_limit::log_cache_bytes(&self.inner),
+                recent_bytes_max: memory_limit::budget(&self.inner).log_cache_bytes(),
                 // With an injected disk, all randomness must come from the injected seeds.
                 salt_seed: self.disk.is_some().then(|| (self.seeds)()),
                 ..LogOptions::default()
