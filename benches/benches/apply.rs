@@ -61,6 +61,7 @@ impl Node {
                 node: None,
                 lookups: None,
                 user: None,
+                memory_limit: None,
             };
             read(&context, command, args, &mut self.reply);
         } else {

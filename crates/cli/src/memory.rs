@@ -1,9 +1,18 @@
-//! jemalloc: statistics for `INFO memory` and metrics, and returning freed memory to the OS.
+//! jemalloc: statistics, returning freed memory to the OS, and the thread settings that compaction needs.
 
-use quorate_server::ProcessMemory;
+use std::cell::Cell;
+
+use quorate_server::{Allocator, ProcessMemory};
 use tikv_jemalloc_ctl::{
     Access, AsName, arenas, background_thread, epoch, max_background_threads, opt, stats,
 };
+
+/// jemalloc, as a node uses it.
+pub(crate) const ALLOCATOR: Allocator =
+    Allocator { stats: allocator_stats, release, use_data_arena, set_thread_cache };
+
+/// The arena of all threads that store data. Only its own threads can fill the free slots in an arena's pages.
+const DATA_ARENA: u32 = 0;
 
 /// Starts jemalloc's background thread, which returns freed memory to the OS. Without it, purging happens only during
 /// allocations, so an idle node would keep the memory and count as full.
@@ -29,7 +38,7 @@ fn release_large_at_once() -> tikv_jemalloc_ctl::Result<()> {
 
 /// Returns all freed memory to the system now. Otherwise it stays resident for seconds, and only threads of the same arena
 /// can reuse it.
-pub(crate) fn release() {
+fn release() {
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
         // Only a decay time of zero purges at once while the background thread runs. This fails for an arena that was never used.
         let name = format!("arena.{arena}.dirty_decay_ms\0");
@@ -39,8 +48,20 @@ pub(crate) fn release() {
     }
 }
 
+fn use_data_arena() {
+    thread_local!(static IS_BOUND: Cell<bool> = const { Cell::new(false) });
+    if !IS_BOUND.replace(true) {
+        // This fails only if the operator has configured arenas per CPU.
+        let _per_cpu = b"thread.arena\0".name().write(DATA_ARENA);
+    }
+}
+
+fn set_thread_cache(is_enabled: bool) {
+    let _always_succeeds = b"thread.tcache.enabled\0".name().write(is_enabled);
+}
+
 /// Reads the allocator's statistics. Cheap enough for every `INFO`.
-pub(crate) fn allocator_stats() -> Option<ProcessMemory> {
+fn allocator_stats() -> Option<ProcessMemory> {
     // jemalloc refreshes its statistics only when the epoch advances.
     epoch::advance().ok()?;
     let bytes = |read: tikv_jemalloc_ctl::Result<usize>| read.ok().and_then(|n| u64::try_from(n).ok());

@@ -94,8 +94,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
             stop_at_end_of_stdin(shutdown.clone());
         }
         let mut hooks = Hooks {
-            memory: Arc::new(memory::allocator_stats),
-            release_memory: memory::release,
+            allocator: Some(memory::ALLOCATOR),
             log: Some(Arc::new(level)),
             restore,
             ..Hooks::default()

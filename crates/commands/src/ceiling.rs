@@ -10,13 +10,16 @@
 //! ordinary size are checked against the limit that a majority of the voters has, so one small host does not stop the
 //! cluster. Large allocations are checked against the smallest voter, so no single command kills it.
 //!
+//! From [`State::MEMORY_BUDGET`] on, that majority consists of voters that are up, and a voter whose resident memory is
+//! near its limit reports a lower ceiling. An eviction policy then evicts at the ceiling ([`crate::eviction`]).
+//!
 //! Invariants: every check is a function of the replicated state, and comes before the allocation and before the
 //! command's first change. Without a replicated limit every check passes.
 //! Called by: commands whose allocation is not bounded by the size of their request, and the node before each request.
 
 use quorate_keyspace::Value;
 
-use crate::{Error, State, Write};
+use crate::{Error, Read, State, Write};
 
 /// Growth up to this size is an ordinary write: it is only rejected once the data has reached the ceiling.
 const SMALL_GROWTH_BYTES_MAX: usize = 1 << 20;
@@ -26,6 +29,11 @@ const PROCESS_BYTES: usize = 56 << 20;
 const LARGE_MARGIN_BYTES: usize = 16 << 20;
 const RESERVE_BYTES_MIN: usize = 8 << 20;
 
+const VOTER_DOWN: &str = "OOM command not allowed when it would exceed the memory of the voters that are up: start the \
+     stopped voter, or delete data";
+const PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
+     uses it, then delete data or give the voters more memory";
+
 /// The limits that follow from the voters' memory. The node sets them before each entry; a capture does not hold them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryCeiling {
@@ -34,34 +42,78 @@ pub struct MemoryCeiling {
     pub(crate) script_bytes: usize,
 }
 
+/// What a node reports about its memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryReport {
+    /// Its memory limit.
+    pub limit_bytes: u64,
+    /// Under memory pressure: the most data that it can hold.
+    pub data_bytes_max: Option<u64>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Limits {
     /// The ceiling for ordinary writes.
     majority: usize,
+    /// The error for such a write, if the ceiling is lower than the voters' limits imply.
+    lowered_by: Option<&'static str>,
     /// How far a transaction or a script that began below `majority` may go.
     overdraft: usize,
     /// The ceiling for large allocations.
     smallest: usize,
     reserve: usize,
+    /// The size of the data before the entry.
+    before_bytes: usize,
 }
 
 impl MemoryCeiling {
     /// The limits for voters with these amounts of memory, in ascending order, that hold `used_bytes` of data. A minority
     /// that is too small even for the present data is ignored: nothing would save it.
     pub fn new(ascending: &[u64], used_bytes: usize) -> MemoryCeiling {
-        let bytes = |limit: &u64| usize::try_from(*limit).unwrap_or(usize::MAX);
-        let ceiling = |limit: usize, kept| (limit - limit / 8).saturating_sub(kept).max(limit / 4);
-        let limits = ascending.get(ascending.len().saturating_sub(1) / 2).map(bytes).map(|majority| {
-            let smallest = ascending.iter().map(bytes).find(|limit| *limit >= used_bytes);
+        let limits = ascending.get(ascending.len().saturating_sub(1) / 2).map(size).map(|majority| {
+            let smallest = ascending.iter().map(size).find(|limit| *limit >= used_bytes);
             let smallest = smallest.map_or(majority, |limit| limit.min(majority));
             Limits {
                 majority: ceiling(majority, PROCESS_BYTES),
-                overdraft: ceiling(majority, PROCESS_BYTES) + majority / 32,
+                lowered_by: None,
+                overdraft: overdraft(majority),
                 smallest: ceiling(smallest, PROCESS_BYTES + LARGE_MARGIN_BYTES),
                 reserve: (smallest / 16).max(RESERVE_BYTES_MIN),
+                before_bytes: used_bytes,
             }
         });
         MemoryCeiling { limits, script_bytes: 0 }
+    }
+
+    /// Lowers the ceiling to what `quorum` of the voters that are up can hold. Here too, a voter that is too small for
+    /// the present data is ignored, so that a restart of another one cannot evict most of a cache.
+    #[must_use]
+    pub fn with_voters_up(mut self, up: &[MemoryReport], quorum: usize) -> MemoryCeiling {
+        let Some(limits) = &mut self.limits else { return self };
+        let before_bytes = limits.before_bytes;
+        let of_quorum = |amount: fn(&MemoryReport) -> usize| {
+            let counted = up.iter().filter(|voter| size(&voter.limit_bytes) >= before_bytes);
+            let mut amounts: Vec<usize> = counted.map(amount).collect();
+            amounts.sort_unstable();
+            amounts.get(amounts.len().saturating_sub(quorum)).copied().unwrap_or(usize::MAX)
+        };
+        limits.overdraft = limits.overdraft.min(of_quorum(|voter| overdraft(size(&voter.limit_bytes))));
+        let by_limits = of_quorum(|voter| MemoryCeiling::of_limit(voter.limit_bytes));
+        let by_pressure = of_quorum(|voter| {
+            MemoryCeiling::of_limit(voter.limit_bytes).min(size(&voter.data_bytes_max.unwrap_or(u64::MAX)))
+        });
+        for (lowered, cause) in [(by_limits, VOTER_DOWN), (by_pressure, PRESSURE)] {
+            if lowered < limits.majority {
+                (limits.majority, limits.lowered_by) = (lowered, Some(cause));
+                limits.smallest = limits.smallest.min(lowered);
+            }
+        }
+        self
+    }
+
+    /// The ceiling of voters with this memory limit and no memory pressure.
+    pub fn of_limit(limit_bytes: u64) -> usize {
+        ceiling(size(&limit_bytes), PROCESS_BYTES)
     }
 
     /// The size of the data from which commands that add data are rejected; `None` while no limit is replicated.
@@ -75,19 +127,50 @@ impl MemoryCeiling {
     }
 }
 
+fn size(bytes: &u64) -> usize {
+    usize::try_from(*bytes).unwrap_or(usize::MAX)
+}
+
+fn ceiling(limit: usize, kept_bytes: usize) -> usize {
+    (limit - limit / 8).saturating_sub(kept_bytes).max(limit / 4)
+}
+
+fn overdraft(limit: usize) -> usize {
+    ceiling(limit, PROCESS_BYTES) + limit / 32
+}
+
 impl State {
     /// Whether a request or a transaction may begin that stores about `bytes` of its own arguments.
     pub fn fits_ceiling(&self, bytes: usize) -> bool {
         let Some(limits) = self.memory.limits else { return true };
         if bytes <= SMALL_GROWTH_BYTES_MAX {
-            return self.occupied_bytes() < limits.majority;
+            return self.occupied_bytes() < limits.majority || self.evicts_at_ceiling();
         }
         bytes <= self.growth_bytes_max()
     }
 
+    /// The error for a request that does not [fit](State::fits_ceiling). It names what has set the ceiling.
+    pub fn ceiling_error(&self) -> Error {
+        self.memory.limits.and_then(|limits| limits.lowered_by).map_or(Error::MemoryCeiling, Error::text)
+    }
+
+    /// The most that [`State::used_bytes`] can be below the ceiling.
+    pub(crate) fn used_bytes_below_ceiling(&self) -> Option<usize> {
+        Some(self.memory.ceiling()?.saturating_sub(self.scripts_bytes() + 1))
+    }
+
     /// The memory that is left for replies, temporary buffers and scripts.
     pub fn free_bytes(&self) -> usize {
-        let Some(limits) = self.memory.limits else { return usize::MAX };
+        self.free_bytes_below(self.memory)
+    }
+
+    /// [`State::free_bytes`] for a single node with this memory limit.
+    pub fn free_bytes_of(&self, limit_bytes: Option<u64>) -> usize {
+        self.free_bytes_below(limit_bytes.map_or(self.memory, |limit| MemoryCeiling::new(&[limit], 0)))
+    }
+
+    fn free_bytes_below(&self, ceiling: MemoryCeiling) -> usize {
+        let Some(limits) = ceiling.limits else { return usize::MAX };
         let free = (limits.smallest + limits.reserve).saturating_sub(self.occupied_bytes());
         free.max(limits.reserve / 2).max(RESERVE_BYTES_MIN).saturating_sub(self.memory.script_bytes)
     }
@@ -102,41 +185,70 @@ impl State {
         if bytes <= self.buffer_bytes_max() { Ok(()) } else { Err(Error::MemoryCeiling) }
     }
 
-    /// By how much one command may grow the data.
+    /// By how much one command may grow the data. A full cache may borrow half of the reserve, because eviction follows.
     pub(crate) fn growth_bytes_max(&self) -> usize {
         let Some(limits) = self.memory.limits else { return usize::MAX };
         let occupied = self.occupied_bytes().saturating_add(self.memory.script_bytes);
-        limits.smallest.saturating_sub(occupied).max(SMALL_GROWTH_BYTES_MAX)
+        let left = limits.smallest.saturating_sub(occupied);
+        if left < limits.reserve / 2 && self.evicts_at_ceiling() {
+            return limits.reserve / 2;
+        }
+        left.max(SMALL_GROWTH_BYTES_MAX)
     }
 
     /// Rejects growth of the data beyond the ceiling.
     pub(crate) fn check_growth(&self, bytes: usize) -> Result<(), Error> {
-        if bytes <= self.growth_bytes_max() { Ok(()) } else { Err(Error::MemoryCeiling) }
+        let fits = bytes <= SMALL_GROWTH_BYTES_MAX || bytes <= self.growth_bytes_max();
+        if fits { Ok(()) } else { Err(Error::MemoryCeiling) }
     }
 
     /// Rejects growth beyond the overdraft. It bounds a transaction or a script that began below the ceiling, and
     /// commands that have to work at the ceiling although they store something, such as `XREADGROUP`.
     pub(crate) fn check_overdraft(&self, bytes: usize) -> Result<(), Error> {
-        match self.memory.limits {
-            Some(limits) if self.occupied_bytes().saturating_add(bytes) > limits.overdraft => {
-                Err(Error::MemoryCeiling)
-            }
-            _ => Ok(()),
-        }
+        let Some(limits) = self.memory.limits else { return Ok(()) };
+        let after = self.occupied_bytes().saturating_add(bytes);
+        // A cache takes several entries to evict down to a lowered ceiling, and accepts writes meanwhile.
+        let is_evicting = || {
+            after <= limits.before_bytes + self.scripts_bytes() + limits.reserve / 2
+                && self.evicts_at_ceiling()
+        };
+        if after <= limits.overdraft || is_evicting() { Ok(()) } else { Err(Error::MemoryCeiling) }
     }
 
     /// Values that a running script deletes stay allocated until it ends, because it may be rolled back.
     fn occupied_bytes(&self) -> usize {
-        let scripts_bytes = self.scripts.scripts_bytes() + self.scripts.libraries_bytes();
-        self.used_bytes() + self.keyspace.journal_bytes() + scripts_bytes
+        self.used_bytes() + self.keyspace.journal_bytes() + self.scripts_bytes()
+    }
+
+    /// The size of the cached scripts and of the libraries.
+    pub fn scripts_bytes(&self) -> usize {
+        self.scripts.scripts_bytes() + self.scripts.libraries_bytes()
+    }
+}
+
+impl Read<'_> {
+    /// The memory that is left for this read's reply and temporary buffers.
+    pub(crate) fn free_bytes(&self) -> usize {
+        self.state.free_bytes_of(self.memory_limit)
+    }
+
+    /// As [`State::buffer_bytes_max`].
+    pub(crate) fn buffer_bytes_max(&self) -> usize {
+        self.free_bytes() / 2
+    }
+
+    /// As [`State::check_buffer`].
+    pub(crate) fn check_buffer(&self, bytes: usize) -> Result<(), Error> {
+        if bytes <= self.buffer_bytes_max() { Ok(()) } else { Err(Error::MemoryCeiling) }
     }
 }
 
 impl Write<'_> {
-    /// Rejects a change in place that leaves a string of `len` bytes. All of it counts, not only the growth: the string
-    /// is copied if a snapshot shares it, and only this node knows whether one does.
-    pub(crate) fn check_string_edit(&self, len: usize) -> Result<(), Error> {
-        self.state.check_growth(len)
+    /// Rejects a change in place that ends at `end`, if it grows a string of `len` bytes too much. Below
+    /// [`State::MEMORY_BUDGET`] the whole string counts, because an older node copies one that a snapshot shares.
+    pub(crate) fn check_string_edit(&self, len: usize, end: usize) -> Result<(), Error> {
+        let is_in_place = self.state.feature_level >= State::MEMORY_BUDGET;
+        self.state.check_growth(if is_in_place { end.saturating_sub(len) } else { end.max(len) })
     }
 
     /// Rejects the removal of `count` of the `len` elements at a key if their reply would be too large.
@@ -188,6 +300,37 @@ mod tests {
         assert_eq!(outgrown.growth_bytes_max(), 3428 * MIB - State::BASE_BYTES);
         let two_small = state(&[400, 400, 8000], 401 * MIB);
         assert_eq!(two_small.growth_bytes_max(), 278 * MIB - State::BASE_BYTES);
+    }
+
+    #[test]
+    fn a_quorum_of_the_voters_that_are_up_sets_the_ceiling() {
+        let ceiling = |up: &[(u64, Option<u64>)], used_mib: usize| {
+            let report = |(limit, data): &(u64, Option<u64>)| MemoryReport {
+                limit_bytes: limit << 20,
+                data_bytes_max: data.map(|data| data << 20),
+            };
+            let mut state = state(&[200, 800, 800], used_mib * MIB);
+            state.memory = state.memory.with_voters_up(&up.iter().map(report).collect::<Vec<_>>(), 2);
+            (state.memory.ceiling().expect("limits") / MIB, state.ceiling_error())
+        };
+        let (usual, down, pressure) = (Error::MemoryCeiling, Error::text(VOTER_DOWN), Error::text(PRESSURE));
+        assert_eq!(ceiling(&[(200, None), (800, None), (800, None)], 0), (644, usual.clone()));
+        assert_eq!(ceiling(&[(200, Some(9)), (800, None), (800, None)], 0), (644, usual.clone()));
+        assert_eq!(ceiling(&[(200, None), (800, Some(500)), (800, None)], 0), (500, pressure));
+        assert_eq!(ceiling(&[(800, None), (800, None)], 0), (644, usual.clone()));
+        assert_eq!(ceiling(&[(200, None), (800, None)], 0), (119, down));
+        assert_eq!(
+            ceiling(&[(200, None), (800, None)], 201),
+            (644, usual),
+            "it has outgrown the small voter"
+        );
+    }
+
+    #[test]
+    fn a_single_node_has_its_own_free_memory() {
+        let mixed = state(&[400, 4000, 8000], 0);
+        assert_eq!(mixed.free_bytes_of(Some(400 << 20)), mixed.free_bytes());
+        assert_eq!(mixed.free_bytes_of(Some(4000 << 20)), 3678 * MIB - State::BASE_BYTES);
     }
 
     #[test]

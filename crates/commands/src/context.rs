@@ -32,6 +32,8 @@ pub struct Read<'a> {
     pub lookups: Option<&'a Lookups>,
     /// The calling user, if it is restricted and the command [needs it](Command::asks_user).
     pub user: Option<&'a User>,
+    /// The memory limit of the node, if the read runs on that node alone. With `None`, the voters' limits bound it.
+    pub memory_limit: Option<u64>,
 }
 
 /// `keyspace_hits` and `keyspace_misses` of `INFO`.
@@ -90,7 +92,7 @@ pub struct WriteContext<'a> {
 
 /// Runs a read-only command and writes its reply or error. A command with another route gets an error.
 pub fn read(context: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut Reply) {
-    read_within(context.state.buffer_bytes_max(), context, command, args, reply);
+    read_within(context.buffer_bytes_max(), context, command, args, reply);
 }
 
 /// As [`read`]; a reply of more than `bytes_max` bytes becomes an error.
@@ -140,7 +142,17 @@ pub fn write_or_block(
     if let Route::Read(_) = command.route {
         // A read may see the local node, because it affects only the reply.
         let reply_time = ReplyTime::new(now, now);
-        let read = Read { state, db, now, reply_time, seed: rng.next_u64(), node, lookups: None, user };
+        let read = Read {
+            state,
+            db,
+            now,
+            reply_time,
+            seed: rng.next_u64(),
+            node,
+            lookups: None,
+            user,
+            memory_limit: None,
+        };
         self::read(&read, command, args, reply);
         return None;
     }
@@ -214,6 +226,7 @@ impl Write<'_> {
             node: None,
             lookups: None,
             user: self.user,
+            memory_limit: None,
         }
     }
 
@@ -243,9 +256,7 @@ impl Write<'_> {
             Route::Write(run) => run(self, args, reply),
             Route::Read(run) => {
                 let seed = self.rng.next_u64();
-                let (state, db, now, user) = (&*self.state, self.db, self.now, self.user);
-                let reply_time = ReplyTime::new(now, now);
-                run(&Read { state, db, now, reply_time, seed, node: None, lookups: None, user }, args, reply)
+                run(&Read { seed, ..self.as_read() }, args, reply)
             }
             _ => Err(wrong_route(command)),
         }
@@ -339,8 +350,10 @@ impl Write<'_> {
         ranges: &[Range<usize>],
         edit: impl FnOnce(&mut StringValue) -> T,
     ) -> T {
+        let gate = self.state.keyspace.copy_gate();
         if let Some(mut entry) = self.get_mut_within(key, Scope::Bytes(ranges)) {
             let string = entry.value_mut().as_string_mut().expect("the caller has checked the type");
+            string.before_edit(gate.as_deref());
             return edit(string);
         }
         let mut string = StringValue::new(b"");
@@ -352,13 +365,14 @@ impl Write<'_> {
     /// Converts a string to the `raw` encoding, as a write that changes no byte does in Redis. The key's version stays.
     pub(crate) fn mark_raw(&mut self, key: &[u8]) {
         let Some(version) = self.get(key).map(Entry::version) else { return };
-        let now = self.now;
+        let (now, gate) = (self.now, self.state.keyspace.copy_gate());
         let Some(mut entry) = self.db_mut().get_mut_within(key, Scope::Bytes(&[]), now, version) else {
             return;
         };
         if let Some(string @ (StringValue::Int(_) | StringValue::Bytes(_))) =
             entry.value_mut().as_string_mut()
         {
+            string.before_edit(gate.as_deref());
             string.make_raw();
         }
     }

@@ -1,4 +1,4 @@
-//! Eviction under `maxmemory`: Redis' policies as a deterministic function of the replicated state.
+//! Eviction at `maxmemory` or the memory ceiling: Redis' policies as a deterministic function of the replicated state.
 //!
 //! The apply task evicts before each command and at the end of each entry, with the entry's random seed. The node
 //! rejects commands while nothing can be evicted, both before they enter the log and at apply. A read counts as an
@@ -25,7 +25,7 @@ const ADDED_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub struct Evicted {
     /// The number of evicted keys.
     pub keys: u64,
-    /// The limit is exceeded and no key can be evicted, so `denyoom` commands must be rejected.
+    /// `maxmemory` is exceeded and no key can be evicted, so `denyoom` commands must be rejected.
     pub is_full: bool,
     /// Eviction must continue in the next entry.
     pub has_more: bool,
@@ -63,8 +63,29 @@ impl State {
         access_clock(&self.settings, now)
     }
 
-    /// Whether the data is beyond the memory limit.
+    /// Whether the data is beyond `maxmemory`, or beyond a ceiling at which the policy evicts.
     pub fn is_over_limit(&self) -> bool {
+        self.eviction_limit().is_some_and(|limit| self.used_bytes() > limit)
+    }
+
+    /// Returns whichever limit comes first. Without a policy, only `maxmemory` counts here.
+    fn eviction_limit(&self) -> Option<usize> {
+        let maxmemory = Some(self.settings.maxmemory()).filter(|limit| *limit > 0);
+        let evicts = self.feature_level >= State::MEMORY_BUDGET && policy(&self.settings).is_some();
+        maxmemory.into_iter().chain(evicts.then(|| self.used_bytes_below_ceiling()).flatten()).min()
+    }
+
+    /// Whether eviction can make room below the ceiling.
+    pub(crate) fn evicts_at_ceiling(&self) -> bool {
+        self.feature_level >= State::MEMORY_BUDGET && self.has_candidates()
+    }
+
+    fn has_candidates(&self) -> bool {
+        policy(&self.settings)
+            .is_some_and(|(among, _)| self.keyspace.indexes().any(|db| self.candidates(db, among) > 0))
+    }
+
+    fn exceeds_maxmemory(&self) -> bool {
         let limit = self.settings.maxmemory();
         limit > 0 && self.used_bytes() > limit
     }
@@ -80,21 +101,14 @@ impl State {
 
     /// Whether `maxmemory` is exceeded and no key can be evicted.
     pub fn is_full(&self) -> bool {
-        if !self.is_over_limit() {
-            return false;
-        }
-        match policy(&self.settings) {
-            None => true,
-            Some((among, _)) => self.keyspace.indexes().all(|db| self.candidates(db, among) == 0),
-        }
+        self.exceeds_maxmemory() && !self.has_candidates()
     }
 
     /// Whether the settings allow this key to be evicted, however much memory is free now.
     #[doc(hidden)]
     pub fn may_evict(&self, entry: &Entry) -> bool {
-        self.settings.maxmemory() > 0
-            && policy(&self.settings)
-                .is_some_and(|(among, _)| among == Candidates::All || entry.expires().is_some())
+        // A pending entry may bring a ceiling, or the feature level from which it evicts.
+        policy(&self.settings).is_some_and(|(among, _)| among == Candidates::All || entry.expires().is_some())
     }
 
     /// Evicts before a command, as Redis does, but only to offset this entry's growth so far. Older excess is left to
@@ -132,10 +146,9 @@ impl State {
         events: &mut Events,
     ) -> Evicted {
         let mut evicted = Evicted::default();
-        let limit = self.settings.maxmemory();
-        if limit == 0 || self.used_bytes() <= limit {
+        let Some(limit) = self.eviction_limit().filter(|limit| self.used_bytes() > *limit) else {
             return evicted;
-        }
+        };
         let Some((among, strategy)) = policy(&self.settings) else {
             evicted.is_full = true;
             return evicted;
@@ -151,7 +164,7 @@ impl State {
                 return evicted;
             }
             let Some((db, key)) = self.choose(among, strategy, rng, &mut pool) else {
-                evicted.is_full = true;
+                evicted.is_full = self.exceeds_maxmemory();
                 return evicted;
             };
             if self.keyspace.db_mut(db).remove(&key, self.clock, version).is_some() {
@@ -260,10 +273,10 @@ pub(crate) fn access_clock(settings: &Settings, now: Millis) -> AccessClock {
     }
 }
 
-/// Whether reads must be recorded as accesses: under LRU with a memory limit, and always under LFU, because `redis-cli
-/// --hotkeys` needs the counters even without a limit.
+/// Whether reads must be recorded as accesses: under LRU and LFU, which evict at the memory ceiling even without
+/// `maxmemory`.
 pub fn tracks_reads(settings: &Settings) -> bool {
-    is_lfu_policy(settings) || evicts_by_access(settings)
+    matches!(policy(settings), Some((_, Strategy::Lru | Strategy::Lfu)))
 }
 
 pub(crate) fn is_lfu_policy(settings: &Settings) -> bool {
@@ -272,7 +285,7 @@ pub(crate) fn is_lfu_policy(settings: &Settings) -> bool {
 
 /// Whether there is a memory limit with an LRU or LFU policy.
 pub(crate) fn evicts_by_access(settings: &Settings) -> bool {
-    settings.maxmemory() > 0 && matches!(policy(settings), Some((_, Strategy::Lru | Strategy::Lfu)))
+    settings.maxmemory() > 0 && tracks_reads(settings)
 }
 
 /// Parses `maxmemory-policy`. Returns `None` for `noeviction`.

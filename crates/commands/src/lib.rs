@@ -67,7 +67,7 @@ pub use blocking::{
     BlockContext, PendingDeliveries, PendingDelivery, Ticket, UNBLOCKED, Unblock, UnblockOutcome,
     UnblockSink, Unblocker, Waiter, Waiters,
 };
-pub use ceiling::MemoryCeiling;
+pub use ceiling::{MemoryCeiling, MemoryReport};
 pub use command::{
     Argument, ArgumentKind, BeginSearch, BlockMode, Categories, Category, Command, Cost, FindKeys, Flag,
     Flags, Group, Growth, ImmediateCommand, InMulti, InScriptFn, IsShortFn, KeyFlag, KeyFlags, KeySpec,

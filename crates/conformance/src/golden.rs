@@ -282,8 +282,17 @@ impl Local {
             Err(error) => reply.error(&error.to_string()),
             Ok(command) if matches!(command.route, Route::Read(_)) => {
                 let (state, shown) = (&self.state, ReplyTime::new(now, now));
-                let context =
-                    Read { state, db, now, reply_time: shown, seed, node: None, lookups: None, user: None };
+                let context = Read {
+                    state,
+                    db,
+                    now,
+                    reply_time: shown,
+                    seed,
+                    node: None,
+                    lookups: None,
+                    user: None,
+                    memory_limit: None,
+                };
                 read(&context, command, args, &mut reply);
             }
             Ok(command) => {

@@ -122,6 +122,11 @@ impl Blob {
         }
     }
 
+    /// Whether [`Blob::into_buffer`] has to copy large bytes, because a clone shares them.
+    pub(crate) fn is_large_and_shared(&self) -> bool {
+        matches!(&self.0, Repr::Large(bytes) if Arc::strong_count(bytes) > 1)
+    }
+
     /// Returns the heap size of a blob of this length, for memory accounting.
     pub(crate) fn heap_bytes(len: usize) -> usize {
         match StorageClass::of(len) {

@@ -2,6 +2,7 @@
 
 use smallvec::SmallVec;
 
+use crate::copy_gate::Gate;
 use crate::{
     AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
 };
@@ -22,6 +23,7 @@ pub struct Keyspace {
     is_feeding: bool,
     /// While changes can be rolled back: the databases that have a journal.
     journaled: Option<SmallVec<[DbIndex; 4]>>,
+    pub(crate) gate: Option<Gate>,
 }
 
 impl Keyspace {
@@ -35,6 +37,7 @@ impl Keyspace {
             is_tracking: false,
             is_feeding: false,
             journaled: None,
+            gate: None,
         }
     }
 
@@ -77,6 +80,9 @@ impl Keyspace {
 
     /// A database to change.
     pub fn db_mut(&mut self, index: DbIndex) -> &mut Db {
+        if let Some(gate) = &mut self.gate {
+            gate.before_change();
+        }
         let position = self.position(index).unwrap_or_else(|position| self.allocate(position, index));
         let db = &mut self.dbs[position];
         if let Some(journaled) = &mut self.journaled

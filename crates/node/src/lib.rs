@@ -65,6 +65,7 @@ pub use self::requests::batcher::Limits;
 // Internals that our other crates need, and their released names. `tests/compat/surface.txt` lists every public item.
 #[doc(hidden)]
 pub use {
+    self::host::allocator::{Allocator, ProcessMemory},
     self::host::clock,
     self::membership::level,
     self::node::binding::{BindAddress, Unbound, listen_at},

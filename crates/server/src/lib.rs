@@ -32,6 +32,7 @@ pub use options::{
     Roles, ServeOptions, TlsAuthClients,
 };
 pub use quorate::session::Log;
+pub use quorate::{Allocator, ProcessMemory};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};
 pub use secret_file::Secrets;
-pub use serve::{Hooks, ProcessMemory, ServeError, serve};
+pub use serve::{Hooks, ServeError, serve};

@@ -124,8 +124,8 @@ impl Collector for Scrape {
         w.gauge("keys", "Number of keys in all databases", None, report.keys)?;
         w.gauge("data", "Accounted size of the dataset", Some(&Unit::Bytes), report.memory_bytes)?;
         w.counter("expired_keys", "Expired keys removed", facts.expired_keys)?;
-        w.counter("evicted_keys", "Keys evicted because of maxmemory", facts.evicted_keys)?;
-        if let Some(memory) = (self.hooks.memory)() {
+        w.counter("evicted_keys", "Keys evicted at maxmemory or the memory ceiling", facts.evicted_keys)?;
+        if let Some(memory) = self.hooks.allocator.and_then(|allocator| (allocator.stats)()) {
             w.gauge(
                 "memory_allocated",
                 "Memory allocated on the heap",

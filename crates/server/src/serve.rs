@@ -12,8 +12,8 @@ use futures_util::future::BoxFuture;
 use quorate::admin::{Addresses, Call};
 use quorate::session::Backend as _;
 use quorate::{
-    Components, CriticalTasks, Extensions, FirstPassword, Limits, Membership, Node, NodeOptions, Phase,
-    session,
+    Allocator, Components, CriticalTasks, Extensions, FirstPassword, Limits, Membership, Node, NodeOptions,
+    Phase, session,
 };
 use quorate_commands::Settings;
 use quorate_settings::Choice as _;
@@ -98,10 +98,8 @@ pub enum ServeError {
 /// Callbacks and signals from the surrounding process.
 #[derive(Clone)]
 pub struct Hooks {
-    /// Returns the allocator's statistics for `INFO memory` and metrics, if it has any.
-    pub memory: Arc<dyn Fn() -> Option<ProcessMemory> + Send + Sync>,
-    /// Makes the allocator return freed memory to the system at once.
-    pub release_memory: fn(),
+    /// The process's allocator, for statistics, purging and compaction.
+    pub allocator: Option<Allocator>,
     /// Called once, when all ports are bound.
     pub bound: Arc<dyn Fn(BoundAddresses) + Send + Sync>,
     /// The log of the process, for `CONFIG SET loglevel`; `None` if clients cannot change it.
@@ -120,8 +118,7 @@ pub(crate) type StatusHook = Arc<dyn Fn(&str) + Send + Sync>;
 impl Default for Hooks {
     fn default() -> Self {
         Self {
-            memory: Arc::new(|| None),
-            release_memory: || (),
+            allocator: None,
             bound: Arc::new(|_| ()),
             log: None,
             reload: Arc::default(),
@@ -129,17 +126,6 @@ impl Default for Hooks {
             restore: None,
         }
     }
-}
-
-/// The allocator's statistics for the whole process, in bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProcessMemory {
-    /// In live allocations.
-    pub allocated_bytes: u64,
-    /// In pages that hold at least one allocation.
-    pub active_bytes: u64,
-    /// In physical memory, as far as the allocator knows.
-    pub resident_bytes: u64,
 }
 
 /// Runs a node until `shutdown` is cancelled, a client shuts it down, or it fails.
@@ -193,6 +179,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let mut extensions = Extensions::default();
     extensions.holds = options.holds();
     extensions.leader_priority = options.leader_priority;
+    extensions.allocator = hooks.allocator;
     extensions.restore = hooks.restore.clone();
     if let Some(file) = &voters_file {
         node_options.membership = file.membership(&options).unwrap_or(node_options.membership);
@@ -204,9 +191,6 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         .map_err(|error| start_error(&options, error))?;
     let started = archive.map(|archive| Archiver::start(&node, archive, &options)).transpose();
     let (archiver, archiver_thread) = started.map_err(|error| ServeError::Fault(Box::new(error)))?.unzip();
-    let memory = hooks.memory.clone();
-    node.measure_memory_by(move || memory().map(|memory| memory.allocated_bytes));
-    node.front().set_memory_release(hooks.release_memory);
     node.front().set_migrate_targets(Arc::new(Connections::default()));
     if let Some(log) = hooks.log.clone() {
         node.front().set_log(log);

@@ -46,7 +46,7 @@ pub(crate) fn bitfield(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
     let key = &args[1];
     let string = write.string(key)?;
     if let Some(end) = written_end(&steps) {
-        write.check_string_edit(end.max(string.map_or(0, StringValue::len)))?;
+        write.check_string_edit(string.map_or(0, StringValue::len), end)?;
     }
     let outcome = with_bytes(string, |bytes| run(&steps, bytes, reply));
     let grows = outcome.len > string.map_or(0, StringValue::len);

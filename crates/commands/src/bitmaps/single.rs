@@ -26,7 +26,7 @@ pub(crate) fn setbit(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let key = &args[1];
     let string = write.string(key)?;
     let (len, at) = (string.map_or(0, StringValue::len), (offset / 8) as usize);
-    write.check_string_edit(len.max(at + 1))?;
+    write.check_string_edit(len, at + 1)?;
     let in_range = len > at;
     let old = string.is_some_and(|string| string.with_bytes(|bytes| bit_at(bytes, offset)));
     if !in_range || old != on {

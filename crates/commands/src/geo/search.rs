@@ -10,7 +10,7 @@ use super::query::{Form, Order, Query};
 use super::units::{write_distance, write_point};
 use crate::context::check_option_level;
 use crate::sorted_sets::bounds::ScoreRange;
-use crate::{Args, Error, Read, State, Write};
+use crate::{Args, Error, Read, Write};
 
 /// `GEORADIUS key longitude latitude radius unit [option ...] [STORE key | STOREDIST key]`
 pub(crate) fn georadius(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -62,7 +62,7 @@ fn search(read: &Read<'_>, args: Args<'_>, form: Form, reply: &mut Reply) -> Res
     if query.by_polygon {
         check_option_level(read.state, "geosearch", "BYPOLYGON")?;
     }
-    write_found(&find(read.state, args, set, &query)?, &query, reply);
+    write_found(&find(read, args, set, &query)?, &query, reply);
     Ok(())
 }
 
@@ -78,7 +78,7 @@ fn search_or_store(
     if query.by_polygon {
         check_option_level(write.state, "geosearchstore", "BYPOLYGON")?;
     }
-    let found = find(write.state, args, set, &query)?;
+    let found = find(&write.as_read(), args, set, &query)?;
     let Some(target) = query.store else {
         write_found(&found, &query, reply);
         return Ok(());
@@ -95,13 +95,13 @@ fn search_or_store(
 }
 
 fn find<'a>(
-    state: &State,
+    read: &Read<'_>,
     args: Args<'_>,
     set: Option<&'a SortedSetValue>,
     query: &Query<'_>,
 ) -> Result<Vec<Found<'a>>, Error> {
     let (Some(set), Some(area)) = (set, &query.area) else { return Ok(Vec::new()) };
-    let too_many = state.buffer_bytes_max() / size_of::<Found<'_>>() + 1;
+    let too_many = read.buffer_bytes_max() / size_of::<Found<'_>>() + 1;
     let enough = if query.any { query.count.min(too_many) } else { too_many };
     let mut found = Vec::new();
     for cell in area.cells() {
@@ -110,7 +110,7 @@ fn find<'a>(
         }
         args.charge(find_in_cell(set, area, cell, enough, &mut found));
     }
-    state.check_buffer(size_of_val(&found[..]))?;
+    read.check_buffer(size_of_val(&found[..]))?;
     match query.order {
         Order::None => {}
         Order::Nearest => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),

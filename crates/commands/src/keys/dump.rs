@@ -12,7 +12,7 @@ use crate::{Args, Error, EventClass, Read, Write};
 pub(crate) fn dump(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     match read.get(&args[1]) {
         Some(entry) => {
-            read.state.check_buffer(entry.value().heap_bytes())?;
+            read.check_buffer(entry.value().heap_bytes())?;
             args.charge(value_steps(entry.value()));
             reply.bulk(&rdb::dump(entry.value()));
         }

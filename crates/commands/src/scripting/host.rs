@@ -266,7 +266,7 @@ impl Host for ReadHost<'_> {
         if let Err(denied) = permitted(read.state, read.user, command, args) {
             return stats.denied(read.user, denied, command, args);
         }
-        let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
+        let bytes_max = read.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
         let value = stats.run_counted(read.db, command, args, || {
             let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => run_session_command(

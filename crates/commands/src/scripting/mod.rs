@@ -94,6 +94,7 @@ fn run_reading(
     if flags.is_some_and(|flags| !flags.has(Flag::NoWrites)) {
         return Err(Error::text("ERR Can not execute a script with write flag using *_ro command."));
     }
+    let call = Call { limits: Limits { free_bytes: read.free_bytes(), ..call.limits }, ..call };
     run(read.state.feature_level, call, function, &mut ReadHost::new(*read), reply)
         .map_err(|abort| abort::report(read.node, abort, None, call.limits, Effect::None))
 }

@@ -90,7 +90,7 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     let limits = SetLimits { ints_max: result.len(), ..SetLimits::default() };
     // With one set nothing is added, so nothing of it is copied.
     let is_shared = distinct(sets.iter().copied().flatten()).len() == 1;
-    let bytes_max = if is_shared { usize::MAX } else { read.state.buffer_bytes_max() };
+    let bytes_max = if is_shared { usize::MAX } else { read.buffer_bytes_max() };
     write_set(&union(args, result, &sets, limits, read.state.keyspace.seed(), bytes_max)?, reply);
     Ok(())
 }
@@ -108,8 +108,7 @@ pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
 pub(crate) fn sdiff(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
     // Probing needs no copy of the first set.
-    if should_probe(&sets) || sets[0].is_some_and(|first| first.heap_bytes() > read.state.buffer_bytes_max())
-    {
+    if should_probe(&sets) || sets[0].is_some_and(|first| first.heap_bytes() > read.buffer_bytes_max()) {
         let header = reply.deferred();
         let mut count = 0;
         subtract(args, &sets, |member| {

@@ -89,12 +89,12 @@ struct LookupBudget<'a> {
 }
 
 impl<'a> LookupBudget<'a> {
-    fn new(state: &State, args: Args<'a>) -> LookupBudget<'a> {
+    fn new(read: &Read<'_>, args: Args<'a>) -> LookupBudget<'a> {
         LookupBudget {
             args,
             bytes: 0,
-            bytes_max: state.buffer_bytes_max(),
-            feature_level: state.feature_level,
+            bytes_max: read.buffer_bytes_max(),
+            feature_level: read.state.feature_level,
         }
     }
 
@@ -206,7 +206,7 @@ impl<'a> Options<'a> {
         if self.get.is_empty() {
             return Ok(elements.into_iter().map(Some).collect());
         }
-        let (mut found, mut copied) = (Vec::new(), LookupBudget::new(read.state, self.args));
+        let (mut found, mut copied) = (Vec::new(), LookupBudget::new(read, self.args));
         for element in &elements {
             for pattern in &self.get {
                 found.push(copied.add(pattern.look_up(read, element))?);
@@ -230,7 +230,7 @@ impl<'a> Options<'a> {
         };
         let len = order::len(value)?;
         let copied = if matches!(by, By::Nothing) { end - start } else { len };
-        read.state.check_buffer(
+        read.check_buffer(
             proportional_bytes(value.heap_bytes(), copied, len) + copied * SORTED_ELEMENT_BYTES,
         )?;
         let visits = if matches!(by, By::Nothing) { copied } else { copied * SORT_COST_FACTOR };
@@ -241,7 +241,7 @@ impl<'a> Options<'a> {
         let mut elements = order::native(value, 0..len, false);
         match (by, alpha) {
             (By::Pattern(pattern), true) => {
-                let mut copied = LookupBudget::new(read.state, self.args);
+                let mut copied = LookupBudget::new(read, self.args);
                 let text = |element: &Blob| copied.add(pattern.look_up(read, element));
                 order::by_text(&mut elements, self.descending, text)?;
             }

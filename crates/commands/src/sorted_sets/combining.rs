@@ -92,7 +92,7 @@ fn reply_result(
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let (sources, query) = Query::parse(read, args, 1, operation, Purpose::Reply)?;
-    read.state.check_buffer(buffer_bytes(operation, &sources))?;
+    read.check_buffer(buffer_bytes(operation, &sources))?;
     let mut result = combine(args, operation, sources, query.aggregate);
     result.sort_by(|(name, score), (other, other_score)| {
         score.partial_cmp(other_score).expect("a score is a number").then_with(|| name.cmp(other))

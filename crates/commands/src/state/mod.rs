@@ -69,6 +69,8 @@ impl State {
     pub const SCRIPT_ROLLBACK: u32 = 5;
     /// The feature level from which the cluster records which settings a file has declared.
     pub const DECLARED_SETTINGS: u32 = 5;
+    /// The feature level from which the memory ceiling evicts, and follows the voters that are up.
+    pub const MEMORY_BUDGET: u32 = 6;
 
     /// The accounted size of an empty state, about that of an empty Redis. It is the same on every node, and counts
     /// towards `used_memory` and the memory limit.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use quorate_keyspace::{Entry, Value};
 use quorate_resp::Reply;
 
-use crate::{Args, Error, Read, State};
+use crate::{Args, Error, Read};
 
 /// The options of `LCS`.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ struct Run {
 pub(crate) fn lcs(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (a, b) = (string_bytes(read.get(&args[1]))?, string_bytes(read.get(&args[2]))?);
     let options = parse_options(args)?;
-    let table = Table::new(&a, &b, read.state)?;
+    let table = Table::new(&a, &b, read)?;
     if options.ranges {
         write_ranges(&table, &options, reply);
     } else if options.length {
@@ -104,14 +104,14 @@ struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    fn new(a: &'a [u8], b: &'a [u8], state: &State) -> Result<Table<'a>, Error> {
+    fn new(a: &'a [u8], b: &'a [u8], read: &Read<'_>) -> Result<Table<'a>, Error> {
         let cells = (a.len() + 1).saturating_mul(b.len() + 1);
         let bytes = cells.saturating_mul(size_of::<u32>());
-        if bytes > state.settings.proto_max_bulk_len() {
+        if bytes > read.state.settings.proto_max_bulk_len() {
             let text = "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
             return Err(Error::text(text));
         }
-        state.check_buffer(bytes)?;
+        read.check_buffer(bytes)?;
         let mut table = Table { a, b, lens: vec![0; cells] };
         let width = b.len() + 1;
         for i in 1..=a.len() {

@@ -44,7 +44,7 @@ pub(crate) fn setrange(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
         return Ok(());
     }
     check_length(write.state, offset, value.len())?;
-    write.check_string_edit(old_len.max(offset + value.len()))?;
+    write.check_string_edit(old_len, offset + value.len())?;
     let range = offset..offset + value.len();
     let new_len = write.edit_string(key, &[range], |string| string.set_range(offset, value));
     write.notify(EventClass::String, "setrange", key);
@@ -63,7 +63,7 @@ pub(crate) fn append(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let new_len = match write.string(key)?.map(StringValue::len) {
         Some(old_len) => {
             check_length(write.state, old_len, value.len())?;
-            write.check_string_edit(old_len + value.len())?;
+            write.check_string_edit(old_len, old_len + value.len())?;
             write.edit_string(key, &[], |string| string.append(value))
         }
         None => {

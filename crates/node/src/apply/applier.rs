@@ -15,6 +15,7 @@ use super::durability::Configuration;
 use super::flush_holds::FlushHolds;
 use super::frontend::ClientFrontend;
 use super::long_commands::run_each;
+use super::memory_gate::MemoryGate;
 use super::reclaim::Reclaimer;
 use super::shared::SharedState;
 use crate::clients::blocked::BlockedClients;
@@ -49,6 +50,7 @@ pub(crate) struct Applier {
     pub(crate) context: Arc<ServerContext>,
     pub(crate) blocked: Arc<BlockedClients>,
     pub(crate) reclaimer: Reclaimer,
+    pub(crate) memory_gate: Arc<MemoryGate>,
     pub(crate) divergence: Arc<Divergence>,
     /// `None` without a data directory.
     pub(crate) flush_holds: Option<FlushHolds>,
@@ -67,6 +69,7 @@ impl Applier {
         Applier {
             shared,
             batcher,
+            memory_gate: MemoryGate::new(context.clone()),
             context,
             blocked,
             reclaimer: Reclaimer::inline(),
@@ -99,6 +102,7 @@ impl Applier {
                 if let EntryData::Level(_, level) = data {
                     self.check_level(level)?;
                 }
+                self.memory_gate.before_entry(&self.shared);
                 let mut replicated = self.shared.write();
                 let mut frontend = ClientFrontend::new(self, id.index);
                 let flushed_keys = replicated.state.keyspace.flushed_keys();
@@ -171,6 +175,7 @@ impl StateMachine for Applier {
         let last_own_batch = replicated.origins.last(self.batcher.origin());
         let load = || {
             self.context.release_memory();
+            self.context.memory.use_data_arena();
             let mut decoder = StateDecoder::new();
             for block in blocks {
                 decoder.push(&block?).map_err(Fault::new)?;

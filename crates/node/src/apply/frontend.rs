@@ -249,8 +249,8 @@ impl Frontend for ClientFrontend<'_> {
             }
             Effect::BatchSkipped(origin) if origin == me => batcher.resend(),
             Effect::Settings(state) => context.refresh(state),
-            Effect::LargeCommand { state, may_copy } => {
-                context.memory.reclaim(state, may_copy, || context.release_memory());
+            Effect::LargeCommand { state, adds_data } => {
+                self.node.memory_gate.around_large_command(state, adds_data);
             }
             Effect::Garbage(values) => reclaimer.free(values, &context.memory.garbage),
             Effect::StateCheck(state) => {
@@ -313,7 +313,10 @@ impl Frontend for ClientFrontend<'_> {
         self.node.blocked.protocol(ticket)
     }
 
-    fn watch_keys(&self, keyspace: &mut Keyspace) {
+    fn prepare_keyspace(&self, keyspace: &mut Keyspace) {
+        // No capture can begin during the entry.
+        let is_captured = self.node.context.memory.captures.get() > 0;
+        keyspace.set_copy_gate(is_captured.then(|| self.node.memory_gate.clone() as _));
         self.node.blocked.readers().sync_keys(keyspace);
     }
 

@@ -2,12 +2,14 @@
 //! clients. The layers above only read the state.
 
 pub(crate) mod applier;
+pub(crate) mod compaction;
 pub(crate) mod divergence;
 pub(crate) mod durability;
 pub(crate) mod first_password;
 pub(crate) mod flush_holds;
 mod frontend;
 pub(crate) mod long_commands;
+pub(crate) mod memory_gate;
 pub(crate) mod reading;
 pub(crate) mod reclaim;
 pub(crate) mod shared;

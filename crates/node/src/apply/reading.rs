@@ -8,6 +8,7 @@ use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
 use quorate_resp::Reply;
 
+use super::memory_gate;
 use crate::clients::call_stats::{CallContext, error_text};
 use crate::log::batch::RequestArgs;
 use crate::requests::group::Slot;
@@ -84,13 +85,14 @@ impl ReadContext<'_> {
         let now = if Mutation::TimeBackwards.is_on() { self.shown.max(now) } else { now };
         let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&context.stats.lookups));
         let shown = ReplyTime::new(self.shown, now);
-        let read = Read { state, db, now, reply_time: shown, seed, node, lookups, user };
+        let memory_limit = context.memory.limit();
+        let read = Read { state, db, now, reply_time: shown, seed, node, lookups, user, memory_limit };
         let may_be_large =
             !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
         let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;
         let make_room = || {
             if may_allocate_much {
-                context.memory.reclaim(state, false, || context.release_memory());
+                memory_gate::purge_for(context, state);
             }
         };
         make_room();

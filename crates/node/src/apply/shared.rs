@@ -1,5 +1,5 @@
 //! The lock around this node's replicated state, and the values that can be read without it. Only the apply task
-//! writes.
+//! changes the state.
 //!
 //! Invariants: the published applied index is never ahead of the state. The lock never blocks the consensus thread,
 //! neither for a task that reads during a long command, nor for apply behind a long read
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quorate_commands::State;
-use quorate_keyspace::Millis;
+use quorate_keyspace::{Keyspace, Millis};
 use quorate_raft::{LeaderId, LogId, NodeId, Payload};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -178,6 +178,15 @@ impl SharedState {
             return replicated;
         }
         run_blocking(|| self.replicated.write())
+    }
+
+    /// Runs a short step that moves data in memory without changing it. Returns `None` if the lock is in use: behind a
+    /// long read, waiting for it would block all other readers.
+    pub(crate) fn try_change_layout<R>(&self, step: impl FnOnce(&mut Keyspace) -> R) -> Option<R> {
+        let mut replicated = self.replicated.try_write_for(WRITE_LOCK_TIMEOUT)?;
+        let result = step(&mut replicated.state.keyspace);
+        RwLockWriteGuard::unlock_fair(replicated);
+        Some(result)
     }
 
     /// Publishes the values that are read without the lock. Called before the write lock is released.

@@ -1,22 +1,25 @@
-//! The memory that only this node holds: requests and replies in flight, removed values, and snapshots being written.
+//! This node's memory by part, and the shares of its [`Budget`] that follow from it.
 //!
-//! The replicated memory ceiling cannot count these, because they differ between nodes. So this node rejects requests
-//! and reads that do not fit beside them, and frees what it can before a command that may allocate much.
+//! The replicated memory ceiling counts only the data, because the rest differs between nodes. Each part that is not
+//! counted where it is allocated is derived from resident memory.
 //!
 //! Invariant: nothing here changes the result of a write. It only decides whether a request enters the log, whether a
 //! reply is built, and when an entry is applied.
-//! Called by: connection tasks, the apply task.
+//! Called by: connection tasks, the apply task, the memory monitor.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_commands::State;
 
-use crate::host::process;
+use super::context::ServerContext;
+use crate::host::allocator::{Allocator, ProcessMemory};
+use crate::host::budget::Budget;
+use crate::metrics::MemoryParts;
 
 /// Smaller replies are not counted.
 const COUNTED_REPLY_BYTES_MIN: usize = 64 << 10;
@@ -26,21 +29,17 @@ const REPLY_BYTES_MIN: usize = 2 << 20;
 const WRITE_REPLY_BYTES_MIN: usize = 512;
 /// A write is in memory four times: as it was received, in its batch, in the log's buffer, and in the keyspace.
 const REQUEST_COPIES: usize = 4;
-/// The most that one command is expected to allocate: the longest string.
-const COMMAND_BYTES_MAX: usize = 512 << 20;
-/// Resident memory is read at most this often. Little can be allocated in between.
-const RESIDENT_CHECK_INTERVAL: Duration = Duration::from_millis(2);
-/// The allocator is purged again only after resident memory has grown by this much.
-const PURGE_STEP_BYTES: u64 = 8 << 20;
-/// How long apply waits for memory that another thread is about to free.
-const FREE_TIMEOUT: Duration = Duration::from_secs(5);
-const FREE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The memory that this node holds outside the replicated state.
+/// The memory that this node holds.
 #[derive(Debug)]
 pub(crate) struct NodeMemory {
+    pub(crate) allocator: OnceLock<Allocator>,
     /// [`State::free_bytes`] after the last entry.
     free_bytes: AtomicUsize,
+    /// [`State::used_bytes`] after the last entry.
+    data_bytes: AtomicUsize,
+    /// [`State::scripts_bytes`] after the last entry.
+    scripts_bytes: AtomicUsize,
     /// The memory ceiling after the last entry; 0 if there is none.
     pub(super) ceiling_bytes: AtomicUsize,
     /// Bytes of large replies that have not been written to their clients.
@@ -51,16 +50,29 @@ pub(crate) struct NodeMemory {
     pub(crate) captures: Counter,
     /// The memory limit of this process; 0 if it is unknown.
     limit_bytes: AtomicU64,
-    checks: Mutex<Checks>,
+    /// The memory monitor's last measurements.
+    pub(crate) measured: Measured,
+    /// The least use since the last purge for a large command, and when it was last measured.
+    pub(crate) last_purge: Mutex<Option<(usize, Instant)>>,
+    /// Whether a pass of compaction is unfinished.
+    pub(crate) is_compacting: AtomicBool,
 }
 
+/// What the memory monitor has measured. All are 0 before its first round, and in a simulation.
 #[derive(Debug, Default)]
-struct Checks {
-    last: Option<Instant>,
-    /// The least resident memory since the allocator was purged.
-    purged_bytes: u64,
-    /// A wait for the present captures has timed out.
-    has_given_up: bool,
+pub(crate) struct Measured {
+    /// The tightest limit. Unlike the node's own, it may be that of a cgroup or host which other processes fill.
+    pub(crate) limit_bytes: AtomicU64,
+    /// The use of that limit.
+    pub(crate) used_bytes: AtomicU64,
+    /// The part of the use that is not this process's resident memory.
+    pub(crate) others_bytes: AtomicUsize,
+    /// The lasting use beyond the data.
+    pub(crate) overhead_bytes: AtomicUsize,
+    /// [`MemoryParts::process`] before the present captures.
+    pub(crate) process_bytes: AtomicU64,
+    pub(crate) log_backlog_bytes: AtomicU64,
+    pub(crate) log_cache_bytes: AtomicU64,
 }
 
 /// A sum of amounts that are held.
@@ -83,17 +95,8 @@ impl Counter {
         Counted { value, _share: Share(self.0.clone(), amount) }
     }
 
-    fn get(&self) -> usize {
+    pub(crate) fn get(&self) -> usize {
         self.0.load(Relaxed)
-    }
-
-    /// Blocks until nothing is held; false after [`FREE_TIMEOUT`].
-    fn wait_for_zero(&self) -> bool {
-        let began = Instant::now();
-        while self.get() > 0 && began.elapsed() < FREE_TIMEOUT {
-            std::thread::sleep(FREE_POLL_INTERVAL);
-        }
-        self.get() == 0
     }
 }
 
@@ -112,13 +115,18 @@ impl AsRef<[u8]> for Counted<Bytes> {
 impl Default for NodeMemory {
     fn default() -> NodeMemory {
         NodeMemory {
+            allocator: OnceLock::new(),
             ceiling_bytes: AtomicUsize::new(0),
             free_bytes: AtomicUsize::new(usize::MAX),
+            data_bytes: AtomicUsize::new(0),
+            scripts_bytes: AtomicUsize::new(0),
             replies: Counter::default(),
             garbage: Counter::default(),
             captures: Counter::default(),
             limit_bytes: AtomicU64::new(0),
-            checks: Mutex::default(),
+            measured: Measured::default(),
+            last_purge: Mutex::default(),
+            is_compacting: AtomicBool::new(false),
         }
     }
 }
@@ -128,10 +136,37 @@ impl NodeMemory {
         self.limit_bytes.store(bytes.unwrap_or(0), Relaxed);
     }
 
-    /// Notes the free memory after an entry.
+    /// The memory limit of this process.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        Some(self.limit_bytes.load(Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    /// The budget of the tightest limit.
+    pub(crate) fn budget(&self) -> Budget {
+        Budget::of(Some(self.measured.limit_bytes.load(Relaxed)).filter(|bytes| *bytes > 0))
+    }
+
+    /// Notes the sizes after an entry.
     pub(crate) fn publish(&self, state: &State) {
         self.free_bytes.store(state.free_bytes(), Relaxed);
+        self.data_bytes.store(state.used_bytes(), Relaxed);
+        self.scripts_bytes.store(state.scripts_bytes(), Relaxed);
         self.ceiling_bytes.store(state.memory.ceiling().unwrap_or(0), Relaxed);
+    }
+
+    /// The size of what the ceiling limits.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.data_bytes.load(Relaxed) + self.scripts_bytes.load(Relaxed)
+    }
+
+    /// The memory use without buffers and snapshot copies.
+    pub(crate) fn lasting_bytes(&self) -> usize {
+        self.stored_bytes() + self.measured.overhead_bytes.load(Relaxed)
+    }
+
+    /// The share of all client buffers.
+    pub(crate) fn clients_bytes_max(&self) -> usize {
+        self.budget().clients_bytes(self.lasting_bytes())
     }
 
     /// The largest request that a connection may receive. Its buffer is copied when it grows.
@@ -146,12 +181,13 @@ impl NodeMemory {
 
     /// The largest reply to a read, behind `written_bytes` of earlier replies in the same buffer.
     pub(crate) fn read_reply_bytes_max(&self, state: &State, written_bytes: usize) -> usize {
-        (self.free_beside_replies(state) / 2).max(REPLY_BYTES_MIN).saturating_sub(written_bytes)
+        let free = state.free_bytes_of(self.limit()).saturating_sub(self.replies.get());
+        (free / 2).max(REPLY_BYTES_MIN).saturating_sub(written_bytes)
     }
 
     /// The same for a write. It gets more, because its reply cannot be replaced by an error.
     pub(crate) fn write_reply_bytes_max(&self, state: &State, written_bytes: usize) -> usize {
-        let bytes_max = self.free_beside_replies(state).max(2 * REPLY_BYTES_MIN);
+        let bytes_max = state.free_bytes().saturating_sub(self.replies.get()).max(2 * REPLY_BYTES_MIN);
         bytes_max.saturating_sub(written_bytes).max(WRITE_REPLY_BYTES_MIN)
     }
 
@@ -163,44 +199,44 @@ impl NodeMemory {
         Bytes::from_owner(self.replies.count(replies.len(), replies))
     }
 
-    /// Before and after a command that may allocate much: if the process is so full that it could pass its limit, waits until
-    /// removed values are freed, and calls `purge` to return freed memory to the system. Before a command that
-    /// `may_copy` a large value it also waits for the end of a snapshot. Blocks: never call it on the consensus thread.
-    pub(crate) fn reclaim(&self, state: &State, may_copy: bool, purge: impl Fn()) {
-        let limit = self.limit_bytes.load(Relaxed);
-        let mut checks = self.checks.lock();
-        if limit == 0 || !may_copy && checks.last.is_some_and(|at| at.elapsed() < RESIDENT_CHECK_INTERVAL) {
-            return;
-        }
-        checks.last = Some(Instant::now());
-        let needed = state.free_bytes().min(COMMAND_BYTES_MAX) as u64;
-        let is_tight = |resident: u64| resident + needed > limit - limit / 32;
-        let resident = process::resident_bytes();
-        checks.purged_bytes = checks.purged_bytes.min(resident);
-        checks.has_given_up &= self.captures.get() > 0;
-        if !is_tight(resident) {
-            return;
-        }
-        let has_garbage = self.garbage.get() > 0;
-        if has_garbage || may_copy || resident > checks.purged_bytes + PURGE_STEP_BYTES {
-            self.garbage.wait_for_zero();
-            purge();
-            checks.purged_bytes = process::resident_bytes();
-        }
-        if may_copy && !checks.has_given_up && self.captures.get() > 0 && is_tight(checks.purged_bytes) {
-            checks.has_given_up = !self.captures.wait_for_zero();
-            purge();
-        }
+    /// Called by every thread before it stores data. Compaction moves objects within one arena.
+    pub(crate) fn use_data_arena(&self) {
+        self.allocator.get().inspect(|allocator| (allocator.use_data_arena)());
     }
 
-    fn free_beside_replies(&self, state: &State) -> usize {
-        state.free_bytes().saturating_sub(self.replies.get())
+    /// Reads the allocator's statistics, if the node has access to them.
+    pub(crate) fn allocator_stats(&self) -> Option<ProcessMemory> {
+        (self.allocator.get()?.stats)()
+    }
+}
+
+impl ServerContext {
+    /// Divides `resident_bytes` into parts.
+    pub(crate) fn memory_parts(&self, resident_bytes: u64) -> MemoryParts {
+        let (memory, measured) = (&self.memory, &self.memory.measured);
+        let mut parts = MemoryParts {
+            data: memory.data_bytes.load(Relaxed) as u64,
+            scripts: memory.scripts_bytes.load(Relaxed) as u64,
+            clients: self.output_bytes() as u64,
+            log_backlog: measured.log_backlog_bytes.load(Relaxed),
+            log_cache: measured.log_cache_bytes.load(Relaxed),
+            ..MemoryParts::default()
+        };
+        let rest = resident_bytes.saturating_sub(parts.named().iter().map(|(_, bytes)| bytes).sum());
+        let allocator = memory.allocator_stats().unwrap_or_default();
+        parts.fragmentation = allocator.resident_bytes.saturating_sub(allocator.allocated_bytes).min(rest);
+        parts.process = rest - parts.fragmentation;
+        if memory.captures.get() > 0 {
+            parts.snapshot_copies = parts.process.saturating_sub(measured.process_bytes.load(Relaxed));
+            parts.process -= parts.snapshot_copies;
+        }
+        parts
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_commands::MemoryCeiling;
+    use quorate_commands::{MemoryCeiling, Settings};
     use quorate_keyspace::Seed;
 
     use super::*;
@@ -214,5 +250,17 @@ mod tests {
         assert_eq!(memory.read_reply_bytes_max(&state, 100), before - (4 << 20) - 100);
         drop(unsent);
         assert_eq!(memory.read_reply_bytes_max(&state, 0), before);
+    }
+
+    #[test]
+    fn growth_during_a_capture_counts_as_snapshot_copies() {
+        let context = ServerContext::new(Settings::default());
+        context.memory.publish(&State::new(Seed([0; 16])));
+        context.memory.measured.process_bytes.store(9 << 20, Relaxed);
+        let capture = context.memory.captures.count(1, ());
+        let parts = context.memory_parts(30 << 20);
+        assert_eq!((parts.data >> 20, parts.process >> 20, parts.snapshot_copies >> 20), (1, 9, 20));
+        drop(capture);
+        assert_eq!(context.memory_parts(30 << 20).process >> 20, 29);
     }
 }

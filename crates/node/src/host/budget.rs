@@ -1,4 +1,25 @@
-//! A node's memory budget: how its memory limit is shared between the consumers of memory.
+//! A node's memory budget: how its memory limit is shared, as pure functions of the limit and of measurements.
+//!
+//! ```text
+//! 0                                                       90 %                    the limit
+//! ├─ data ───────────────────┼─ process, fragmentation ─┼───┼── fixed shares ──┼── margin ──┤
+//!                                                       ├─ headroom: clients, snapshot copies
+//! ```
+//!
+//! | part | share | reaction at the share |
+//! |---|---|---|
+//! | data | the replicated ceiling | evict or reject |
+//! | process and fragmentation | up to 90 %, with the data | compact, then lower the ceiling ([`Pressure`]) |
+//! | unwritten entries, log cache, archiver | fixed | pause, or drop from the cache |
+//! | client buffers | half of the headroom | pause, then disconnect the largest |
+//! | snapshot copies | what the others leave | pause apply |
+//!
+//! Scripts run on all nodes, so their share follows from the ceiling. See `docs/decisions/0030-memory-ceiling.md`.
+
+/// Clients always get this much, so that a full node still serves them.
+const CLIENTS_BYTES_MIN: usize = 8 << 20;
+/// The least margin. It absorbs what is allocated between two measurements.
+const MARGIN_BYTES_MIN: usize = 12 << 20;
 
 /// The shares of one memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,5 +38,95 @@ impl Budget {
     /// The share of the log entries that stay in memory after they are written.
     pub(crate) fn log_cache_bytes(self) -> usize {
         (self.limit_bytes / 32).min(64 << 20)
+    }
+
+    /// The use from which apply waits for memory to be freed.
+    pub(crate) fn pause_bytes(self) -> usize {
+        self.limit_bytes.saturating_sub((self.limit_bytes / 32).max(MARGIN_BYTES_MIN))
+    }
+
+    /// The lasting use from which the node lowers the ceiling.
+    pub(crate) fn pressure_bytes(self) -> usize {
+        self.limit_bytes - self.limit_bytes / 10
+    }
+
+    /// What a lasting use of `used_bytes` leaves for client buffers and snapshot copies.
+    pub(crate) fn headroom_bytes(self, used_bytes: usize) -> usize {
+        self.pause_bytes().saturating_sub(used_bytes)
+    }
+
+    /// The share of client buffers.
+    pub(crate) fn clients_bytes(self, used_bytes: usize) -> usize {
+        (self.headroom_bytes(used_bytes) / 2).max(CLIENTS_BYTES_MIN)
+    }
+
+    /// A smaller amount is not worth a report, a pause or an eviction.
+    pub(crate) fn step_bytes(self) -> usize {
+        self.limit_bytes / 128
+    }
+}
+
+/// Derives the most data that a node can hold from its lasting memory use.
+///
+/// Below 90 % of the limit, the data may grow by what is left. Above it, the data must shrink by the excess, but only
+/// once: an allocator may keep the freed pages, and the next data then reuses them.
+#[derive(Debug, Default)]
+pub(crate) struct Pressure {
+    /// While the use is above 90 %: the greatest excess so far, and the most data.
+    above: Option<(usize, usize)>,
+}
+
+impl Pressure {
+    /// Takes a measurement, and returns the most data; `None` if the limit is still far.
+    pub(crate) fn update(&mut self, budget: Budget, data_bytes: usize, used_bytes: usize) -> Option<usize> {
+        let Some(excess) = used_bytes.checked_sub(budget.pressure_bytes()) else {
+            self.above = None;
+            let left = budget.pressure_bytes() - used_bytes;
+            return (left < budget.limit_bytes / 4).then(|| data_bytes + left);
+        };
+        let above = match self.above {
+            None => (excess, data_bytes.saturating_sub(excess + budget.step_bytes())),
+            Some((peak, data_max)) if excess > peak + budget.step_bytes() => {
+                (excess, data_max.min(data_bytes).saturating_sub(excess - peak))
+            }
+            Some(above) => above,
+        };
+        Some(self.above.insert(above).1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn data_max_mib(measurements: &[(usize, usize)]) -> Vec<Option<usize>> {
+        let (budget, mut pressure) = (Budget::of(Some(1280 << 20)), Pressure::default());
+        let update = |(data, used): &(usize, usize)| pressure.update(budget, data * MIB, used * MIB);
+        measurements.iter().map(update).map(|bytes| bytes.map(|bytes| bytes / MIB)).collect()
+    }
+
+    #[test]
+    fn the_data_may_grow_up_to_90_percent_of_the_limit() {
+        assert_eq!(data_max_mib(&[(100, 400), (600, 900), (800, 1100)]), [None, Some(852), Some(852)]);
+    }
+
+    #[test]
+    fn an_allocator_that_keeps_freed_pages_does_not_empty_a_cache() {
+        let ceilings = data_max_mib(&[(900, 1172), (870, 1172), (870, 1175), (400, 1172)]);
+        assert_eq!(ceilings, [Some(870); 4]);
+    }
+
+    #[test]
+    fn further_growth_lowers_the_ceiling_again_and_relief_raises_it() {
+        let ceilings = data_max_mib(&[(900, 1172), (400, 1202), (370, 1000), (370, 500)]);
+        assert_eq!(ceilings, [Some(870), Some(370), Some(522), None]);
+    }
+
+    #[test]
+    fn clients_keep_a_share_on_a_full_node() {
+        let budget = Budget::of(Some(1024 << 20));
+        assert_eq!([792, 1024].map(|used| budget.clients_bytes(used * MIB) / MIB), [100, 8]);
     }
 }

@@ -1,5 +1,6 @@
 //! The local host: its clock, its memory, and process statistics. Nothing here is replicated.
 
+pub(crate) mod allocator;
 pub(crate) mod budget;
 pub mod clock;
 pub(crate) mod memory;

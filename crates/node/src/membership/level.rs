@@ -23,6 +23,9 @@
 //!       the settings databases, blocking-pop-delivery and undo-until
 //!       the setting acknowledge, and the entry that reports a loss
 //!       ACL checks in scripts cover the keys of repeated options (GEORADIUS, SORT, XREADGROUP)
+//!    6  the memory ceiling evicts, follows the voters that are up, and falls under memory pressure
+//!       expired keys go before a write is rejected, and a tick removes more of them
+//!       changing a string in place counts only its growth
 //! ```
 //!
 //! To add a feature that older binaries cannot apply: add a row here, increment [`LEVEL`], and check the replicated
@@ -32,7 +35,7 @@
 //! Invariants: the level is a function of the log and never falls. No member is sent an entry above its reported level.
 
 /// The highest feature level that this binary supports.
-pub const LEVEL: u32 = 5;
+pub const LEVEL: u32 = 6;
 
 /// The level of a cluster whose members have not all reported theirs yet.
 pub(crate) const NEW: u32 = 0;

@@ -13,4 +13,4 @@ pub use self::events::{ElectionCause, Event, EventKind};
 pub use self::histogram::Histogram;
 pub use self::report::{MissingReport, Reports};
 pub use self::slow::{SlowRequest, SlowRequests, Stages};
-pub use self::snapshot::{DiskMetrics, Latencies, MemoryMetrics, NodeMetrics, PeerMetrics};
+pub use self::snapshot::{DiskMetrics, Latencies, MemoryMetrics, MemoryParts, NodeMetrics, PeerMetrics};

@@ -161,7 +161,7 @@ pub struct DiskMetrics {
 #[serde(default)]
 #[non_exhaustive]
 pub struct MemoryMetrics {
-    /// The memory that counts against `limit_bytes`. From 90% on, commands that add data are rejected.
+    /// The memory that counts against `limit_bytes`. From 90% on, the node lowers the memory ceiling.
     pub used_bytes: u64,
     /// The tightest of `process-memory-max`, the cgroup's limit and the host's memory.
     pub limit_bytes: u64,
@@ -169,4 +169,49 @@ pub struct MemoryMetrics {
     pub ceiling_bytes: u64,
     /// The setting `maxmemory`.
     pub maxmemory_bytes: u64,
+    /// The resident memory, by its use.
+    pub parts: MemoryParts,
+}
+
+/// The parts of a node's resident memory, in bytes. Their sum exceeds it only if data is shared or was never written to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MemoryParts {
+    /// The accounted size of the data: `used_memory`.
+    pub data: u64,
+    /// The buffers of all clients.
+    pub clients: u64,
+    /// Log entries that are not written yet.
+    pub log_backlog: u64,
+    /// Written log entries that are still in memory.
+    pub log_cache: u64,
+    /// Cached scripts and libraries. A script's heap exists only while it runs.
+    pub scripts: u64,
+    /// Replaced values that a running snapshot still needs: the growth of the unaccounted memory since it began.
+    pub snapshot_copies: u64,
+    /// The archiver's buffers.
+    pub archiver: u64,
+    /// What the allocator holds beyond the live allocations.
+    pub fragmentation: u64,
+    /// The rest, such as code and stacks.
+    pub process: u64,
+}
+
+impl MemoryParts {
+    /// Returns the parts with their names.
+    #[must_use]
+    pub fn named(&self) -> Vec<(&'static str, u64)> {
+        vec![
+            ("data", self.data),
+            ("clients", self.clients),
+            ("log_backlog", self.log_backlog),
+            ("log_cache", self.log_cache),
+            ("scripts", self.scripts),
+            ("snapshot_copies", self.snapshot_copies),
+            ("archiver", self.archiver),
+            ("fragmentation", self.fragmentation),
+            ("process", self.process),
+        ]
+    }
 }

@@ -18,7 +18,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::Reader;
-use crate::host::memory::MemoryPressure;
 use crate::membership::admin::{Call, Durability, Role};
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
@@ -246,10 +245,10 @@ impl Backend for Node {
         if self.inner.shared.out_of_memory() {
             return Admission::OutOfMemory;
         }
-        match self.inner.peers.memory.effective() {
-            MemoryPressure::Normal | MemoryPressure::Warning => Admission::Open,
-            pressure => Admission::Cramped { runs_scripts: pressure == MemoryPressure::RejectData },
-        }
+        // Until the log can carry the memory pressure, each node protects itself from its own clients.
+        let is_cramped = self.inner.peers.is_under_pressure.load(Ordering::Relaxed)
+            && self.inner.shared.level() < State::MEMORY_BUDGET;
+        if is_cramped { Admission::Cramped { runs_scripts: true } } else { Admission::Open }
     }
 
     fn readiness(&self) -> Result<(), NotReady> {
@@ -357,7 +356,10 @@ impl Backend for Node {
             resp_port,
             uptime,
             config_file: self.inner.options.config_file.clone(),
-            allocated_bytes: self.inner.allocated_bytes.get().and_then(|ask| ask()),
+            allocated_bytes: match self.inner.allocated_bytes.get() {
+                Some(measure) => measure(),
+                None => self.inner.context.memory.allocator_stats().map(|stats| stats.allocated_bytes),
+            },
             expired_keys: running.shared.expired(),
             evicted_keys: running.shared.evicted(),
         }

@@ -1,15 +1,17 @@
-//! Detection of dead peers, and removal of their Pub/Sub subscriptions from the replicated state.
+//! Detection of dead peers, and their effect on the replicated state: their Pub/Sub subscriptions are removed,
+//! and the memory ceiling no longer counts on them.
 //!
 //! The kernel closes the connections of a process that exits. Every node watches for that, so that a new leader already
 //! knows that its predecessor is dead. A host that loses power closes nothing, and is detected by a timeout.
 //!
-//! A false positive is harmless: a live node whose subscriptions were removed registers them again. Decisions whose
+//! A false positive is harmless: a live node registers its subscriptions and reports its memory again. Decisions whose
 //! safety depends on a timeout, such as those on pending deliveries, do not use this detector.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_commands::State;
 use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 
@@ -50,8 +52,8 @@ async fn check(peers: &Peers, node: NodeId) {
     peers.mark_dead(node);
 }
 
-/// On the leader: removes the subscriptions of nodes that are dead or have long been unreachable.
-pub(crate) async fn remove_stale_subscriptions(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Batcher>) {
+/// On the leader: reports the nodes that are dead or have long been unreachable.
+pub(crate) async fn report_absent_nodes(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Batcher>) {
     let peers = &inner.peers;
     let mut rounds = peers.transport().ticker().every(CHECK_INTERVAL);
     let (mut leadership, mut deaths) = (raft.leadership(), peers.deaths());
@@ -69,10 +71,21 @@ pub(crate) async fn remove_stale_subscriptions(inner: Arc<Inner>, raft: Raft, pi
         }
         for node in raft.members().nodes.into_keys().filter(|node| *node != me) {
             let is_absent = began.elapsed() >= ABSENT_TIMEOUT && !peers.replied_within(node, ABSENT_TIMEOUT);
-            let has_any = |replicated: &Replicated| replicated.state.subscriptions.has(node.0);
-            if (is_absent || peers.is_dead(node)) && inner.shared.read_async(has_any).await {
+            if !is_absent && !peers.is_dead(node) {
+                continue;
+            }
+            let reports = |replicated: &Replicated| {
+                let has_memory =
+                    replicated.level >= State::MEMORY_BUDGET && replicated.memory.report_of(node).is_some();
+                let subscriptions = replicated.state.subscriptions.has(node.0);
+                [
+                    subscriptions.then(|| internal::forget_subscriptions(node)),
+                    has_memory.then(|| internal::voter_down(node)),
+                ]
+            };
+            for report in inner.shared.read_async(reports).await.into_iter().flatten() {
                 // If the write fails, the next round repeats it.
-                let _repeated = pipeline.write_internal(internal::forget_subscriptions(node)).await;
+                let _repeated = pipeline.write_internal(report).await;
             }
         }
     }

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::apply::divergence::Divergence;
+use crate::apply::memory_gate::MemoryGate;
 use crate::apply::shared::SharedState;
 use crate::clients::blocked::BlockedClients;
 use crate::cluster::formation::FormRequest;
@@ -134,6 +135,9 @@ pub(crate) struct Inner {
     pub(crate) is_simulated: bool,
     pub(crate) started: Instant,
     pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    pub(crate) memory_gate: Arc<MemoryGate>,
+    /// The most data that this node can hold, while it is near its memory limit.
+    pub(crate) data_bytes_max: watch::Sender<Option<usize>>,
     pub(crate) handle: Handle,
     pub(crate) phase: watch::Sender<Phase>,
     pub(crate) stop: CancellationToken,
@@ -215,15 +219,21 @@ impl Node {
         let (form, formed) = mpsc::channel(4);
         let seeds = &components.seeds;
         let run_id = format!("{:016x}{:016x}{:08x}", seeds(), seeds(), seeds() as u32);
+        let context =
+            Arc::new(ServerContext::new(options.settings.clone()).with_rdb_file(options.rdb_file.clone()));
+        if let Some(allocator) = extensions.allocator {
+            context.memory.allocator.get_or_init(|| allocator);
+            context.set_memory_release(allocator.release);
+        }
         let inner = Arc::new(Inner {
             clock: Arc::new(SharedClock::new(components.clock)),
             peers: Peers::new(
                 transport.clone(),
                 crate::cluster::addresses::advertised(&options.announce.peer),
             ),
-            context: Arc::new(
-                ServerContext::new(options.settings.clone()).with_rdb_file(options.rdb_file.clone()),
-            ),
+            memory_gate: MemoryGate::new(context.clone()),
+            data_bytes_max: watch::Sender::new(None),
+            context,
             shared: SharedState::new(),
             blocked_clients: Arc::default(),
             divergence: Arc::default(),
@@ -262,6 +272,9 @@ impl Node {
         };
         let _inside = handle.enter();
         inner.tasks.spawn(crate::node::supervision::stop_on_task_exit(inner.clone()));
+        if !inner.is_simulated {
+            inner.critical_tasks.spawn("memory", crate::node::memory_monitor::run(inner.clone()));
+        }
         inner.critical_tasks.spawn_once("start", startup.run());
         Ok(Node { inner })
     }

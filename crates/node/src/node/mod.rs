@@ -17,6 +17,7 @@ mod handle;
 mod health;
 pub(crate) mod managed;
 mod memory_limit;
+mod memory_monitor;
 mod observation;
 pub(crate) mod options;
 mod priorities;

@@ -166,6 +166,8 @@ pub struct Extensions {
     pub restore: Option<crate::node::backup::RestoreSource>,
     /// The node's `leader-priority`: leadership moves to the healthy voter with the highest.
     pub leader_priority: u64,
+    /// The process's allocator.
+    pub allocator: Option<crate::host::allocator::Allocator>,
 }
 
 /// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use quorate_commands::{StateDecoder, Ticket, Unblock};
+use quorate_commands::{MemoryReport, State, StateDecoder, Ticket, Unblock};
 use quorate_keyspace::{DbIndex, Millis, Version};
 use quorate_raft::NodeId;
 use quorate_storage::disk::sim::SimDisk;
@@ -21,6 +21,7 @@ use crate::replication::peers::{self, Discover, Discovered, Form, Join, Joined, 
 use crate::replication::read_index::ReadIndex;
 use crate::requests::transaction::Watched;
 use crate::state::machine::{self, Replicated};
+use crate::state::voter_memory::Report;
 
 #[path = "../../../../tests/released/kept.rs"]
 pub(crate) mod kept;
@@ -87,9 +88,24 @@ fn the_head_of_a_snapshot_is_that_of_the_released_version() {
 #[test]
 fn the_head_of_a_snapshot_has_the_memory_limits_from_level_4_on() {
     let mut replicated = Replicated { level: 4, seeded: true, ..Replicated::new() };
-    replicated.memory.set_limit(NodeId(1), 400 << 20);
-    replicated.memory.set_limit(NodeId(1002), 8 << 30);
+    for (node, limit_bytes) in [(1, 400 << 20), (1002, 8 << 30)] {
+        let report = Report::Memory(MemoryReport { limit_bytes, data_bytes_max: None });
+        replicated.memory.apply(replicated.level, NodeId(node), report);
+    }
     let kept = kept::check("fixtures/v1/head-limits.txt", &[("head", machine::encode_head(&replicated))]);
+    assert_eq!(machine::decode_head(&kept[0]).expect("the released format").memory, replicated.memory);
+}
+
+#[test]
+fn the_head_of_a_snapshot_has_pressure_and_stopped_voters_from_level_6_on() {
+    let mut replicated = Replicated { level: State::MEMORY_BUDGET, seeded: true, ..Replicated::new() };
+    let own = |limit_bytes, data_bytes_max| Report::Memory(MemoryReport { limit_bytes, data_bytes_max });
+    for (node, report) in
+        [(1, own(400 << 20, Some(250 << 20))), (1002, own(8 << 30, None)), (1002, Report::Down)]
+    {
+        replicated.memory.apply(replicated.level, NodeId(node), report);
+    }
+    let kept = kept::check("fixtures/v2/head-limits.txt", &[("head", machine::encode_head(&replicated))]);
     assert_eq!(machine::decode_head(&kept[0]).expect("the released format").memory, replicated.memory);
 }
 

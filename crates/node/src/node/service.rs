@@ -46,10 +46,7 @@ impl PeerService for Service {
         };
         async move {
             match kind {
-                PING => {
-                    node.peers.memory.record_peer(from.identity.node, &body);
-                    Ok(ping(&node, from.identity.node, &body))
-                }
+                PING => Ok(ping(&node, from.identity.node, &body)),
                 READ_INDEX | LEASE => {
                     let running = node.running.get().ok_or("the node is starting")?;
                     let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));

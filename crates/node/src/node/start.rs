@@ -282,6 +282,7 @@ impl Startup {
             context: inner.context.clone(),
             blocked: inner.blocked_clients.clone(),
             reclaimer,
+            memory_gate: inner.memory_gate.clone(),
             divergence: inner.divergence.clone(),
             flush_holds: Some(FlushHolds {
                 snapshots: directory.snapshots.clone(),
@@ -362,7 +363,7 @@ impl Startup {
         tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), batcher.clone()));
         tasks.spawn("uses", supervision::report_key_accesses(inner.clone(), batcher.clone()));
         tasks.spawn("subscriptions", supervision::report_subscriptions(inner.clone(), batcher.clone()));
-        let forgetting = departures::remove_stale_subscriptions(inner.clone(), raft.clone(), batcher.clone());
+        let forgetting = departures::report_absent_nodes(inner.clone(), raft.clone(), batcher.clone());
         tasks.spawn("absent nodes", forgetting);
         tasks.spawn("departures", departures::detect(inner.clone(), raft.clone()));
         inner.tasks.spawn(health::log_changes(inner.clone()));

@@ -198,10 +198,6 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
         }
         let members = raft.members();
         let voters = rules::voters(&members);
-        if !inner.is_simulated {
-            inner.peers.memory.measure(inner.options.process_memory_max);
-        }
-        inner.peers.memory.update_effective(voters.iter().copied(), me);
         let knows_time = !voters.is_empty() && inner.clock.sampled() >= rules::others_in_quorum(&members);
         next = inner.peers.transport().ticker().next(if knows_time {
             PING_INTERVAL

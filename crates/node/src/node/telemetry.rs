@@ -21,6 +21,7 @@ use self::history::History;
 use self::peers::PeerTable;
 use self::reports::Sections;
 pub(crate) use self::reports::serve_report;
+use crate::host::process;
 use crate::metrics::{DiskMetrics, EventKind, Histogram, Latencies, MemoryMetrics, NodeMetrics};
 use crate::node::{Inner, Node, Running};
 
@@ -57,7 +58,10 @@ impl Inner {
         let latency = self.latencies();
         let unsupported = stats.used().filter(|stats| !stats.command.is_supported());
         let (blocked_clients, subscribers) = self.context.clients.count_blocked_and_subscribed();
-        let (used_bytes, limit_bytes) = self.peers.memory.usage();
+        let measured = &self.context.memory.measured;
+        let (used_bytes, limit_bytes) =
+            (measured.used_bytes.load(Relaxed), measured.limit_bytes.load(Relaxed));
+        let parts = self.context.memory_parts(if self.is_simulated { 0 } else { process::resident_bytes() });
         let (ceiling_bytes, maxmemory_bytes) = self.context.data_limits();
         let mut metrics = NodeMetrics {
             time_ms: self.time_ms(),
@@ -67,7 +71,7 @@ impl Inner {
             recent: latency.since(&earlier),
             latency,
             fsync_pending_ms: telemetry.probe_started.lock().map_or(0, |at| millis(at.elapsed())),
-            memory: MemoryMetrics { used_bytes, limit_bytes, ceiling_bytes, maxmemory_bytes },
+            memory: MemoryMetrics { used_bytes, limit_bytes, ceiling_bytes, maxmemory_bytes, parts },
             commands: stats.commands_processed.load(Relaxed),
             error_replies: stats.error_replies(),
             unsupported_commands: unsupported

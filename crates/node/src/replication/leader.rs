@@ -30,6 +30,8 @@ use crate::replication::peers::Peers;
 const INBOX_BATCHES: usize = 1024;
 /// The minimum interval between ticks that expire or evict keys.
 const TICK_INTERVAL_MIN: Duration = Duration::from_millis(25);
+/// The same for a backlog of such keys, once the previous tick is applied.
+const BACKLOG_TICK_INTERVAL: Duration = Duration::from_millis(5);
 /// The burst of ticks allowed before that interval applies, so that single keys expire on time.
 const TICK_BURST_MAX: u32 = 8;
 /// An idle leader ticks this often, so that the log has a recent time if all nodes stop. Running nodes get the time
@@ -170,7 +172,9 @@ impl Leader {
         } else {
             IDLE_TICK_INTERVAL
         };
-        times.until_tick(idle, shared.next_due(), shared.has_more_to_evict(), |due| self.time.until(due))
+        let (due, has_more, applied) = (shared.next_due(), shared.has_more_to_evict(), shared.clock());
+        let usual = times.until_tick(idle, due, has_more, |due| self.time.until(due));
+        if has_more || due <= applied { usual.min(times.until_backlog_tick(applied)) } else { usual }
     }
 
     /// Proposes a tick if one is due.
@@ -188,6 +192,7 @@ impl Leader {
             times.ticked();
         }
         times.stamped(stamp.time);
+        times.last_tick = Some((Instant::now(), stamp.time));
         let data = if owes_loss_report(raft, shared, term) {
             batch::loss_report(stamp)
         } else if checks {
@@ -284,6 +289,8 @@ struct TickSchedule {
     stamped: Option<Instant>,
     /// The rate limiter's virtual time: each tick for a due key, made or failed, advances it by `TICK_INTERVAL_MIN`.
     ticked: Option<Instant>,
+    /// When the last tick was made, and its timestamp.
+    last_tick: Option<(Instant, Millis)>,
     /// The last timestamp.
     time: Millis,
     /// When the last state check was proposed.
@@ -292,7 +299,7 @@ struct TickSchedule {
 
 impl TickSchedule {
     fn new(checked: Instant) -> TickSchedule {
-        TickSchedule { stamped: None, ticked: None, time: Millis(i64::MIN), checked }
+        TickSchedule { stamped: None, ticked: None, last_tick: None, time: Millis(i64::MIN), checked }
     }
 
     /// Records a new timestamp.
@@ -304,6 +311,15 @@ impl TickSchedule {
     fn ticked(&mut self) {
         let now = Instant::now();
         self.ticked = Some(self.ticked.map_or(now, |ticked| ticked.max(now)) + TICK_INTERVAL_MIN);
+    }
+
+    /// Returns the time until the next tick for a backlog, or until it is worth checking again. `applied` is the last
+    /// applied timestamp. Batches do not postpone it, because they remove fewer keys than ticks.
+    fn until_backlog_tick(&self, applied: Millis) -> Duration {
+        match self.last_tick {
+            Some((made, time)) if time <= applied => BACKLOG_TICK_INTERVAL.saturating_sub(made.elapsed()),
+            _ => BACKLOG_TICK_INTERVAL,
+        }
     }
 
     /// Returns the time until the next tick. `idle` is the idle interval, `due` the next expiry or deadline, and

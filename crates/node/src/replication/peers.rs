@@ -31,6 +31,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -44,7 +45,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::apply::divergence::Check;
-use crate::host::memory::ClusterMemory;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
 use crate::membership::introductions::Introductions;
 use crate::membership::lineage::{Lineage, RestoreStatus};
@@ -74,6 +74,8 @@ pub(crate) const BATCH_RESEND: &[u8] = &[1];
 
 /// A node that has not answered a ping for this long counts as dead in membership decisions.
 pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The memory pressure in a ping at which an older node rejects commands that add data.
+const REJECTS_DATA: u8 = 2;
 
 /// A node that takes longer than this to apply what this node has applied does not count as a replica.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
@@ -256,8 +258,8 @@ pub(crate) struct Peers {
     /// This node's part in a restore, which formation exchanges with peers.
     pub(crate) restore: Arc<Mutex<RestoreStatus>>,
     created: Instant,
-    /// The memory pressure that nodes report in their pings.
-    pub(crate) memory: Arc<ClusterMemory>,
+    /// Whether this node is under memory pressure. Nodes before 0.4.0 read that from pings instead of the log.
+    pub(crate) is_under_pressure: Arc<AtomicBool>,
     /// This node's peer address, as advertised in pings.
     own_address: String,
 }
@@ -276,7 +278,7 @@ impl Peers {
             introductions: Arc::default(),
             restore: Arc::default(),
             created: Instant::now(),
-            memory: Arc::default(),
+            is_under_pressure: Arc::default(),
             own_address: own_address.to_owned(),
         }
     }
@@ -366,7 +368,8 @@ impl Peers {
 
     /// Sends this node's memory pressure and address, and gets the peer's wall clock, applied index and digests.
     pub(crate) async fn ping(&self, node: NodeId, within: Duration) -> Result<Pong, CallError> {
-        let body = [&[self.memory.own() as u8], self.own_address.as_bytes()].concat().into();
+        let pressure = if self.is_under_pressure.load(Ordering::Relaxed) { REJECTS_DATA } else { 0 };
+        let body = [&[pressure], self.own_address.as_bytes()].concat().into();
         let answer = self.transport.call(node, Channel::Control, PING, body, within).await?;
         let pong = Pong::decode(&answer).ok_or_else(malformed)?;
         self.last_pong.lock().insert(node, Instant::now());

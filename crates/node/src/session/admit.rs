@@ -8,8 +8,8 @@ use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 use super::Session;
 use super::backend::{Admission, Backend};
 
-const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: delete data, or set \
-     'maxmemory' and an eviction policy";
+const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
+     uses it, then delete data or give the voters more memory";
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 impl<B: Backend> Session<B> {

@@ -336,8 +336,17 @@ impl<B: Backend> Session<B> {
         let resolved = self.backend.with_state(|state| {
             let (db, now, seed) = (self.db, now.max(state.clock), self.seed);
             let shown = ReplyTime::new(now, now);
-            let read =
-                Read { state, db, now, reply_time: shown, seed, node: None, lookups: None, user: None };
+            let read = Read {
+                state,
+                db,
+                now,
+                reply_time: shown,
+                seed,
+                node: None,
+                lookups: None,
+                user: None,
+                memory_limit: None,
+            };
             quorate_commands::resolve_last_ids(&read, Args::new(&args))
         });
         let request = resolved.as_ref().unwrap_or(request);

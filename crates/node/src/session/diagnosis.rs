@@ -137,10 +137,15 @@ impl<B: Backend> Session<B> {
             ("allocator.allocated", allocated.unwrap_or(used)),
             ("allocator.resident", resident),
         ];
-        self.reply.map(fields.len());
+        let parts = self.backend.front().memory_parts(resident).named();
+        self.reply.map(fields.len() + parts.len());
         for (name, value) in fields {
             self.reply.bulk(name.as_bytes());
             self.reply.integer(signed(value));
+        }
+        for (part, bytes) in parts {
+            self.reply.bulk(format!("quorate.{}", part.replace('_', "-")).as_bytes());
+            self.reply.integer(signed(bytes));
         }
     }
 }

@@ -4,6 +4,7 @@
 
 use quorate_commands::{Args, SHORT_WORK_BYTES_MAX, State, work_bytes};
 
+use super::expiry;
 use crate::log::batch::{BatchItem, BatchRequest};
 
 /// A larger batch may take long whatever its commands, because one command may have very many arguments.
@@ -37,7 +38,7 @@ pub(crate) fn evicts_much(state: &State, before_bytes: usize) -> bool {
 
 /// Whether expiry may take long. It removes few keys and fields with each entry, but one of them may be huge.
 pub(crate) fn expires_much(state: &State) -> bool {
-    has_huge_entry(state) && state.keyspace.next_expiry().is_some_and(|next| next <= state.clock)
+    has_huge_entry(state) && expiry::is_due(state)
 }
 
 fn has_huge_entry(state: &State) -> bool {

@@ -47,8 +47,8 @@ pub(crate) enum Effect<'a> {
     BatchSkipped(Origin),
     /// The settings, the users or the feature level may have changed.
     Settings(&'a State),
-    /// Precedes and follows a command that may allocate much. `may_copy`: it is about to copy a large value.
-    LargeCommand { state: &'a State, may_copy: bool },
+    /// Precedes and follows a command that may allocate much. `adds_data`: it is about to store a large value.
+    LargeCommand { state: &'a State, adds_data: bool },
     /// Large removed values, which are best dropped on another thread.
     Garbage(Vec<Garbage>),
     /// The leader has requested a digest of this state.
@@ -118,8 +118,9 @@ pub(crate) trait Frontend: Sized {
         None
     }
 
-    /// Registers further keys for which to emit [`Effect::KeyReady`]. They are not part of the replicated state.
-    fn watch_keys(&self, _keyspace: &mut Keyspace) {}
+    /// Sets what is local to this node before an entry: further keys for which to emit [`Effect::KeyReady`], and the
+    /// gate for copies.
+    fn prepare_keyspace(&self, _keyspace: &mut Keyspace) {}
 
     /// Follows every change of keys, so that a replay can take the records of changed keys and attribute them.
     fn written(&mut self, _state: &mut State, _writer: Writer<'_>) {}

@@ -15,13 +15,15 @@ use quorate_commands::{
 };
 use quorate_keyspace::{Millis, Rng, Version};
 use quorate_mutations::Mutation;
+use quorate_raft::NodeId;
 use quorate_resp::Reply;
 
-use super::cost::{evicts_much, has_many_waiters};
+use super::cost::{evicts_much, expires_much, has_many_waiters};
 use super::effects::{
     Audience, Effect, EntryStats, Frontend, WaiterEffects, Writer, emit_changes, emit_events,
 };
-use super::internal;
+use super::voter_memory::Report;
+use super::{expiry, internal};
 use crate::log::batch::{BatchItem, BatchRequest, DecodeError, Origin, POSITION_BITS, Requests, WatchedKey};
 
 /// The most memory that a stored argument takes beyond its bytes.
@@ -52,18 +54,18 @@ pub(crate) struct Batch<'a> {
     rng: Rng,
     version: Version,
     events: Events,
-    memory_limit: Option<u64>,
+    memory_reports: Vec<(NodeId, Report)>,
 }
 
 impl<'a> Batch<'a> {
-    /// Runs a whole batch. Returns the memory limit that its origin reports, if it does.
+    /// Runs a whole batch. Returns its reports on the memory of nodes.
     pub(super) fn run(
         id: BatchId,
         mut requests: Requests<'a>,
         state: &'a mut State,
         stats: &'a mut EntryStats,
         frontend: &mut impl Frontend,
-    ) -> Result<Option<u64>, DecodeError> {
+    ) -> Result<Vec<(NodeId, Report)>, DecodeError> {
         // The classes are a replicated setting, because they affect when expired keys are removed.
         let mut events = Events::new(state.settings.events());
         let Audience { subscribers, replicas, .. } = frontend.audience();
@@ -81,7 +83,7 @@ impl<'a> Batch<'a> {
             rng: Rng::from_u64(id.seed),
             version: Version(id.index << POSITION_BITS),
             events,
-            memory_limit: None,
+            memory_reports: Vec::new(),
         };
         frontend.drive(&mut batch)?;
         while batch.next.is_some() {
@@ -89,7 +91,7 @@ impl<'a> Batch<'a> {
         }
         batch.flush(frontend);
         assert!(batch.state.clock == clock, "cluster time does not change within an entry");
-        Ok(batch.memory_limit)
+        Ok(batch.memory_reports)
     }
 
     pub(crate) fn id(&self) -> BatchId {
@@ -136,8 +138,8 @@ impl<'a> Batch<'a> {
                 self.version.0 += 1;
                 self.flush(frontend);
                 let (sender, sink) = (self.id.origin.node, &mut WaiterEffects(frontend));
-                let memory_limit = internal::apply(&mut self.unblocker(sink), sender, &args);
-                self.memory_limit = memory_limit.or(self.memory_limit);
+                let report = internal::apply(&mut self.unblocker(sink), sender, &args);
+                self.memory_reports.extend(report);
             }
             BatchItem::Transaction { watched, requests } => {
                 // One version is enough, because no `WATCH` can occur in between.
@@ -218,36 +220,47 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Evicts before a request or a whole transaction, and fails if it may add data and memory is full. It was admitted
+    /// Makes room for a request or a whole transaction, and fails if it may add data and memory is full. It was admitted
     /// against an earlier state, and other entries may have been applied since.
     fn evict_for<F: Frontend>(
         &mut self,
         frontend: &mut F,
         requests: &[BatchRequest<'_>],
     ) -> Result<(), Error> {
-        let has_trackers = frontend.audience().trackers;
-        let tracks_eviction = has_trackers && self.state.is_over_limit();
-        // The previous request's events must precede this one's changes.
-        if tracks_eviction || has_trackers && !self.events.is_empty() {
-            self.flush(frontend);
-        }
-        let evicted = F::run_step(evicts_much(self.state, self.before_bytes), || {
-            self.state.make_room(self.before_bytes, &mut self.rng, self.version, &mut self.events)
-        });
-        frontend.written(self.state, Writer::Eviction);
-        self.stats.evicted.keys += evicted.keys;
-        self.bytes_max = self.state.bytes_max();
-        if tracks_eviction {
-            frontend.emit(Effect::Evicted(self.state.keyspace.take_changes()));
-        }
         let adds = |request: &&BatchRequest<'_>| {
             request.command.is_some_and(|command| command.flags.has(Flag::DenyOom))
         };
         let added = requests.iter().filter(adds).flat_map(|request| &request.args);
-        match added.map(|arg| arg.len() + ARGUMENT_BYTES).sum() {
+        let bytes: usize = added.map(|arg| arg.len() + ARGUMENT_BYTES).sum();
+        let lacks_room = |state: &State| state.is_over_limit() || !state.fits_ceiling(bytes);
+        let (has_room, has_trackers) = (!lacks_room(self.state), frontend.audience().trackers);
+        // The previous request's events must precede this one's changes.
+        if has_trackers && (!has_room || !self.events.is_empty()) {
+            self.flush(frontend);
+        }
+        if has_room {
+            self.bytes_max = self.state.bytes_max();
+            return Ok(());
+        }
+        let Batch { state, stats, events, rng, version, before_bytes, .. } = self;
+        if state.feature_level >= State::MEMORY_BUDGET && expiry::is_due(state) {
+            let mut round = |state: &mut State| expiry::run_round(state, *version, events, stats, frontend);
+            let has_more = F::run_step(expires_much(state), || round(state)) && lacks_room(state);
+            F::run_step(has_more, || while lacks_room(state) && round(state) {});
+        }
+        let evicted = F::run_step(evicts_much(state, *before_bytes), || {
+            state.make_room(*before_bytes, rng, *version, events)
+        });
+        frontend.written(state, Writer::Eviction);
+        stats.evicted.keys += evicted.keys;
+        self.bytes_max = self.state.bytes_max();
+        if has_trackers {
+            frontend.emit(Effect::Evicted(self.state.keyspace.take_changes()));
+        }
+        match bytes {
             0 => Ok(()),
             _ if evicted.is_full => Err(Error::OutOfMemory),
-            bytes if !self.state.fits_ceiling(bytes) => Err(Error::MemoryCeiling),
+            _ if !self.state.fits_ceiling(bytes) => Err(self.state.ceiling_error()),
             _ => Ok(()),
         }
     }
@@ -288,9 +301,9 @@ impl<'a> Batch<'a> {
         if is_large {
             let has_large_value = self.state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
             // A usually short command is long here because of its offset or its value. Scripts are never held up.
-            let may_copy = command.flags.has(Flag::DenyOom)
+            let adds_data = command.flags.has(Flag::DenyOom)
                 && (command.cost.short_if.is_some() || has_large_value && command.cost.work == Work::Values);
-            frontend.emit(Effect::LargeCommand { state: self.state, may_copy });
+            frontend.emit(Effect::LargeCommand { state: self.state, adds_data });
         }
         // Use the user's definition at this position in the log. A deleted user has no permissions.
         let user = request.user.map(|name| match self.state.users.get(name) {
@@ -310,7 +323,7 @@ impl<'a> Batch<'a> {
         let ticket = quorate_commands::write_or_block(self.state, context, block, command, args, reply);
         frontend.written(self.state, Writer::Request { db, command, args: &request.args });
         if is_large {
-            frontend.emit(Effect::LargeCommand { state: self.state, may_copy: false });
+            frontend.emit(Effect::LargeCommand { state: self.state, adds_data: false });
         }
         ticket
     }

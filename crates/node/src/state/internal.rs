@@ -4,11 +4,12 @@
 
 use bytes::Bytes;
 use quorate_commands::settings::SettingId;
-use quorate_commands::{State, SubscriptionKind, Ticket, Unblocker};
+use quorate_commands::{MemoryReport, State, SubscriptionKind, Ticket, Unblocker};
 use quorate_raft::NodeId;
 use quorate_resp::{Request, parse_i64, parse_u64};
 
 use super::effects::{Effect, Frontend, WaiterEffects};
+use super::voter_memory::Report;
 
 const COUNT: &[u8] = b"count";
 const COMPARE: &[u8] = b"compare";
@@ -16,6 +17,7 @@ const FORGET: &[u8] = b"forget";
 const DELIVERY_ACKS: &[u8] = b"hand-overs";
 const FIRST_PASSWORD: &[u8] = b"first-password";
 const MEMORY_LIMIT: &[u8] = b"memory-limit";
+const VOTER_DOWN: &[u8] = b"voter-down";
 
 /// Whether the initial password has been applied.
 pub(crate) const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
@@ -58,19 +60,31 @@ pub(crate) fn first_password(password: &str) -> Request {
     Request::from_args([FIRST_PASSWORD, password.as_bytes()])
 }
 
-/// Reports the sending node's memory limit in bytes, or that it has none.
-pub(crate) fn memory_limit(limit: Option<u64>) -> Request {
-    Request::from_args([MEMORY_LIMIT, limit.unwrap_or(0).to_string().as_bytes()])
+/// Reports the sending node's memory, or that it has no limit. Memory pressure needs [`State::MEMORY_BUDGET`].
+pub(crate) fn memory_limit(report: Option<MemoryReport>) -> Request {
+    let (limit, pressure) = report.map_or((0, None), |report| (report.limit_bytes, report.data_bytes_max));
+    let numbers = [limit].into_iter().chain(pressure).map(|bytes| Bytes::from(bytes.to_string()));
+    Request::from_args([Bytes::from_static(MEMORY_LIMIT)].into_iter().chain(numbers).collect::<Vec<_>>())
 }
 
-/// Applies an internal request of `sender`. Returns the memory limit, if it reports one.
+/// Reports that a voter is down, so that the quorum cannot count on its memory. Needs [`State::MEMORY_BUDGET`].
+pub(crate) fn voter_down(node: NodeId) -> Request {
+    Request::from_args([VOTER_DOWN, node.0.to_string().as_bytes()])
+}
+
+/// Applies an internal request of `sender`. Returns what it reports on a node's memory, if anything.
 pub(super) fn apply<F: Frontend>(
     unblocker: &mut Unblocker<'_, WaiterEffects<'_, F>>,
     sender: NodeId,
     args: &[&[u8]],
-) -> Option<u64> {
+) -> Option<(NodeId, Report)> {
+    let memory = |limit, data_bytes_max| {
+        Some((sender, Report::Memory(MemoryReport { limit_bytes: parse_u64(limit)?, data_bytes_max })))
+    };
     match *args {
-        [MEMORY_LIMIT, bytes] => return parse_u64(bytes),
+        [MEMORY_LIMIT, limit] => return memory(limit, None),
+        [MEMORY_LIMIT, limit, data] => return memory(limit, Some(parse_u64(data)?)),
+        [VOTER_DOWN, node] => return Some((NodeId(parse_u64(node)?), Report::Down)),
         [FIRST_PASSWORD, password] => set_first_password(unblocker.state, password),
         [DELIVERY_ACKS, received, lost, renewed] => {
             unblocker.ack_deliveries(tickets(received));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_commands::{EventClass, Events, PendingDelivery, State, Unblocker};
+use quorate_commands::{Events, Evicted, PendingDelivery, State, Unblocker};
 use quorate_keyspace::{Rng, Seed, Version};
 use quorate_mutations::Mutation;
 use quorate_raft::{Members, NodeId};
@@ -14,17 +14,16 @@ use quorate_raft::{Members, NodeId};
 use super::cost::{evicts_much, expires_much, has_many_waiters};
 use super::effects::{Effect, EntryStats, Frontend, WaiterEffects, Writer, emit_changes, emit_events};
 use super::execution::{Batch, BatchId};
+use super::expiry;
 use super::voter_memory::VoterMemory;
 use crate::log::batch::{DecodeError, EntryData, Origin, POSITION_BITS, Requests, Timestamp};
 use crate::log::origins::{Order, Origins};
-use crate::membership::level::MEMORY_CEILING;
 use crate::membership::rules;
 
 /// An unreachable node's pending deliveries are put back when the newest is this old, in cluster time.
 pub(crate) const PUT_BACK_TIMEOUT: Duration = Duration::from_secs(3);
-/// The most due keys, and due hash fields, that one entry removes. The rest follow with later entries, and are
-/// logically gone from the moment that they are due.
-const EXPIRED_PER_ENTRY_MAX: usize = 512;
+/// The rounds of expiry and eviction in a tick, which has no requests to delay. Other entries have one round.
+const ROUNDS_PER_TICK_MAX: usize = 8;
 /// Separates the random numbers of eviction from those of the batch's commands.
 const EVICTION_SEED: u64 = 0x6576_6963_7469_6f6e;
 /// The same for waiters that are served outside commands.
@@ -67,6 +66,7 @@ impl Replicated {
         frontend: &mut F,
     ) -> Result<(), DecodeError> {
         let (timestamp, is_check) = (data.timestamp(), matches!(data, EntryData::Check(_)));
+        let is_tick = matches!(data, EntryData::Tick(_)) && self.level >= State::MEMORY_BUDGET;
         let last_time = self.state.clock;
         let mut entry = Entry::new(self, index, timestamp.seed, frontend);
         let before_bytes = entry.begin(timestamp);
@@ -82,7 +82,8 @@ impl Replicated {
             EntryData::Batch { origin, sequence, requests, .. } => entry.batch(origin, sequence, requests)?,
         }
         let state = &entry.replicated.state;
-        F::run_step(evicts_much(state, before_bytes) || expires_much(state), || entry.finish(before_bytes));
+        let takes_long = evicts_much(state, before_bytes) || expires_much(state);
+        F::run_step(takes_long, || entry.finish(before_bytes, if is_tick { ROUNDS_PER_TICK_MAX } else { 1 }));
         // An idle cluster may not apply another entry for a minute, and clients must see a raised level at once.
         if self.state.feature_level != self.level {
             self.state.feature_level = self.level;
@@ -157,7 +158,7 @@ impl<'a, F: Frontend> Entry<'a, F> {
         state.keyspace.track_changes(audience.trackers);
         state.keyspace.feed_changes(audience.replicas);
         let before_bytes = state.used_bytes();
-        self.frontend.watch_keys(&mut state.keyspace);
+        self.frontend.prepare_keyspace(&mut state.keyspace);
         if state.waiters.next_deadline().is_some_and(|next| next <= now) {
             self.unblock(|unblocker| unblocker.handle_timeouts(now));
         }
@@ -196,10 +197,11 @@ impl<'a, F: Frontend> Entry<'a, F> {
         }
         let id = BatchId { index: self.index, origin, sequence, seed: self.seed };
         let Replicated { state, level, memory, .. } = self.replicated;
-        if let Some(bytes) = Batch::run(id, requests, state, &mut self.stats, self.frontend)?
-            && *level >= MEMORY_CEILING
-        {
-            memory.set_limit(origin.node, bytes);
+        let reports = Batch::run(id, requests, state, &mut self.stats, self.frontend)?;
+        reports.iter().for_each(|(node, report)| memory.apply(*level, *node, *report));
+        if !reports.is_empty() && *level >= State::MEMORY_BUDGET {
+            // This entry starts to evict down to a lowered ceiling, and ticks continue.
+            self.replicated.set_ceiling();
         }
         Ok(())
     }
@@ -216,8 +218,11 @@ impl<'a, F: Frontend> Entry<'a, F> {
     }
 
     /// Expires and evicts keys, serves the waiters on them, and emits the effects of the entry as a whole.
-    fn finish(mut self, before_bytes: usize) {
-        self.expire_and_evict(before_bytes);
+    fn finish(mut self, before_bytes: usize, rounds: usize) {
+        let rng = &mut Rng::from_u64(self.seed ^ EVICTION_SEED);
+        if self.expire_and_evict(before_bytes, rng) && rounds > 1 {
+            F::run_step(true, || (1..rounds).all(|_| self.expire_and_evict(before_bytes, rng)));
+        }
         self.frontend.emit(Effect::Stats(std::mem::take(&mut self.stats)));
         self.frontend.emit(Effect::Settings(&self.replicated.state));
         if self.replicated.state.keyspace.has_ready_keys() {
@@ -231,30 +236,25 @@ impl<'a, F: Frontend> Entry<'a, F> {
         self.replicated.set_ceiling();
     }
 
-    fn expire_and_evict(&mut self, before_bytes: usize) {
+    /// Runs one round of expiry and eviction. Returns whether work remains.
+    fn expire_and_evict(&mut self, before_bytes: usize, rng: &mut Rng) -> bool {
         let (version, state, frontend) =
             (self.last_version(), &mut self.replicated.state, &mut *self.frontend);
-        let (now, mut events) = (state.clock, Events::new(state.settings.events()));
-        let keys_max =
-            if Mutation::LocalExpiry.is_on() && !frontend.is_idle() { 0 } else { EXPIRED_PER_ENTRY_MAX };
-        for gone in frontend.measure("expire-cycle", || state.keyspace.remove_expired_keys(now, keys_max)) {
-            events.notify(EventClass::Expired, "expired", gone.db, &gone.key);
-            self.stats.expired_keys += 1;
-        }
-        let expire = || state.keyspace.remove_expired_fields(now, version, EXPIRED_PER_ENTRY_MAX);
-        for gone in frontend.measure("expire-cycle", expire) {
-            events.fields_expired(&gone);
-            self.stats.expired_fields += gone.fields as u64;
-        }
-        frontend.written(state, Writer::Expiry);
-        let rng = &mut Rng::from_u64(self.seed ^ EVICTION_SEED);
-        let mut evicted =
-            frontend.measure("eviction-cycle", || state.evict(before_bytes, rng, version, &mut events));
+        let mut events = Events::new(state.settings.events());
+        let is_due = expiry::run_round(state, version, &mut events, &mut self.stats, frontend)
+            && expiry::is_due(state);
+        // While keys are due, no live key is evicted and memory is not full.
+        let mut evicted = if is_due && state.feature_level >= State::MEMORY_BUDGET {
+            Evicted::default()
+        } else {
+            frontend.measure("eviction-cycle", || state.evict(before_bytes, rng, version, &mut events))
+        };
         frontend.written(state, Writer::Eviction);
         evicted.keys += self.stats.evicted.keys;
         self.stats.evicted = evicted;
         emit_changes(frontend, state);
         emit_events(frontend, state, &mut events);
+        is_due || evicted.has_more
     }
 
     /// Operates on the waiters outside a batch's requests.

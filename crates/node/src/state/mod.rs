@@ -5,6 +5,7 @@
 pub(crate) mod cost;
 pub(crate) mod effects;
 pub(crate) mod execution;
+mod expiry;
 pub(crate) mod footprint;
 pub(crate) mod internal;
 pub(crate) mod machine;

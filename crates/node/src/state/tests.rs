@@ -12,6 +12,7 @@ use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 use crate::membership::level::LEVEL;
 
 mod footprint;
+mod memory;
 
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
 

@@ -120,7 +120,7 @@ impl Observer {
                 used: metrics.memory.used_bytes,
                 limit: metrics.memory.limit_bytes,
                 data: metrics.report.memory_bytes,
-                ceiling: metrics.memory.ceiling_bytes,
+                ceiling: if evicts { 0 } else { metrics.memory.ceiling_bytes },
                 maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
             },
             certificates,

@@ -156,6 +156,11 @@ impl Writer<'_> {
                 disk.full.into(),
             )?;
         }
+        let help = "Resident memory, by its use";
+        let mut family = self.0.encode_descriptor("memory_part", help, BYTES, MetricType::Gauge)?;
+        for (part, bytes) in memory.parts.named() {
+            ConstGauge::new(bytes.cast_signed()).encode(family.encode_family(&[("part", part)])?)?;
+        }
         // A limit of 0 would make every ratio infinite, so it has no series.
         [
             ("memory_used", "Memory that counts against the tightest limit", memory.used_bytes),

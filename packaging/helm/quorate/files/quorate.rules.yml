@@ -74,7 +74,7 @@ groups:
           min without (peer) (quorate:link:slowness) and count without (peer) (quorate:link:slowness) >= 2
           unless on (job, cluster_id) min by (job, cluster_id) (quorate:link:slowness) > 1
 
-      # The share of each memory limit that is in use. A cache is meant to fill maxmemory, and shows that by evicting.
+      # The share of each memory limit that is in use. A cache is meant to fill its limit, and shows that by evicting.
       # used_memory, which maxmemory limits, is the data plus 1 MiB.
       - record: quorate:node_memory:ratio
         expr: |
@@ -84,7 +84,10 @@ groups:
         expr: |
           max by (job, cluster_id) (
             (
-              label_replace(quorate_data_bytes / quorate_memory_ceiling_bytes, "limit", "ceiling", "", "")
+              label_replace(
+                quorate_data_bytes / quorate_memory_ceiling_bytes unless quorate_evicted_keys_total > 0,
+                "limit", "ceiling", "", ""
+              )
               or ((quorate_data_bytes + 2^20) / quorate_maxmemory_bytes and quorate_evicted_keys_total == 0)
             )
             * on (job, instance) group_left (cluster_id) quorate:node:info
@@ -234,7 +237,7 @@ groups:
           runbook_url: file:///usr/share/doc/quorate/runbook.md#disk-space-low
 
       - alert: QuorateMemoryHigh
-        expr: quorate:node_memory:ratio >= 0.8 or quorate:cluster_data:ratio >= 0.9
+        expr: quorate:node_memory:ratio >= 0.9 or quorate:cluster_data:ratio >= 0.9
         for: 15s
         labels: { severity: warning, finding: memory-high }
         annotations:
@@ -243,7 +246,7 @@ groups:
             cluster {{ $labels.cluster_id }}{{ end }} uses {{ $value | humanizePercentage }} of its memory limit.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#memory-high
       - alert: QuorateMemoryHigh
-        expr: quorate:node_memory:ratio >= 0.9 or quorate:cluster_data:ratio >= 1
+        expr: quorate:node_memory:ratio >= 0.95 or quorate:cluster_data:ratio >= 1
         for: 15s
         labels: { severity: critical, finding: memory-high }
         annotations:

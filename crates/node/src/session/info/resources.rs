@@ -33,6 +33,9 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     // The best estimate if the allocator reports nothing.
     let allocated = facts.node.allocated_bytes.unwrap_or(used);
     let resident = process::resident_bytes();
+    let allocator = facts.context.memory.allocator_stats();
+    let (active, allocator_resident) =
+        allocator.map_or((resident, resident), |stats| (stats.active_bytes, stats.resident_bytes));
     let peak = facts.context.peak_bytes(used);
     let maxmemory = facts.tunables.maxmemory() as u64;
     let share = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 * 100.0 / whole as f64 };
@@ -46,8 +49,8 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "used_memory_dataset", facts.data_bytes);
     line(text, "used_memory_dataset_perc", "100.00%");
     line(text, "allocator_allocated", allocated);
-    line(text, "allocator_active", resident);
-    line(text, "allocator_resident", resident);
+    line(text, "allocator_active", active);
+    line(text, "allocator_resident", allocator_resident);
     line(text, "allocator_muzzy", 0);
     amount(text, "total_system_memory", process::machine_bytes());
     line(text, "used_memory_lua", 0);
@@ -65,10 +68,13 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     amount(text, "used_memory_scripts", scripts_bytes + functions_bytes);
     amount(text, "maxmemory", maxmemory);
     line(text, "maxmemory_policy", facts.tunables.maxmemory_policy());
-    line(text, "allocator_frag_ratio", "1.00");
-    line(text, "allocator_frag_bytes", 0);
-    line(text, "allocator_rss_ratio", "1.00");
-    line(text, "allocator_rss_bytes", 0);
+    for (name, larger, smaller) in [
+        ("allocator_frag", active, allocator.map_or(active, |stats| stats.allocated_bytes)),
+        ("allocator_rss", allocator_resident, active),
+    ] {
+        line(text, &format!("{name}_ratio"), format_args!("{:.2}", ratio(larger, smaller)));
+        line(text, &format!("{name}_bytes"), larger.saturating_sub(smaller));
+    }
     line(text, "rss_overhead_ratio", "1.00");
     line(text, "rss_overhead_bytes", 0);
     line(text, "mem_fragmentation_ratio", format_args!("{:.2}", ratio(resident, allocated)));
@@ -82,9 +88,13 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "mem_aof_buffer", 0);
     line(text, "mem_allocator", if facts.node.allocated_bytes.is_some() { "jemalloc" } else { "libc" });
     line(text, "mem_overhead_db_hashtable_rehashing", 0);
-    line(text, "active_defrag_running", 0);
+    line(text, "active_defrag_running", u8::from(facts.context.memory.is_compacting.load(Relaxed)));
     line(text, "lazyfree_pending_objects", 0);
     line(text, "lazyfreed_objects", 0);
+    line(text, "quorate_memory_limit", facts.context.memory.limit().unwrap_or(0));
+    for (part, bytes) in facts.context.memory_parts(resident).named() {
+        line(text, &format!("quorate_memory_{part}"), bytes);
+    }
 }
 
 pub(super) fn stats(facts: &InfoSource<'_>, text: &mut String) {

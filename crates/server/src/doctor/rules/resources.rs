@@ -10,8 +10,8 @@ const FSYNC_PENDING_MS_MAX: u64 = 5000;
 /// Free space is low below this share of the volume, unless it is at least [`FREE_BYTES_ENOUGH`].
 const FREE_PERCENT_MIN: u64 = 10;
 const FREE_BYTES_ENOUGH: u64 = 10 << 30;
-/// The shares of the memory limit at which a node warns, and rejects commands that add data.
-const MEMORY_PERCENTS: (u64, u64) = (80, 90);
+/// The shares of the memory limit at which a node lowers the memory ceiling, and at which it is about to pause writes.
+const MEMORY_PERCENTS: (u64, u64) = (90, 95);
 /// The same for the size of the data and its limit.
 const DATA_PERCENTS: (u64, u64) = (90, 100);
 /// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
@@ -96,13 +96,14 @@ fn process_memory(node: Option<u64>, Memory { used, limit, .. }: Memory) -> Opti
     let severity = fill_level(used, limit, MEMORY_PERCENTS)?;
     let summary = format!("The memory usage of {} is close to its limit.", subject(node));
     let evidence = format!(
-        "{} of {} are in use ({}%). Once a majority of the voters reaches {}%, commands that add data get -OOM",
+        "{} of {} are in use ({}%). Unless a quorum of the voters is below {}%, data is evicted or writes get -OOM",
         bytes(used),
         bytes(limit),
         percent(used, limit),
-        MEMORY_PERCENTS.1
+        MEMORY_PERCENTS.0
     );
-    let remedy = "Delete data, set `maxmemory` with an eviction policy, or give the node more memory.";
+    let remedy =
+        "`INFO memory` shows what uses it. Delete data, lower `maxmemory`, or give the node more memory.";
     Some(Finding::new("memory-high", severity, node, summary).evidence(evidence).remedy(remedy))
 }
 
@@ -112,7 +113,7 @@ fn data_size(memory: Memory) -> Option<Finding> {
             "the memory ceiling",
             memory.data,
             memory.ceiling,
-            "Delete data, set `maxmemory` with an eviction policy, or give every voter more memory.",
+            "Delete data, set an eviction policy, or give every voter more memory.",
         ),
         (
             "`maxmemory`",

@@ -270,9 +270,9 @@ fn memory_clocks_and_certificates() {
     check(
         3,
         &[
-            (|f| node(f, 2).memory.used = 79 * GIB, ""),
-            (|f| node(f, 2).memory.used = 80 * GIB, "warning memory-high 2"),
-            (|f| node(f, 2).memory.used = 90 * GIB, "critical memory-high 2"),
+            (|f| node(f, 2).memory.used = 89 * GIB, ""),
+            (|f| node(f, 2).memory.used = 90 * GIB, "warning memory-high 2"),
+            (|f| node(f, 2).memory.used = 95 * GIB, "critical memory-high 2"),
             (|f| node(f, 2).memory.data = 72 * GIB, "warning memory-high"),
             (|f| (1..=3).for_each(|id| node(f, id).memory.maxmemory = GIB), "critical memory-high"),
             (|f| member(f, 2).clock_ahead_ms = Some(1000), ""),

@@ -1,0 +1,205 @@
+//! Back-pressure on apply: at the memory limit, it waits until memory has been freed.
+//!
+//! In order: removed values are freed, the allocator is purged, running snapshots release their copies, and the data is
+//! compacted. Apply goes on as soon as the node is below [`Budget::pause_bytes`], or nothing is left to free.
+//!
+//! Invariants: the gate decides only when an entry is applied, never its result. It never blocks the consensus thread.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use quorate_commands::State;
+use quorate_keyspace::CopyGate;
+
+use super::compaction::{Compactor, Urgency};
+use super::long_commands::run_blocking;
+use super::shared::SharedState;
+use crate::clients::context::ServerContext;
+#[cfg(doc)]
+use crate::host::budget::Budget;
+use crate::host::process;
+
+/// The most that one command is expected to allocate: the longest string.
+const COMMAND_BYTES_MAX: usize = 512 << 20;
+/// The fastest expected growth of resident memory. It sets the time until the next measurement.
+const GROWTH_BYTES_PER_MS_MAX: usize = 4 << 20;
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// How long apply waits for memory to be freed. It has to outlast a large snapshot, because the alternative is the OOM
+/// killer.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// A longer pause is logged.
+const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// How long a node that stays full goes without another attempt, unless it grows.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Delays apply while the node is at its memory limit.
+#[derive(Debug)]
+pub(crate) struct MemoryGate {
+    context: Arc<ServerContext>,
+    pub(crate) compactor: Compactor,
+    checks: Mutex<Checks>,
+}
+
+#[derive(Debug, Default)]
+struct Checks {
+    next: Option<Instant>,
+    /// The use that the last attempt could not lower, and when that was.
+    stuck: Option<(usize, Instant)>,
+    /// A wait for the present captures has timed out.
+    has_given_up: bool,
+}
+
+impl MemoryGate {
+    pub(crate) fn new(context: Arc<ServerContext>) -> Arc<MemoryGate> {
+        Arc::new(MemoryGate { context, compactor: Compactor::default(), checks: Mutex::default() })
+    }
+
+    /// Before an entry, without the state lock.
+    pub(crate) fn before_entry(&self, shared: &SharedState) {
+        self.context.memory.use_data_arena();
+        self.check(Some(shared));
+    }
+
+    /// Before and after a command that may allocate much. A command that `adds_data` also waits for snapshot copies.
+    /// Blocks: never call it on the consensus thread.
+    pub(crate) fn around_large_command(&self, state: &State, adds_data: bool) {
+        let needed = state.free_bytes().min(COMMAND_BYTES_MAX);
+        if adds_data && !fits(&self.context, needed) {
+            self.free(needed, None);
+        } else {
+            purge_for(&self.context, state);
+        }
+    }
+
+    /// Measures if that is due, and frees memory if the node is full. `unlocked` allows compaction.
+    fn check(&self, unlocked: Option<&SharedState>) {
+        let memory = &self.context.memory;
+        let mut checks = self.checks.lock();
+        if !is_measured(&self.context) || checks.next.is_some_and(|next| Instant::now() < next) {
+            return;
+        }
+        let (budget, used) = (memory.budget(), used_bytes(&self.context));
+        let left_ms = (budget.headroom_bytes(used) / GROWTH_BYTES_PER_MS_MAX) as u64;
+        let interval = Duration::from_millis(left_ms).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
+        checks.next = Some(Instant::now() + interval);
+        let is_stuck = |(bytes, since): (usize, Instant)| {
+            used < bytes + budget.step_bytes() && since.elapsed() < RETRY_BACKOFF
+        };
+        if used <= budget.pause_bytes() || checks.stuck.is_some_and(is_stuck) {
+            return;
+        }
+        drop(checks);
+        run_blocking(|| self.free(0, unlocked));
+        let used = used_bytes(&self.context);
+        self.checks.lock().stuck = (used > budget.pause_bytes()).then(|| (used, Instant::now()));
+    }
+
+    /// Frees memory until `needed` bytes fit, or nothing is left to free.
+    fn free(&self, needed: usize, unlocked: Option<&SharedState>) {
+        let context = &*self.context;
+        let began = Instant::now();
+        purge(context);
+        let worth_bytes = 2 * context.memory.budget().step_bytes() as u64;
+        // A capture also keeps compaction from moving anything.
+        self.wait_for_captures(needed, &|| {
+            let parts = context.memory_parts(process::resident_bytes());
+            let fragmented = context.memory.allocator_stats().unwrap_or_default().fragmented_bytes();
+            parts.snapshot_copies + fragmented > worth_bytes
+        });
+        if let Some(shared) = unlocked {
+            while !fits(context, needed)
+                && began.elapsed() < PAUSE_TIMEOUT
+                && self.compactor.run(shared, &context.memory, Urgency::Full)
+            {
+                context.release_memory();
+            }
+            context.release_memory();
+        }
+        if began.elapsed() >= LOGGED_PAUSE_MIN {
+            tracing::warn!(
+                paused_ms = began.elapsed().as_millis() as u64,
+                "writes were paused at the memory limit, for a snapshot or for compaction; lower maxmemory or give the \
+                 node more memory"
+            );
+        }
+    }
+
+    /// Waits until `needed` bytes fit, the captures have ended, or waiting for them no longer `helps`.
+    fn wait_for_captures(&self, needed: usize, helps: &dyn Fn() -> bool) {
+        let context = &*self.context;
+        let began = Instant::now();
+        while context.memory.captures.get() > 0 {
+            if self.checks.lock().has_given_up || fits(context, needed) || !helps() {
+                return;
+            }
+            self.checks.lock().has_given_up = began.elapsed() >= PAUSE_TIMEOUT;
+            std::thread::sleep(POLL_INTERVAL);
+            context.release_memory();
+        }
+        self.checks.lock().has_given_up = false;
+    }
+}
+
+impl CopyGate for MemoryGate {
+    fn before_changes(&self) {
+        self.check(None);
+    }
+
+    fn before_copy(&self, bytes: usize, is_shared: &dyn Fn() -> bool) {
+        if !fits(&self.context, bytes) {
+            run_blocking(|| {
+                purge(&self.context);
+                self.wait_for_captures(bytes, is_shared);
+            });
+        }
+    }
+}
+
+/// Before and after a read or a script that may allocate much: purges if the process is so full that it could pass its
+/// limit. Blocks: never call it on the consensus thread.
+pub(crate) fn purge_for(context: &ServerContext, state: &State) {
+    let memory = &context.memory;
+    if !is_measured(context) {
+        return;
+    }
+    let Some(mut last) = memory.last_purge.try_lock() else { return };
+    if last.is_some_and(|(_, at)| at.elapsed() < 2 * CHECK_INTERVAL_MIN) {
+        return;
+    }
+    let mut used = used_bytes(context);
+    let mut purged = last.map_or(0, |(purged, _)| purged.min(used));
+    let needed = state.free_bytes_of(memory.limit()).min(COMMAND_BYTES_MAX);
+    let has_grown = memory.garbage.get() > 0 || used > purged + 2 * memory.budget().step_bytes();
+    if has_grown && used + needed > memory.budget().pause_bytes() {
+        purge(context);
+        used = used_bytes(context);
+        purged = used;
+    }
+    *last = Some((purged, Instant::now()));
+}
+
+/// Waits until removed values are freed, and returns the unused pages to the system.
+fn purge(context: &ServerContext) {
+    let began = Instant::now();
+    while context.memory.garbage.get() > 0 && began.elapsed() < PAUSE_TIMEOUT {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    context.release_memory();
+}
+
+fn is_measured(context: &ServerContext) -> bool {
+    context.memory.measured.limit_bytes.load(Relaxed) > 0
+}
+
+fn fits(context: &ServerContext, bytes: usize) -> bool {
+    !is_measured(context) || used_bytes(context) + bytes <= context.memory.budget().pause_bytes()
+}
+
+/// The present use of the tightest limit.
+fn used_bytes(context: &ServerContext) -> usize {
+    process::resident_bytes() as usize + context.memory.measured.others_bytes.load(Relaxed)
+}

@@ -1,0 +1,125 @@
+//! The memory monitor: measures this node's memory, compacts it, and derives its memory pressure.
+//!
+//! It runs from the start, because recovery needs the limit too. A simulated node has none.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use crate::apply::compaction::Urgency;
+use crate::host::budget::Pressure;
+use crate::host::{memory, process};
+use crate::node::Inner;
+
+/// How often a node that uses more than half of its limit measures.
+const NEAR_INTERVAL: Duration = Duration::from_millis(100);
+const FAR_INTERVAL: Duration = Duration::from_secs(1);
+/// Memory use counts as lasting once this many measurements in a row have seen it.
+const LASTING_SAMPLES: usize = 3;
+/// A node is quiet while it applies fewer writes per second.
+const QUIET_WRITES_MAX: f64 = 1000.0;
+
+/// Measures and compacts until the node stops.
+pub(crate) async fn run(inner: Arc<Inner>) {
+    let mut monitor = Monitor::default();
+    while !inner.stop.is_cancelled() {
+        let node = inner.clone();
+        let round = tokio::task::spawn_blocking(move || (monitor.round(&node), monitor));
+        let Ok((pause, after)) = round.await else { return };
+        monitor = after;
+        if let Some(pause) = pause {
+            let next = inner.peers.transport().ticker().next(pause);
+            inner.stop.run_until_cancelled(tokio::time::sleep_until(next)).await;
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Monitor {
+    pressure: Pressure,
+    /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
+    overheads: VecDeque<usize>,
+    /// The number of applied writes at the last round.
+    writes: Option<(u64, Instant)>,
+    is_above_pressure: bool,
+}
+
+impl Monitor {
+    /// Returns the interval until the next round, or `None` while compaction continues.
+    fn round(&mut self, inner: &Inner) -> Option<Duration> {
+        let memory = &inner.context.memory;
+        let limit = self.measure(inner);
+        let (budget, stats) = (memory.budget(), memory.allocator_stats().unwrap_or_default());
+        let (writes, now) = (inner.shared.writes(), Instant::now());
+        let is_quiet = self.writes.replace((writes, now)).is_some_and(|(before, at)| {
+            ((writes - before) as f64) < QUIET_WRITES_MAX * (now - at).as_secs_f64()
+        });
+        let left = budget.pressure_bytes().saturating_sub(memory.lasting_bytes());
+        let urgency = match is_quiet {
+            _ if stats.fragmented_bytes() > left as u64 => Urgency::Soon,
+            true => Urgency::Quiet,
+            false => Urgency::Busy,
+        };
+        if inner.memory_gate.compactor.run(&inner.shared, memory, urgency) {
+            return None;
+        }
+        Some(if memory.measured.used_bytes.load(Relaxed) > limit / 2 { NEAR_INTERVAL } else { FAR_INTERVAL })
+    }
+
+    /// Publishes the measurements and the memory pressure. Returns the tightest limit.
+    fn measure(&mut self, inner: &Inner) -> u64 {
+        let (context, setting) = (&inner.context, inner.options.process_memory_max);
+        let (memory, measured) = (&context.memory, &context.memory.measured);
+        let mut usage = memory::tightest_usage(setting);
+        measured.limit_bytes.store(usage.max, Relaxed);
+        let budget = memory.budget();
+        if usage.used as usize + budget.step_bytes() >= budget.pressure_bytes() {
+            // Unused pages must not count as pressure.
+            context.release_memory();
+            usage = memory::tightest_usage(setting);
+        }
+        let (resident, had_captures) = (process::resident_bytes(), memory.captures.get() > 0);
+        let parts = context.memory_parts(resident);
+        measured.used_bytes.store(usage.used, Relaxed);
+        measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);
+        // A script's heap, a snapshot that is being loaded, and removed values are about to be freed.
+        if inner.shared.is_busy() || inner.shared.is_loading() || memory.garbage.get() > 0 {
+            return usage.max;
+        }
+        if !had_captures && memory.captures.get() == 0 {
+            measured.process_bytes.store(parts.process, Relaxed);
+        }
+        let (stored, passing) =
+            (memory.stored_bytes(), parts.clients + parts.log_backlog + parts.snapshot_copies);
+        if self.overheads.len() == LASTING_SAMPLES {
+            self.overheads.pop_front();
+        }
+        self.overheads.push_back((usage.used.saturating_sub(passing) as usize).saturating_sub(stored));
+        let overhead = self.overheads.iter().copied().min().unwrap_or(0);
+        measured.overhead_bytes.store(overhead, Relaxed);
+        let data_max = self.pressure.update(budget, stored, stored + overhead);
+        inner.data_bytes_max.send_if_modified(|known| std::mem::replace(known, data_max) != data_max);
+        self.log_changes(inner, &usage, stored + overhead);
+        usage.max
+    }
+
+    fn log_changes(&mut self, inner: &Inner, usage: &memory::Usage, lasting_bytes: usize) {
+        let budget = inner.context.memory.budget();
+        let (percent, max_bytes, limit) = (usage.percent(), usage.max, usage.limit);
+        let is_full = lasting_bytes >= budget.pressure_bytes();
+        inner.peers.is_under_pressure.store(is_full, Relaxed);
+        if is_full && !std::mem::replace(&mut self.is_above_pressure, true) {
+            tracing::warn!(
+                percent,
+                max_bytes,
+                "memory usage is close to {limit}; the node lowers the memory ceiling, so data is evicted or writes \
+                 are rejected. See INFO memory for what uses it"
+            );
+        } else if lasting_bytes + 8 * budget.step_bytes() < budget.pressure_bytes()
+            && std::mem::take(&mut self.is_above_pressure)
+        {
+            tracing::info!(percent, max_bytes, "memory usage is back to normal");
+        }
+    }
+}
