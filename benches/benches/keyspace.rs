@@ -1,5 +1,5 @@
 //! Benchmarks of the keyspace with a million keys: lookups, writes, snapshot capture, the overhead of a live snapshot
-//! on writes, and memory per key.
+//! on writes, compaction, and memory per key.
 //!
 //! `cargo bench -p quorate-benches --bench keyspace` first prints the longest write and the bytes per key, then
 //! criterion's results. Criterion measures the thread's CPU time, so a busy machine does not distort it. The longest
@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use criterion::Criterion;
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use quorate_benches::{preemptions, resident_bytes};
-use quorate_keyspace::{DbIndex, Keyspace, Millis, Rng, Seed, Value, Version};
+use quorate_keyspace::{Compaction, DbIndex, Keyspace, Millis, Rng, Seed, Value, Version};
+use tikv_jemalloc_ctl::{Access, AsName};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -220,6 +221,14 @@ fn bench_keyspace(criterion: &mut Criterion<ThreadTime>, keyspace: &mut Keyspace
         b.iter(|| black_box(keyspace.db(DB).random(&mut rng, NOW).is_some()));
     });
     group.bench_function("capture", |b| b.iter(|| black_box(keyspace.capture())));
+    group.bench_function("compaction step", |b| {
+        let set_thread_cache =
+            |on: bool| b"thread.tcache.enabled\0".name().write(on).expect("jemalloc is in use");
+        let mut cursor = Compaction::default();
+        set_thread_cache(false);
+        b.iter(|| keyspace.compact(&mut cursor));
+        set_thread_cache(true);
+    });
     group.bench_function("insert 1M into an empty one, each", |b| {
         b.iter_custom(|rounds| {
             let mut keyspace = Keyspace::new(Seed([1; 16]));

@@ -9,6 +9,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use crate::compact::{Compact, MOVED_BYTES_MAX, Progress, Step};
 use crate::size_class;
 
 /// Immutable bytes, 24 bytes in size, cheap to clone. Compared by content.
@@ -127,6 +128,27 @@ impl Blob {
         matches!(&self.0, Repr::Large(bytes) if Arc::strong_count(bytes) > 1)
     }
 
+    /// Compacts a blob that may share its bytes with one other, which `find_twin` looks up. Both then share the copy.
+    pub(crate) fn compact_with_twin<'a>(
+        &mut self,
+        step: &mut Step<'_>,
+        find_twin: impl FnOnce(&[u8]) -> Option<&'a mut Blob>,
+    ) -> Progress {
+        let Repr::Shared(bytes) = &mut self.0 else { return self.compact(step) };
+        if Arc::strong_count(bytes) != 2 || !is_movable(bytes) {
+            return self.compact(step);
+        }
+        step.count_lookup(bytes.len());
+        if let Some(Blob(Repr::Shared(twin))) = find_twin(bytes)
+            && Arc::ptr_eq(bytes, twin)
+        {
+            *bytes = Arc::from(&bytes[..]);
+            *twin = Arc::clone(bytes);
+            step.count_move(bytes.len());
+        }
+        Ok(())
+    }
+
     /// Returns the heap size of a blob of this length, for memory accounting.
     pub(crate) fn heap_bytes(len: usize) -> usize {
         match StorageClass::of(len) {
@@ -148,6 +170,30 @@ impl Blob {
 
 /// The size of an `Arc`'s reference counts.
 const REFCOUNT_BYTES: usize = 16;
+
+impl Compact for Blob {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        match &mut self.0 {
+            Repr::Inline { .. } => Ok(()),
+            Repr::Boxed(bytes) => bytes.compact(step),
+            Repr::Shared(bytes) => {
+                if Arc::strong_count(bytes) == 1 && is_movable(bytes) {
+                    *bytes = Arc::from(&bytes[..]);
+                    step.count_move(bytes.len());
+                } else {
+                    step.count_probe();
+                }
+                Ok(())
+            }
+            Repr::Large(buffer) => buffer.compact(step),
+        }
+    }
+}
+
+/// Whether compaction moves an `Arc` of these bytes.
+fn is_movable(bytes: &[u8]) -> bool {
+    REFCOUNT_BYTES + bytes.len() <= MOVED_BYTES_MAX
+}
 
 impl Default for Blob {
     fn default() -> Blob {

@@ -8,6 +8,7 @@
 //! [`crate::Keyspace::remove_expired_fields`] removes them. A separate index orders hashes by their earliest field
 //! expiry.
 
+mod compact;
 mod entry_mut;
 mod journal;
 

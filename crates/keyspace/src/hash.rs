@@ -4,6 +4,7 @@
 //! and reverts to a plain one when no field expires any more. Expired fields stay stored until they are removed;
 //! [`HashValue::at`] hides them.
 
+mod compact;
 mod live;
 #[cfg(test)]
 mod tests;

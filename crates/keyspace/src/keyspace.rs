@@ -2,6 +2,7 @@
 
 use smallvec::SmallVec;
 
+use crate::compact::{Compact, Compaction, STEP_WORK};
 use crate::copy_gate::Gate;
 use crate::{
     AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
@@ -222,6 +223,22 @@ impl Keyspace {
         let mut garbage = Vec::new();
         self.dbs.iter_mut().for_each(|db| db.take_garbage(&mut garbage));
         garbage
+    }
+
+    /// Runs one step of a compaction pass, and returns whether the pass is complete; a further call starts the next
+    /// one. A step takes about 200 µs and changes nothing observable. Between steps, the keyspace may be changed or
+    /// replaced. A pass skips the data that a [`Snapshot`] shares.
+    ///
+    /// Call it on a thread that has no jemalloc thread cache and uses the arena that holds the data.
+    pub fn compact(&mut self, cursor: &mut Compaction) -> bool {
+        self.compact_within(cursor, STEP_WORK)
+    }
+
+    pub(crate) fn compact_within(&mut self, cursor: &mut Compaction, work_max: usize) -> bool {
+        let mut dbs = self.indexes.iter().zip(&mut self.dbs);
+        cursor.step(work_max, |step| {
+            dbs.try_for_each(|(index, db)| step.part(index.as_u8(), |step| db.compact(step)))
+        })
     }
 
     /// Whether a key with blocked clients has changed; see [`Db::take_ready_keys`].

@@ -10,12 +10,14 @@
 //!   values in it, and the value that it changes.
 //! - A lookup at `now` does not see a key whose expiry is not after `now`, nor a hash whose fields have all expired.
 //!
-//! Only the apply task changes a [`Keyspace`]. Connection tasks read it, and the snapshot thread owns a [`Snapshot`].
+//! Only the apply task changes the contents of a [`Keyspace`]; a [`Compaction`] only moves them. Connection tasks read
+//! it, and the snapshot thread owns a [`Snapshot`].
 
 mod access;
 mod awaited_keys;
 mod blob;
 mod changed_keys;
+mod compact;
 mod copy_gate;
 mod cow_map;
 mod cow_tree;
@@ -46,6 +48,7 @@ mod value;
 pub use access::AccessClock;
 pub use blob::Blob;
 pub use changed_keys::Changes;
+pub use compact::Compaction;
 pub use copy_gate::CopyGate;
 pub use cow_map::{CowMap, CursorFormat, Iter};
 pub use cow_tree::{CowTree, TreeItem, TreeIter};

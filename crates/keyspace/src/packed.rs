@@ -8,6 +8,7 @@
 //!
 //! The same bytes are the hash's payload in a snapshot, so loading one checks every length.
 
+use crate::compact::{Compact, Progress, Step};
 use crate::size_class;
 
 /// A list of pairs, searched linearly.
@@ -97,6 +98,13 @@ impl Packed {
                 return Some(PairSpan { start, value_start, end: total - pairs.rest.len() });
             }
         }
+    }
+}
+
+impl Compact for Packed {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Packed { data, pairs: _ } = self;
+        data.compact(step)
     }
 }
 

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use crate::compact::{Compact, Progress, Step};
+
 /// The mutable form of a hash, a set or a sorted set.
 pub(crate) trait MutableForm: Clone + Default {
     /// Wraps the bytes of a small value.
@@ -54,6 +56,15 @@ impl<F: MutableForm> Repr<F> {
                 }
                 result
             }
+        }
+    }
+}
+
+impl<F: MutableForm + Compact> Compact for Repr<F> {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        match self {
+            Repr::Small(data) => data.compact(step),
+            Repr::Shared(shared) => shared.compact(step),
         }
     }
 }

@@ -16,14 +16,14 @@ pub(super) const MERGED_LEN_MAX: usize = 32;
 
 #[derive(Clone)]
 pub(super) struct Bucket<V> {
-    records: Vec<Record<V>>,
+    pub(super) records: Vec<Record<V>>,
 }
 
 #[derive(Clone)]
-struct Record<V> {
-    hash: u64,
-    key: Blob,
-    value: V,
+pub(super) struct Record<V> {
+    pub(super) hash: u64,
+    pub(super) key: Blob,
+    pub(super) value: V,
 }
 
 // The memory cost of every key, and of every member of a large set.

@@ -19,6 +19,7 @@
 //! - Memory is released: small neighbours merge, and a node with few entries collapses into a bucket.
 
 mod bucket;
+mod compact;
 mod cursor;
 mod iter;
 mod node;

@@ -77,15 +77,15 @@ impl Count {
 #[derive(Clone)]
 pub(super) struct Node<V> {
     /// Bit `s` is set where a child begins at slot `s`; bit 0 always is.
-    starts: u64,
+    pub(super) starts: u64,
     /// In slot order, one per bit set in `starts`. Storing the first few inline saves a cache miss in the lowest nodes.
-    children: SmallVec<[Child<V>; CHILDREN_INLINE]>,
+    pub(super) children: SmallVec<[Child<V>; CHILDREN_INLINE]>,
 }
 
 /// The slots that a child covers. `width` is a power of two, and `start` is a multiple of it.
 #[derive(Clone, Copy)]
-struct Span {
-    index: usize,
+pub(super) struct Span {
+    pub(super) index: usize,
     start: u32,
     width: u32,
 }
@@ -100,7 +100,7 @@ impl<V> Node<V> {
         self.span(slot(level, hash)).index
     }
 
-    fn span(&self, slot: u32) -> Span {
+    pub(super) fn span(&self, slot: u32) -> Span {
         let below = self.starts & (u64::MAX >> (SLOTS - 1 - slot));
         let start = below.ilog2();
         let above = self.starts & !below;
@@ -110,12 +110,12 @@ impl<V> Node<V> {
 }
 
 /// The slot of a hash in a node of this level.
-fn slot(level: u32, hash: u64) -> u32 {
+pub(super) fn slot(level: u32, hash: u64) -> u32 {
     ((hash >> shift(level)) & u64::from(SLOTS - 1)) as u32
 }
 
 /// How far right the slot's bits are in a hash.
-fn shift(level: u32) -> u32 {
+pub(super) fn shift(level: u32) -> u32 {
     u64::BITS - LEVEL_BITS * (level + 1)
 }
 
@@ -190,7 +190,7 @@ impl<V> Child<V> {
 
 impl Span {
     /// Bits of hash that all pairs below this child of a node share.
-    fn consumed(self, level: u32) -> u32 {
+    pub(super) fn consumed(self, level: u32) -> u32 {
         LEVEL_BITS * (level + 1) - self.width.ilog2()
     }
 }

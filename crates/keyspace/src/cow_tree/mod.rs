@@ -17,6 +17,7 @@
 //! - Cloning a `T` must be cheap, because the first write to a shared leaf clones all its items. Put large items behind
 //!   an `Arc`.
 
+mod compact;
 mod iter;
 mod node;
 mod splice;

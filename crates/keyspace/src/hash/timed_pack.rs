@@ -9,6 +9,7 @@
 //! the expiries were set. Snapshots store the same bytes, so loading checks every length and the order.
 
 use super::FIELD_EXPIRY_MAX;
+use crate::compact::{Compact, Progress, Step};
 use crate::packed::{Packed, push, split_one};
 use crate::{Millis, size_class};
 
@@ -157,6 +158,13 @@ impl TimedPack {
                 return Some(RecordSpan { record, start, end: self.data.len() - records.rest.len() });
             }
         }
+    }
+}
+
+impl Compact for TimedPack {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let TimedPack { data, fields: _ } = self;
+        data.compact(step)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Table;
 use super::timed_pack::Record;
+use crate::compact::{Compact, Progress, Step};
 use crate::{Millis, Seed, SortedSetLimits, SortedSetValue};
 
 /// A table with expiries. They are stored separately, so setting the first one does not rebuild the table.
@@ -82,6 +83,14 @@ impl TimedTable {
 
     fn seed(&self) -> Seed {
         self.table.map.seed()
+    }
+}
+
+impl Compact for TimedTable {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let TimedTable { table, times } = self;
+        step.part(0, |step| table.compact(step))?;
+        step.part(1, |step| times.compact(step))
     }
 }
 

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::{End, ListBackIter, ListIter, ListLimit};
+use crate::compact::{Compact, Progress, Step};
 use crate::cow_tree::{CowTree, TreeItem};
 use crate::listpack::{Listpack, ListpackIter};
 use crate::{Item, packed};
@@ -300,6 +301,13 @@ impl Blocks {
     fn subtract_size(&mut self, pack: &Listpack) {
         self.data_bytes -= pack.data().len();
         self.encoded_bytes -= packed::encoded_bytes(pack.data().len());
+    }
+}
+
+impl Compact for Blocks {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Blocks { tree, data_bytes: _, encoded_bytes: _ } = self;
+        tree.compact_with(step, |Block(pack), step| pack.compact(step))
     }
 }
 

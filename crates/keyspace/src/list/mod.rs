@@ -8,6 +8,7 @@ mod tests;
 
 pub(crate) use blocks::{Block, Blocks};
 
+use crate::compact::{Compact, Progress, Step};
 use crate::cow_tree::TreeIter;
 use crate::listpack::{Listpack, ListpackIter};
 use crate::{Blob, Item, size_class};
@@ -309,6 +310,16 @@ impl ListValue {
 impl Default for ListValue {
     fn default() -> ListValue {
         ListValue::new()
+    }
+}
+
+impl Compact for ListValue {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let ListValue { repr } = self;
+        match repr {
+            Repr::Packed(pack) => pack.compact(step),
+            Repr::Blocks(blocks) => blocks.compact(step),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod entry;
 #[cfg(test)]
 mod tests;
 
+use crate::compact::{Compact, Progress, Step};
 use crate::{Item, size_class};
 
 /// A list of elements, searched linearly.
@@ -198,6 +199,13 @@ impl Listpack {
         if self.data.capacity() - self.data.len() < bytes {
             self.data.reserve_exact(size_class::round_up(self.data.len() + bytes) - self.data.len());
         }
+    }
+}
+
+impl Compact for Listpack {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Listpack { data, len: _ } = self;
+        data.compact(step)
     }
 }
 

@@ -9,6 +9,7 @@
 
 use std::cmp::Ordering;
 
+use crate::compact::{Compact, Progress, Step};
 use crate::size_class;
 
 /// Sorted integers.
@@ -95,6 +96,13 @@ impl Intset {
             data.extend_from_slice(&number.to_le_bytes()[..width]);
         }
         self.data = data;
+    }
+}
+
+impl Compact for Intset {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Intset { data } = self;
+        data.compact(step)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The set type: an intset while it holds only integers, a listpack while it is small, then a hash table.
 
+mod compact;
 mod intset;
 mod shared;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! Ranges by score, name or rank all reduce to ranges of ranks; see [`SortedSetValue::partition_point`]. The tree and
 //! the table share the bytes of long members.
 
+mod compact;
 mod packed_scores;
 #[cfg(test)]
 mod tests;

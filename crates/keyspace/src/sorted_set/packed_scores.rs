@@ -14,6 +14,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::compare;
+use crate::compact::{Compact, Progress, Step};
 use crate::{packed, size_class};
 
 /// A list of scored members, searched linearly.
@@ -123,6 +124,13 @@ impl PackedScores {
 
     pub(crate) fn iter(&self) -> PackedScoresIter<'_> {
         PackedScoresIter::new(&self.data)
+    }
+}
+
+impl Compact for PackedScores {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let PackedScores { data, members: _ } = self;
+        data.compact(step)
     }
 }
 

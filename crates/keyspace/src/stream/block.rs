@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use super::StreamId;
 use crate::TreeItem;
+use crate::compact::{Compact, Progress, Step};
 use crate::redis_listpack::{self as listpack, Elements};
 
 const DELETED: i64 = 1;
@@ -34,6 +35,13 @@ pub(super) struct Block {
 impl TreeItem for Block {
     fn weight(&self) -> usize {
         self.live as usize
+    }
+}
+
+impl Compact for Block {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Block { id: _, data, live: _ } = self;
+        data.compact(step)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::block::{Block, StreamEntry};
 use super::{StreamId, StreamLimits};
 use crate::CowTree;
+use crate::compact::{Compact, Progress, Step};
 
 /// The entries of a stream. A clone is cheap and unaffected by later changes.
 #[derive(Clone, Debug, Default)]
@@ -195,6 +196,14 @@ impl StreamEntries {
 
     pub(super) fn update_first_id(&mut self) {
         self.first_id = self.blocks.first().map_or(StreamId::MIN, Block::first_live);
+    }
+}
+
+impl Compact for StreamEntries {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let StreamEntries { blocks, data_bytes: _, first_id: _, last_id: _, max_deleted_id: _, added: _ } =
+            self;
+        blocks.compact(step)
     }
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::{StreamEntries, StreamId};
+use crate::compact::{Compact, Progress, Step};
 use crate::{Blob, CowTree, Millis, TreeItem};
 
 /// A consumer group of a stream. Its clone is cheap.
@@ -300,6 +301,31 @@ impl Group {
 
     pub(super) fn pending_at(&self, at: usize) -> Option<&Pending> {
         self.state.pending.get(at)
+    }
+}
+
+impl Compact for Group {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Group { name, state } = self;
+        step.move_arc(state, |state| state.clone(), State::compact)?;
+        name.compact(step)
+    }
+}
+
+impl Compact for State {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let State { last_id: _, entries_read: _, pending, consumers } = self;
+        // Pending entries share their consumer's name. It stays in place until they are acknowledged.
+        step.part(0, |step| pending.compact_with(step, |_, _| Ok(())))?;
+        step.part(1, |step| consumers.compact(step))
+    }
+}
+
+impl Compact for Consumer {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Consumer { name, seen: _, active: _, pending } = self;
+        pending.compact_with(step, |_, _| Ok(()))?;
+        name.compact(step)
     }
 }
 

@@ -12,6 +12,7 @@ mod producers;
 mod trim;
 
 use crate::CowTree;
+use crate::compact::{Compact, Progress, Step};
 
 pub use block::StreamEntry;
 pub use builder::StreamBuilder;
@@ -162,6 +163,15 @@ impl StreamValue {
 
     fn group_index(&self, name: &[u8]) -> usize {
         self.groups.partition_point(|group| **group.name() < *name)
+    }
+}
+
+impl Compact for StreamValue {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let StreamValue { entries, groups, producers } = self;
+        step.part(0, |step| entries.compact(step))?;
+        step.part(1, |step| groups.compact(step))?;
+        step.part(2, |step| producers.as_mut().map_or(Ok(()), |producers| producers.compact(step)))
     }
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::StreamId;
+use crate::compact::{Compact, Progress, Step};
 use crate::{Blob, CowTree, Millis, TreeItem};
 
 /// All producers of a stream. Its clone is cheap.
@@ -254,6 +255,36 @@ impl Producers {
         let (result, before, after) = changed.expect("the producer exists or was just inserted");
         state.retained = state.retained + after - before;
         result
+    }
+}
+
+impl Compact for Producers {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        step.move_arc(&mut self.0, |state| state.clone(), State::compact)
+    }
+}
+
+impl Compact for State {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let State { retention: _, added: _, duplicates: _, retained: _, producers } = self;
+        producers.compact(step)
+    }
+}
+
+impl Compact for Producer {
+    fn compact(&mut self, step: &mut Step<'_>) -> Progress {
+        let Producer { name, by_entry, by_id } = self;
+        step.part(0, |step| {
+            by_entry.compact_with(step, |ProducerMessage { id, entry: _ }, step| {
+                id.compact_with_twin(step, |id| {
+                    let at = by_id.partition_point(|message| *message.id < *id);
+                    by_id.unshared_mut(at).map(|message| &mut message.id)
+                })
+            })
+        })?;
+        // The ids have moved with the first tree.
+        step.part(1, |step| by_id.compact_with(step, |_, _| Ok(())))?;
+        name.compact(step)
     }
 }
 

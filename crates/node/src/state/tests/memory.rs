@@ -1,6 +1,6 @@
 //! The memory ceiling at apply: eviction, expiry, memory pressure and voters that are down.
 
-use quorate_commands::MemoryReport;
+use quorate_commands::{MemoryReport, State};
 use quorate_raft::Members;
 use quorate_resp::Request;
 
