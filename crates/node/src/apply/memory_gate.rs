@@ -5,6 +5,7 @@
 //!
 //! Invariants: the gate decides only when an entry is applied, never its result. It never blocks the consensus thread.
 
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -143,6 +144,9 @@ impl MemoryGate {
         self.checks.lock().has_given_up = false;
     }
 }
+
+/// The state has to stay unwind-safe, and a panic leaves only stale measurements here.
+impl RefUnwindSafe for MemoryGate {}
 
 impl CopyGate for MemoryGate {
     fn before_changes(&self) {
