@@ -224,9 +224,8 @@ settings! {
         /// Number of threads for client connections. 0 means one per CPU core, minus one for the consensus
         /// thread, and at least one.
         THREADS: Number = "threads", 0, Count.from(0);
-        /// Memory limit of the process. 0 derives it from the cgroup limit and the host's memory. Commands
-        /// that add data are rejected unless a quorum of the voters is below 90% of their limits. The
-        /// voters' limits determine the cluster's memory ceiling.
+        /// Memory limit of the process. 0 derives it from the cgroup limit and the host's memory. Data,
+        /// buffers and caches each get a share of it. The voters' limits determine the cluster's memory ceiling.
         PROCESS_MEMORY_MAX: Number = "process-memory-max", 0, Bytes.from(0);
     }
     "Storage" {

@@ -110,7 +110,7 @@ persistence:
   whenScaled: Retain
   whenDeleted: Retain
 
-# Provide twice the size of the data. Near the memory limit, commands that add data get -OOM.
+# The data can take 75% of the memory limit. Near that limit, keys are evicted or commands that add data get -OOM.
 # A CPU limit throttles the consensus thread, and so adds latency.
 resources:
   requests:
