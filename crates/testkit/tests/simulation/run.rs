@@ -250,6 +250,7 @@ impl Run {
         self.load.start_final_reads.store(true, Ordering::Relaxed);
         self.until("all is read", FINISH_TIMEOUT, |run| run.load.final_reads_done.load(Ordering::Relaxed))?;
         self.check_confirmation()?;
+        self.check_cache(RECOVERY_TIMEOUT)?;
         self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
         let record = self.record.lock();
         let losses = self.invariants.losses.found();

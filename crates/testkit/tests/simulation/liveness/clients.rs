@@ -19,6 +19,8 @@ const FILL_VALUE_BYTES: usize = 10 << 10;
 const FILL_INTERVAL: Duration = Duration::from_millis(50);
 /// Commands that allocate memory, in one run.
 const GROWTH_COMMANDS: usize = 12;
+/// The values of a cache.
+const CACHED_VALUE_BYTES: usize = 64 << 10;
 
 /// The state of each client.
 #[derive(Default)]
@@ -154,5 +156,18 @@ pub(super) async fn grow(mut client: Client, quota: u64, seeds: Arc<Seeds>) {
         let _may_be_rejected = client.request(words, &["OOM", "ERR"]).await;
     }
     client.require(&[&["DEL"][..], &KEYS].concat()).await;
+    client.enter(State::Done);
+}
+
+/// Sets an eviction policy, and stores half of the memory quota, which is twice the ceiling. No write may be rejected.
+pub(super) async fn overfill_cache(mut client: Client, quota: u64, policy: &'static str) {
+    client.require(&["CONFIG", "SET", "maxmemory-policy", policy]).await;
+    let end = CACHED_VALUE_BYTES.to_string();
+    for written in (0..quota / 2).step_by(CACHED_VALUE_BYTES) {
+        let key = format!("cached{written}");
+        if let Err(error) = client.request(&["SETRANGE", &key, &end, "x"], &["OOM"]).await {
+            return client.enter(State::Failed(format!("a cache with {policy} rejected a write: {error}")));
+        }
+    }
     client.enter(State::Done);
 }

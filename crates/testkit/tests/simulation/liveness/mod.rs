@@ -19,7 +19,7 @@ use std::time::Duration;
 use self::clients::Progress;
 use self::scenario::{FOREVER, Scenario, Theme};
 use crate::clients::HOST;
-use crate::plan::{Fault, Victim};
+use crate::plan::{Death, Fault, Victim};
 use crate::run::Run;
 use crate::sim;
 use crate::world::between;
@@ -121,6 +121,24 @@ impl Run {
             if sim::now() >= quiet_from {
                 self.set_quiet(true);
             }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// With a memory quota: overfills the cluster as a cache while its leader dies. Eviction may take any key, so this comes
+    /// after the final reads. The invariants check that all nodes evict the same keys.
+    pub(crate) fn check_cache(&mut self, timeout: Duration) -> Result<(), String> {
+        let Some(quota) = self.hosts[&1].quotas.memory_bytes else { return Ok(()) };
+        let policy = ["allkeys-lru", "allkeys-lfu", "allkeys-random"][self.seeds.below(3) as usize];
+        let (progress, node) =
+            (Arc::new(Progress::default()), 1 + self.seeds.below(self.nodes.into()) as u32);
+        self.sim.spawn(HOST, clients::overfill_cache(progress.client(node), quota, policy));
+        self.pass(between(&self.seeds, 0, 300))?;
+        let down = between(&self.seeds, 0, 2_000);
+        self.begin(Fault::Crash { victim: Victim::Leader, death: Death::Kill, down });
+        while !progress.is_done() || !self.repairs.is_empty() {
+            progress.check(timeout)?;
             self.step()?;
         }
         Ok(())
