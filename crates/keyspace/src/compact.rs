@@ -2,7 +2,8 @@
 //!
 //! The pass does not know which pages are sparse. It relies on the allocator: without a thread cache, jemalloc serves
 //! each request from the oldest slab that has space, so one pass packs all objects into the oldest slabs of the calling
-//! thread's arena. The caller provides such a thread.
+//! thread's arena. The caller provides such a thread. Objects that are freed or trimmed during a pass leave gaps, which
+//! the next pass fills.
 //!
 //! Invariants:
 //! - Nothing observable changes, so nodes compact independently of each other.
@@ -52,8 +53,8 @@ impl Compaction {
     }
 }
 
-/// The work of one step. A unit of work is about a nanosecond, with cold CPU caches.
-pub(crate) const STEP_WORK: usize = 200_000;
+/// The work of one step. A unit of work is about two nanoseconds on a fragmented heap.
+pub(crate) const STEP_WORK: usize = 100_000;
 /// The work of visiting an element.
 const VISIT_WORK: usize = 10;
 /// The work of reading a reference count: a cache miss.
