@@ -8,3 +8,4 @@
 #[path = "next/library.rs"] mod next;
 #[path = "0.1.0/library.rs"] mod v0_1_0;
 #[path = "0.2.0/library.rs"] mod v0_2_0;
+#[path = "0.3.0/library.rs"] mod v0_3_0;

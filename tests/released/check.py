@@ -2,7 +2,7 @@
 
 A SET is a folder with data.tar.xz; without any, all beside this program are looked at. Of each the data is recovered from
 the stopped directories, the nodes are started, the backup is restored into a new cluster, and the export is imported into
-that. In the end one thing of each kind is changed, and the comparison must see it.
+that. An archive is verified and restored. In the end one thing of each kind is changed, and the comparison must see it.
 """
 
 import json
@@ -20,6 +20,8 @@ CHANGES = (
     ("0", "first:string:embstr", "string", ("APPEND", "first:string:embstr", "!")),
     ("0", "first:string:int", "string", ("INCR", "first:string:int")),
     ("0", "first:string:of-several-blocks", "string", ("SETRANGE", "first:string:of-several-blocks", 149_999, "!")),
+    # Its name in the sets of 0.3.0.
+    ("0", "first:string:100k", "string", ("SETRANGE", "first:string:100k", 99_999, "!")),
     ("0", "first:string:expires", "string", ("PERSIST", "first:string:expires")),
     # The bytes stay, and are kept in another way.
     ("0", "first:string:getset", "string", ("SETRANGE", "first:string:getset", 0, "s")),
@@ -39,7 +41,7 @@ CHANGES = (
 def check(binary: str, found: pathlib.Path) -> list:
     """Sentences that name what is wrong."""
     told = json.loads((found / "set.json").read_text())
-    expected = [tuple(line.split("\t")) for line in (found / "expect.tsv").read_text().splitlines()]
+    expected = [contents.parse(line) for line in (found / "expect.tsv").read_text().splitlines()]
     work = pathlib.Path(tempfile.mkdtemp(prefix="quorate-released-"))
     try:
         subprocess.run(["tar", "-xJf", found.absolute() / "data.tar.xz", "-C", work], check=True)
@@ -47,6 +49,7 @@ def check(binary: str, found: pathlib.Path) -> list:
             *(f"recover: {wrong}" for wrong in of_recovered(binary, work, told, expected)),
             *(f"nodes: {wrong}" for wrong in of_nodes(binary, work, told, expected)),
             *(f"backup: {wrong}" for wrong in of_backup(binary, work, told, expected)),
+            *(f"archive: {wrong}" for wrong in of_archive(binary, work, told, expected)),
         ]
     finally:
         shutil.rmtree(work)
@@ -60,7 +63,12 @@ def run(*command):
 
 
 def of_nodes(binary: str, work: pathlib.Path, told: dict, expected: list):
-    nodes = [Node(binary, work / f"node-{number}", number, *told["flags"]) for number in (1, 2, 4)]
+    # The data directories remember the peer addresses that the set was written with.
+    base = told.get("peer_port_base", PEER)
+    nodes = [
+        Node(binary, work / f"node-{number}", number, *told["flags"], f"--peer-bind=127.0.0.1:{base + number}")
+        for number in (1, 2, 4)
+    ]
     try:
         for node in nodes:
             node.start()
@@ -111,7 +119,18 @@ def of_recovered(binary: str, work: pathlib.Path, told: dict, expected: list):
         backup = work / f"recovered-{number}"
         report = subprocess.check_output([binary, "recover", work / f"node-{number}", backup, "--json"])
         backups[json.loads(report)["index"]] = backup
-    node = restore(binary, backups[max(backups)], work / "recovered")
+    yield from of_restored(binary, backups[max(backups)], work / "recovered", told, expected)
+
+
+def of_archive(binary: str, work: pathlib.Path, told: dict, expected: list):
+    """The archive, if the set has one, replays to the recorded digests and restores the last state."""
+    if told.get("archive"):
+        run(binary, "verify", work / "archive")
+        yield from of_restored(binary, work / "archive", work / "replayed", told, expected)
+
+
+def of_restored(binary: str, source: pathlib.Path, directory: pathlib.Path, told: dict, expected: list):
+    node = restore(binary, source, directory)
     try:
         node.start()
         node.ready()

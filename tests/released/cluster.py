@@ -1,7 +1,7 @@
 """Three nodes on loopback, and a client of them. Nothing but Python 3 is needed.
 
 Every node is known by its number: node 2 serves Redis clients on 127.0.0.1:14402, its admin API on 14412 and
-other nodes on 14422. Data directories remember these addresses, so all sets use the same ones.
+other nodes on 14422. Data directories remember these addresses, so a set with other peer ports names them.
 """
 
 import json

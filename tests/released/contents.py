@@ -25,11 +25,21 @@ def text(value) -> str:
 
 
 def short(value) -> str:
-    whole = text(value)
+    return abbreviated(text(value))
+
+
+def abbreviated(whole: str) -> str:
+    """Replaces a long text with its start and its digest."""
     if len(whole) <= SHOWN:
         return whole
     digest = hashlib.sha256(whole.encode()).hexdigest()
     return f"{whole[:60]}… {len(whole)} characters, sha256 {digest}"
+
+
+def parse(line: str) -> tuple:
+    """Reads a line of `expect.tsv`. Some sets spell out values that are longer than `SHOWN`."""
+    *head, content = line.split("\t")
+    return (*head, content if head[2] in ("user", "setting") else abbreviated(content))
 
 
 def pairs(flat: list) -> list:

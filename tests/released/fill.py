@@ -16,19 +16,24 @@ from cluster import ADMIN, PEER, PEERS, REDIS, Client, Closed, Node, until
 
 # The set that is killed ends amid writes, after this many that were acknowledged.
 WRITES_BEFORE_KILL = 200
-# What is different about each set: flags of all nodes, the password, and how it ends.
+# What is different about each set: flags of all nodes, the password, how it ends, and whether it has an archive.
 SETS = {
-    "stopped": ((), "the password", signal.SIGTERM),
-    "killed": (("--segment-bytes", "1mb"), None, signal.SIGKILL),
-    "sled": (("--log-engine", "sled"), None, signal.SIGTERM),
+    "stopped": ((), "the password", signal.SIGTERM, True),
+    "killed": (("--segment-bytes", "1mb"), None, signal.SIGKILL, False),
+    "sled": (("--log-engine", "sled"), None, signal.SIGTERM, False),
 }
 
 
-def make(binary: str, folder: pathlib.Path, flags: tuple, password: str | None, end: int):
+def make(binary: str, folder: pathlib.Path, flags: tuple, password: str | None, end: int, has_archive: bool):
     work = pathlib.Path(tempfile.mkdtemp(prefix="quorate-fill-"))
     if password:
         (work / "password").write_text(password)
         flags += ("--requirepass-file", str(work / "password"))
+    names = ["node-1", "node-2", "node-4", "backup", "export.rdb"]
+    if has_archive:
+        (work / "archive").mkdir()
+        flags += ("--archive", str(work / "archive"))
+        names.append("archive")
     nodes = {n: Node(binary, work / f"node-{n}", n, *flags, "--node", str(n), "--peers", PEERS) for n in (1, 2, 3)}
     joins = ("--join", f"127.0.0.1:{PEER + 1}", "--announce-host", "127.0.0.1")
     nodes[4] = Node(binary, work / "node-4", 4, *flags, *joins)
@@ -41,10 +46,10 @@ def make(binary: str, folder: pathlib.Path, flags: tuple, password: str | None, 
             node.end(end)
         # Only what a node cannot do without: another size of segments must not matter.
         needed = flags[:2] if flags[:1] == ("--log-engine",) else []
-        told = {"password": password, "flags": needed, "voters": [1, 4, 1002]}
+        told = {"password": password, "flags": needed, "voters": [1, 4, 1002], "archive": has_archive}
         (folder / "set.json").write_text(json.dumps(told) + "\n")
         (folder / "expect.tsv").write_text("".join("\t".join(row) + "\n" for row in rows))
-        pack(work, folder / "data.tar.xz", "node-1", "node-2", "node-4", "backup", "export.rdb")
+        pack(work, folder / "data.tar.xz", *names)
     finally:
         for node in nodes.values():
             node.end(signal.SIGKILL)

@@ -8,6 +8,7 @@ use super::State;
 use super::format::head_blocks;
 use super::scripts::Script;
 use super::subscriptions::SubscriptionKind;
+use crate::scripting::runtime;
 
 #[path = "../../../../tests/released/kept.rs"]
 pub(crate) mod kept;
@@ -76,4 +77,26 @@ fn head_blocks_match_the_released_format() {
     assert_eq!((&read.settings, &read.users, read.clock), (&state.settings, &state.users, state.clock));
     assert_eq!((&read.scripts, &read.subscriptions), (&state.scripts, &state.subscriptions));
     assert!(read.waiters.iter().eq(state.waiters.iter()));
+}
+
+/// Version 2 adds pending deliveries, and version 3 libraries of runtime V2.
+#[test]
+fn deliveries_and_v2_libraries_match_the_released_formats() {
+    let check = |state: &State, file: &str| {
+        let blocks = head_blocks(&state.capture()).into_iter().enumerate();
+        let written: Vec<_> = blocks.map(|(number, block)| (format!("block-{number}"), block)).collect();
+        let mut kept = kept::check(file, &written);
+        kept.extend(state.keyspace.capture().encode());
+        let read = State::decode(&kept).expect("the released format");
+        assert_eq!(read.scripts, state.scripts);
+        assert!(read.hand_overs.iter().eq(state.hand_overs.iter()));
+    };
+    let mut state = State::new(Seed([3; 16]));
+    state.hand_overs.add_samples();
+    check(&state, "fixtures/v2/state-head.txt");
+
+    let code = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
+    let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V2), code);
+    state.scripts.add_library(library.expect("a good library"));
+    check(&state, "fixtures/v3/state-head.txt");
 }
