@@ -31,6 +31,12 @@ class Closed(Exception):
     """The connection ended before the reply."""
 
 
+def encode(*arguments) -> bytes:
+    """Returns a command in RESP."""
+    parts = [part if isinstance(part, bytes) else str(part).encode() for part in arguments]
+    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts)
+
+
 class Client:
     """One connection; call it with a command's arguments. Replies are bytes, integers, lists or None."""
 
@@ -64,8 +70,7 @@ class Client:
         return replies
 
     def send(self, *arguments):
-        parts = [part if isinstance(part, bytes) else str(part).encode() for part in arguments]
-        self.socket.sendall(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts))
+        self.socket.sendall(encode(*arguments))
 
     def __call__(self, *arguments):
         try:
