@@ -205,7 +205,7 @@ impl Keyspace {
 
     /// A checksum of all that is stored; see [`Snapshot::digest`].
     pub fn digest(&self) -> u64 {
-        self.capture().digest()
+        self.capture().into_digest()
     }
 
     /// Estimate of the memory in use: a function of contents alone, so it is equal on all nodes.

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - The crate is deterministic: it uses no clock, randomness or addresses, and no iteration order depends on history.
-//!   Time, versions and seeds are arguments.
+//!   Time, versions and seeds are arguments. The exception is a [`Drain`], whose order follows concurrent writes.
 //! - Taking a [`Snapshot`] takes constant time. A later write copies at most one small node per level, with the small
 //!   values in it, and the value that it changes.
 //! - A lookup at `now` does not see a key whose expiry is not after `now`, nor a hash whose fields have all expired.
@@ -50,7 +50,7 @@ pub use blob::Blob;
 pub use changed_keys::Changes;
 pub use compact::Compaction;
 pub use copy_gate::CopyGate;
-pub use cow_map::{CowMap, CursorFormat, Iter};
+pub use cow_map::{CowMap, CursorFormat, DrainOrder, Iter};
 pub use cow_tree::{CowTree, TreeItem, TreeIter};
 pub use db::{Db, EntryMut, Keys, Scope};
 pub use error::Error;
@@ -64,7 +64,7 @@ pub use list::{End, ListBackIter, ListEncoding, ListIter, ListLimit, ListValue};
 pub use rng::Rng;
 pub use seed::Seed;
 pub use set::{SetEncoding, SetIter, SetLimits, SetValue};
-pub use snapshot::Snapshot;
+pub use snapshot::{Drain, Snapshot};
 pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{
     Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMessage, ProducerRetention, Producers,

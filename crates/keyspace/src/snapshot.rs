@@ -1,12 +1,13 @@
-//! Point-in-time snapshots of a keyspace, and their digest.
+//! Point-in-time snapshots of a keyspace, their consuming traversal, and their digest.
 
 use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
+use crate::cow_map::MapDrain;
 use crate::format::{Contents, WalkPosition};
 use crate::removals::Removals;
-use crate::{Blob, DbIndex, Entry, Keys, Keyspace, Seed};
+use crate::{Blob, DbIndex, DrainOrder, Entry, Keys, Keyspace, Seed};
 
 /// All databases as they were at [`Keyspace::capture`].
 ///
@@ -19,6 +20,28 @@ pub struct Snapshot {
     pub(crate) dbs: Vec<(DbIndex, Keys, Removals)>,
     /// Whether a hash has fields that expire.
     pub(crate) has_timed_hashes: bool,
+}
+
+/// The entries of a [`Snapshot`] that are not yet visited, expired ones included.
+///
+/// It releases visited entries, and first visits those of which the live keyspace has made copies. It therefore keeps
+/// far less memory allocated than the snapshot would. Without concurrent writes, the order is (database, hash, key).
+#[derive(Debug)]
+pub struct Drain {
+    indexes: Vec<DbIndex>,
+    maps: MapDrain<Entry>,
+}
+
+impl Drain {
+    /// Returns the next entry. It stays the next until [`Drain::advance`].
+    pub fn peek(&mut self) -> Option<(DbIndex, &Blob, &Entry)> {
+        self.maps.peek().map(|(position, key, entry)| (self.indexes[position], key, entry))
+    }
+
+    /// Moves past the entry that [`Drain::peek`] returned. This may free large values.
+    pub fn advance(&mut self) {
+        self.maps.advance();
+    }
 }
 
 const _: fn() = || {
@@ -59,6 +82,12 @@ impl Snapshot {
         self.keys(db).into_iter().flatten()
     }
 
+    /// Consumes the snapshot entry by entry. This call takes constant time.
+    pub fn drain(self, order: DrainOrder) -> Drain {
+        let (indexes, maps) = self.dbs.into_iter().map(|(index, map, _)| (index, map)).unzip();
+        Drain { indexes, maps: MapDrain::new(maps, order) }
+    }
+
     fn keys(&self, db: DbIndex) -> Option<&Keys> {
         let position = self.dbs.binary_search_by_key(&db, |(index, ..)| *index).ok()?;
         Some(&self.dbs[position].1)
@@ -68,10 +97,15 @@ impl Snapshot {
     /// log, whether or not they installed a snapshot. It is a sum over entries, so it could be maintained
     /// incrementally.
     pub fn digest(&self) -> u64 {
+        self.clone().into_digest()
+    }
+
+    /// Computes [`Snapshot::digest`] with a [`Drain`], for a keyspace that is being written to.
+    pub fn into_digest(self) -> u64 {
         let mut digest = Digest::new(0, 0);
         digest.bytes(&self.seed.0);
         let mut sum = digest.finish();
-        for &(db, ref map, ref removals) in &self.dbs {
+        for &(db, _, ref removals) in &self.dbs {
             let mut digest = Digest::new(1, db.as_u8());
             digest.number(removals.floor().0);
             digest.number(removals.swapped().0);
@@ -82,9 +116,11 @@ impl Snapshot {
                 digest.number(version.0);
                 sum = sum.wrapping_add(digest.finish());
             }
-            for (key, entry) in map {
-                sum = sum.wrapping_add(entry_digest(db, key, entry));
-            }
+        }
+        let mut entries = self.drain(DrainOrder::Interleaved);
+        while let Some((db, key, entry)) = entries.peek() {
+            sum = sum.wrapping_add(entry_digest(db, key, entry));
+            entries.advance();
         }
         sum
     }

@@ -27,7 +27,7 @@
 
 use std::sync::Arc;
 
-use quorate_keyspace::{Decoder, Encoder, Keyspace, Millis};
+use quorate_keyspace::{Decoder, DrainOrder, Encoder, Keyspace, Millis};
 use quorate_script::Runtime;
 
 use super::scripts::{SCRIPT_BYTES_MAX, Script, Scripts};
@@ -112,10 +112,10 @@ pub struct StateEncoder {
 }
 
 impl StateEncoder {
-    pub(super) fn new(snapshot: StateSnapshot) -> StateEncoder {
+    pub(super) fn new(snapshot: StateSnapshot, order: DrainOrder) -> StateEncoder {
         let mut head = head_blocks(&snapshot);
         head.reverse();
-        StateEncoder { head, keyspace: snapshot.keyspace.encode() }
+        StateEncoder { head, keyspace: snapshot.keyspace.encode_in(order) }
     }
 
     /// Replaces the buffer's contents with the next block; false after the last.

@@ -11,7 +11,7 @@ pub(crate) mod released;
 pub(crate) mod scripts;
 pub(crate) mod subscriptions;
 
-use quorate_keyspace::{CowTree, Keyspace, Millis, Seed, Snapshot};
+use quorate_keyspace::{CowTree, DrainOrder, Keyspace, Millis, Seed, Snapshot};
 
 pub use self::format::VERSION;
 pub use self::format::{DecodeError, StateDecoder, StateEncoder};
@@ -149,6 +149,14 @@ impl State {
         }
     }
 
+    /// Encodes a capture of a state that keeps changing, in the order that frees memory soonest among those that all
+    /// nodes of the cluster can read.
+    pub fn encode_live(&self) -> StateEncoder {
+        let may_interleave = self.feature_level >= State::MEMORY_BUDGET;
+        let order = if may_interleave { DrainOrder::Interleaved } else { DrainOrder::Sequential };
+        StateEncoder::new(self.capture(), order)
+    }
+
     /// Decodes the blocks of a [`StateEncoder`].
     ///
     /// # Errors
@@ -163,7 +171,7 @@ impl State {
 
     /// Computes a checksum over the whole state. See [`StateSnapshot::digest`].
     pub fn digest(&self) -> u64 {
-        self.capture().digest()
+        self.capture().into_digest()
     }
 }
 
@@ -183,7 +191,7 @@ pub struct StateSnapshot {
 impl StateSnapshot {
     /// Encodes the snapshot as blocks of at most 64 KiB. The last block is marked.
     pub fn encode(self) -> StateEncoder {
-        StateEncoder::new(self)
+        StateEncoder::new(self, DrainOrder::Sequential)
     }
 
     /// How many keys are stored, expired ones included.
@@ -199,9 +207,14 @@ impl StateSnapshot {
     /// Computes a checksum over the whole snapshot. It is equal on nodes that applied the same log, even if some
     /// started from a snapshot.
     pub fn digest(&self) -> u64 {
+        self.clone().into_digest()
+    }
+
+    /// Computes [`StateSnapshot::digest`], and releases the keys as it goes: later writes to them then copy nothing.
+    pub fn into_digest(self) -> u64 {
         // Any fixed seed will do: this is a checksum, not a hash table.
         let seed = Seed(*b"quorate settings");
-        let rest = format::head_blocks(self).into_iter().map(|block| seed.hash(&block));
-        rest.fold(self.keyspace.digest(), u64::wrapping_add)
+        let rest = format::head_blocks(&self).into_iter().map(|block| seed.hash(&block));
+        rest.fold(self.keyspace.into_digest(), u64::wrapping_add)
     }
 }

@@ -21,6 +21,7 @@
 mod bucket;
 mod compact;
 mod cursor;
+mod drain;
 mod iter;
 mod node;
 #[cfg(test)]
@@ -28,6 +29,8 @@ mod tests;
 
 use crate::{Blob, Seed};
 pub use cursor::CursorFormat;
+pub use drain::DrainOrder;
+pub(crate) use drain::MapDrain;
 pub use iter::Iter;
 use node::{Child, MapKey};
 

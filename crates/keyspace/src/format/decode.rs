@@ -2,8 +2,9 @@
 
 use super::{
     ACCESSED, BYTES, DATABASE, END, ENTRY, EXPIRES, HEADER, INTEGER, LIST_BLOCKS, LIST_PACKED, MAGIC, MORE,
-    PACKED, PACKED_SCORES, RAW, REMOVALS, SCORE_TREE, SET_INTS, SET_PACKED, SET_TABLE, STREAM, SWAPPED,
-    TABLE, TIMED_PACK, TIMED_TABLE, VARINT_BYTES_MAX, VERSION, VERSION_WITH_DEFAULT_DATABASES,
+    PACKED, PACKED_SCORES, RAW, REMOVALS, SCORE_TREE, SELECT, SET_INTS, SET_PACKED, SET_TABLE, STREAM,
+    SWAPPED, TABLE, TIMED_PACK, TIMED_TABLE, VARINT_BYTES_MAX, VERSION, VERSION_WITH_DEFAULT_DATABASES,
+    VERSION_WITH_SEQUENTIAL_DATABASES,
 };
 use crate::hash::Record;
 use crate::list::Blocks;
@@ -22,6 +23,9 @@ pub struct Decoder {
     /// Set once the header has been read.
     keyspace: Option<Keyspace>,
     version: u16,
+    /// The database of the last `database` record.
+    declared: Option<DbIndex>,
+    /// The database that entries belong to.
     db: Option<DbIndex>,
     partial: Option<Partial>,
     keys: u64,
@@ -49,6 +53,9 @@ impl Decoder {
                 (DATABASE, ..) => self.database(&mut bytes)?,
                 (SWAPPED, ..) => self.swapped(&mut bytes)?,
                 (REMOVALS, ..) => self.removals(&mut bytes)?,
+                (SELECT, ..) if self.version > VERSION_WITH_SEQUENTIAL_DATABASES => {
+                    self.select(&mut bytes)?
+                }
                 (ENTRY, ..) => self.entry(&mut bytes)?,
                 (END, ..) => self.end(&mut bytes)?,
                 (tag, ..) => return Err(Error::Unknown { what: "record", tag }),
@@ -87,13 +94,20 @@ impl Decoder {
         let index = DbIndex::new(i64::from(index))
             .filter(|index| index.index() < DATABASES || self.version > VERSION_WITH_DEFAULT_DATABASES)
             .ok_or(Error::Corrupt("a database index out of range"))?;
-        if self.db.is_some_and(|before| before >= index) {
+        if self.declared.is_some_and(|before| before >= index) {
             return Err(Error::Corrupt("databases out of order"));
         }
-        self.db = Some(index);
+        (self.declared, self.db) = (Some(index), Some(index));
         let floor = u64::from_le_bytes(bytes.array("a database")?);
         let (keyspace, db) = self.current_db()?;
         keyspace.db_mut(db).removals.raise_floor(crate::Version(floor));
+        Ok(())
+    }
+
+    fn select(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
+        let [index] = bytes.array("a database")?;
+        let index = DbIndex::new(i64::from(index)).filter(|index| Some(*index) <= self.declared);
+        self.db = Some(index.ok_or(Error::Corrupt("databases out of order"))?);
         Ok(())
     }
 

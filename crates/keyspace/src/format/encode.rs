@@ -1,41 +1,66 @@
 //! Streaming snapshot encoder, which holds one block at a time.
 //!
-//! Between blocks it remembers the last key written and resumes after it; a snapshot never changes. A value that does
-//! not fit in a block is written piece by piece.
+//! It drains the snapshot, so memory is freed as the blocks are written. A value that does not fit in a block is written
+//! piece by piece.
 
 use super::{
     ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE,
-    RECORD_BYTES_MIN, REMOVALS, SWAPPED, VERSION, VERSION_WITH_DEFAULT_DATABASES,
-    VERSION_WITHOUT_TIMED_HASHES, WalkPosition,
+    RECORD_BYTES_MIN, REMOVALS, SELECT, SWAPPED, VERSION, VERSION_WITH_DEFAULT_DATABASES,
+    VERSION_WITH_SEQUENTIAL_DATABASES, VERSION_WITHOUT_TIMED_HASHES, WalkPosition,
 };
 use crate::packed::push_varint;
-use crate::{Blob, DATABASES, Entry, Snapshot, Value};
+use crate::removals::Removals;
+use crate::{Blob, DATABASES, DbIndex, Drain, DrainOrder, Entry, Seed, Snapshot, Value};
 
 /// Writes a [`Snapshot`] as blocks, into the caller's buffer or as an iterator.
 #[derive(Debug)]
 pub struct Encoder {
-    snapshot: Snapshot,
     stage: Stage,
-    /// The last entry begun.
-    last: Option<(u64, Blob)>,
+    /// The used databases whose `database` record is not yet written, last first.
+    undeclared: Vec<(DbIndex, Removals)>,
+    /// The database that an entry written now would belong to.
+    db: Option<DbIndex>,
+    entries: Drain,
     partial: Option<Partial>,
     keys: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 enum Stage {
-    Header,
-    Database(usize),
-    Removals(usize),
-    Entries(usize),
-    End,
+    Header { version: u16, seed: Seed },
+    Removals(Removals),
+    Entries,
     Done,
 }
 
 impl Snapshot {
-    /// The snapshot as blocks; the bytes are a function of contents alone.
+    /// The snapshot as blocks that every version reads which knows its contents. The bytes are a function of contents
+    /// alone, unless the keyspace is written to meanwhile: that changes the order of entries.
     pub fn encode(self) -> Encoder {
-        Encoder { snapshot: self, stage: Stage::Header, last: None, partial: None, keys: 0 }
+        self.encode_in(DrainOrder::Sequential)
+    }
+
+    /// Like [`Snapshot::encode`]. Interleaving needs format version 4 if several databases have keys.
+    pub fn encode_in(self, order: DrainOrder) -> Encoder {
+        let filled = self.dbs.iter().filter(|(_, map, _)| !map.is_empty()).count();
+        let version = if order == DrainOrder::Interleaved && filled > 1 {
+            VERSION
+        } else if self.dbs.len() > DATABASES {
+            VERSION_WITH_SEQUENTIAL_DATABASES
+        } else if self.has_timed_hashes {
+            VERSION_WITH_DEFAULT_DATABASES
+        } else {
+            VERSION_WITHOUT_TIMED_HASHES
+        };
+        let used = self.dbs.iter().filter(|(_, map, removals)| !map.is_empty() || !removals.is_empty());
+        Encoder {
+            stage: Stage::Header { version, seed: self.seed },
+            undeclared: used.rev().map(|(db, _, removals)| (*db, removals.clone())).collect(),
+            db: None,
+            entries: self.drain(order),
+            partial: None,
+            keys: 0,
+        }
     }
 }
 
@@ -44,109 +69,54 @@ impl Encoder {
     pub fn next_block(&mut self, out: &mut Vec<u8>) -> bool {
         out.clear();
         while out.len() + RECORD_BYTES_MIN <= BLOCK_BYTES_MAX {
-            match self.stage {
-                Stage::Header => {
+            match &self.stage {
+                Stage::Header { version, seed } => {
                     out.push(HEADER);
                     out.extend_from_slice(MAGIC);
-                    let version = match &self.snapshot {
-                        snapshot if snapshot.dbs.len() > DATABASES => VERSION,
-                        snapshot if snapshot.has_timed_hashes => VERSION_WITH_DEFAULT_DATABASES,
-                        _ => VERSION_WITHOUT_TIMED_HASHES,
-                    };
                     out.extend_from_slice(&version.to_le_bytes());
-                    out.extend_from_slice(&self.snapshot.seed.0);
+                    out.extend_from_slice(&seed.0);
                     out.push(DATABASES as u8);
-                    self.stage = Stage::Database(0);
+                    self.stage = Stage::Entries;
                 }
-                Stage::Database(index) => self.database(index, out),
-                Stage::Removals(index) => {
-                    if !self.removals(index, out) {
+                Stage::Removals(removals) => {
+                    if !push_removals(removals, out) {
                         return true;
                     }
-                    self.stage = Stage::Entries(index);
+                    self.stage = Stage::Entries;
                 }
-                Stage::Entries(index) => {
-                    if self.partial.is_some() {
-                        self.more(out);
-                    } else if !self.entries(index, out) {
-                        self.stage = Stage::Database(index + 1);
-                        self.last = None;
-                    }
-                }
-                Stage::End => {
-                    out.push(END);
-                    out.extend_from_slice(&self.keys.to_le_bytes());
-                    self.stage = Stage::Done;
-                }
+                Stage::Entries if self.partial.is_some() => self.more(out),
+                Stage::Entries => self.next_record(out),
                 Stage::Done => return !out.is_empty(),
             }
         }
         true
     }
 
-    fn database(&mut self, index: usize, out: &mut Vec<u8>) {
-        let Some((db, map, removals)) = self.snapshot.dbs.get(index) else {
-            self.stage = Stage::End;
+    /// Writes the next entry or the end, or else a record that must precede it.
+    fn next_record(&mut self, out: &mut Vec<u8>) {
+        let next = self.entries.peek();
+        let is_due = |(db, _): &mut (DbIndex, _)| next.is_none_or(|(needed, ..)| *db <= needed);
+        if let Some((db, removals)) = self.undeclared.pop_if(is_due) {
+            push_database(db, &removals, out);
+            (self.db, self.stage) = (Some(db), Stage::Removals(removals));
             return;
-        };
-        if map.is_empty() && removals.is_empty() {
-            self.stage = Stage::Database(index + 1);
-            return;
         }
-        out.push(DATABASE);
-        out.push(db.as_u8());
-        out.extend_from_slice(&removals.floor().0.to_le_bytes());
-        if removals.swapped().0 > 0 {
-            out.push(SWAPPED);
-            out.extend_from_slice(&removals.swapped().0.to_le_bytes());
-        }
-        self.stage = Stage::Removals(index);
-    }
-
-    /// Writes the removal versions. Returns false if they do not fit in the block.
-    fn removals(&self, index: usize, out: &mut Vec<u8>) -> bool {
-        let (.., removals) = &self.snapshot.dbs[index];
-        let count = removals.above_floor().count();
-        if out.len() + 3 + 10 * count > BLOCK_BYTES_MAX {
-            return false;
-        }
-        if count > 0 {
-            out.push(REMOVALS);
-            out.extend_from_slice(&(count as u16).to_le_bytes());
-            for (slot, version) in removals.above_floor() {
-                out.extend_from_slice(&(slot as u16).to_le_bytes());
-                out.extend_from_slice(&version.0.to_le_bytes());
+        match next {
+            Some((db, ..)) if self.db != Some(db) => {
+                out.extend_from_slice(&[SELECT, db.as_u8()]);
+                self.db = Some(db);
+            }
+            Some((_, key, entry)) => {
+                self.partial = push_entry(key, entry, out);
+                self.keys += 1;
+                self.entries.advance();
+            }
+            None => {
+                out.push(END);
+                out.extend_from_slice(&self.keys.to_le_bytes());
+                self.stage = Stage::Done;
             }
         }
-        true
-    }
-
-    /// Writes entries until the block is full (true) or there are no more (false).
-    fn entries(&mut self, index: usize, out: &mut Vec<u8>) -> bool {
-        let (_, map, _) = &self.snapshot.dbs[index];
-        let mut pairs = match &self.last {
-            Some((hash, key)) => map.iter_after(*hash, key),
-            None => map.iter(),
-        };
-        while let Some((hash, key, entry)) = pairs.next_hashed() {
-            self.keys += 1;
-            let value_bytes = entry.value().encoded_bytes();
-            entry_head(key, entry, value_bytes, out);
-            let room = BLOCK_BYTES_MAX - out.len();
-            if (key.len() as u64 + value_bytes) > room as u64 {
-                let mut partial = Partial::new(key.clone(), entry.value().clone());
-                partial.write(out);
-                self.partial = Some(partial);
-            } else {
-                out.extend_from_slice(key);
-                whole_value(entry.value(), out);
-            }
-            if self.partial.is_some() || out.len() + RECORD_BYTES_MIN > BLOCK_BYTES_MAX {
-                self.last = Some((hash, key.clone()));
-                return true;
-            }
-        }
-        false
     }
 
     fn more(&mut self, out: &mut Vec<u8>) {
@@ -166,6 +136,47 @@ impl Iterator for Encoder {
         let mut block = Vec::with_capacity(BLOCK_BYTES_MAX);
         self.next_block(&mut block).then_some(block)
     }
+}
+
+fn push_database(db: DbIndex, removals: &Removals, out: &mut Vec<u8>) {
+    out.push(DATABASE);
+    out.push(db.as_u8());
+    out.extend_from_slice(&removals.floor().0.to_le_bytes());
+    if removals.swapped().0 > 0 {
+        out.push(SWAPPED);
+        out.extend_from_slice(&removals.swapped().0.to_le_bytes());
+    }
+}
+
+/// Writes the removal versions. Returns false if they do not fit in the block.
+fn push_removals(removals: &Removals, out: &mut Vec<u8>) -> bool {
+    let count = removals.above_floor().count();
+    if out.len() + 3 + 10 * count > BLOCK_BYTES_MAX {
+        return false;
+    }
+    if count > 0 {
+        out.push(REMOVALS);
+        out.extend_from_slice(&(count as u16).to_le_bytes());
+        for (slot, version) in removals.above_floor() {
+            out.extend_from_slice(&(slot as u16).to_le_bytes());
+            out.extend_from_slice(&version.0.to_le_bytes());
+        }
+    }
+    true
+}
+
+/// Writes as much of an entry as fits in the block, and returns the rest.
+fn push_entry(key: &Blob, entry: &Entry, out: &mut Vec<u8>) -> Option<Partial> {
+    let value_bytes = entry.value().encoded_bytes();
+    entry_head(key, entry, value_bytes, out);
+    if key.len() as u64 + value_bytes > (BLOCK_BYTES_MAX - out.len()) as u64 {
+        let mut partial = Partial::new(key.clone(), entry.value().clone());
+        partial.write(out);
+        return Some(partial);
+    }
+    out.extend_from_slice(key);
+    whole_value(entry.value(), out);
+    None
 }
 
 fn entry_head(key: &Blob, entry: &Entry, value_bytes: u64, out: &mut Vec<u8>) {

@@ -1,22 +1,25 @@
-//! The bytes of a keyspace snapshot, versions 1 to 3.
+//! The bytes of a keyspace snapshot, versions 1 to 4.
 //!
 //! A snapshot is a sequence of blocks of at most 64 KiB; storage frames and checksums each and keeps
 //! their order. A block holds whole records, except that an entry which does not fit continues in the
 //! next block. Numbers of fixed width are little-endian; `varint` is LEB128 of at most 10 bytes.
 //!
 //! ```text
-//! snapshot  := header ( database swapped? removals? entry* )* end
+//! snapshot  := header ( ( database swapped? removals? | select ) entry* )* end
 //! header    := 0x01 "QKEY" version:u16 seed:[u8;16] databases:u8
 //! database  := 0x02 index:u8 floor:u64            in order of index; none for one never used
 //! swapped   := 0x07 version:u64                    of the last exchange with another database
 //! removals  := 0x03 count:u16 ( slot:u16 version:u64 )*
+//! select    := 0x08 index:u8                       returns to a database, up to the last one declared
 //! entry     := 0x04 type:u8 [expires:i64] [accessed:u32] version:varint key_bytes:varint value_bytes:varint piece
 //! more      := 0x05 piece                          continues the entry of the previous block
 //! end       := 0x06 keys:u64                       of all databases
 //! piece     := as much of (key value) as is left of it, or as the block has room for
 //! ```
 //!
-//! Entries are ordered by (hash, key). Bit 7 of `type` says that `expires` is there, in milliseconds
+//! Entries may come in any order, in every version: see [`crate::Drain`].
+//!
+//! Bit 7 of `type` says that `expires` is there, in milliseconds
 //! since the Unix epoch; bit 6 that `accessed` is, which is 0 otherwise: see `access.rs`. The types and their values:
 //!
 //! | type | value | bytes |
@@ -37,8 +40,8 @@
 //! | 14 | packed hash of which a field expires, ordered by expiry, those that stay last | records, see below |
 //! | 15 | hash table of which a field expires, ordered by (hash, field) | records, see below |
 //!
-//! Version 2 adds the types 14 and 15, and version 3 databases above 15. A keyspace is written in the lowest version that
-//! can hold it. `databases` is always 16.
+//! Version 2 adds the types 14 and 15, version 3 databases above 15, and version 4 `select`. A keyspace is written in the
+//! lowest version that can hold it, in the order that the caller allows. `databases` is always 16.
 //!
 //! `pair := length:varint field length:varint value`, `member := length:varint bytes`, `block :=
 //! length:varint entries`, `record := pair ( 0x00 | 0x01 expires:i64 )`, lengths of at most 5 bytes. Types of one kind of value differ in what `OBJECT
@@ -65,7 +68,9 @@ const RECORD_BYTES_MIN: usize = 64;
 
 const MAGIC: &[u8; 4] = b"QKEY";
 /// The highest keyspace format version that this binary writes.
-pub const VERSION: u16 = 3;
+pub const VERSION: u16 = 4;
+/// The version in which the entries of a database are contiguous.
+const VERSION_WITH_SEQUENTIAL_DATABASES: u16 = 3;
 /// The version with only the default databases.
 const VERSION_WITH_DEFAULT_DATABASES: u16 = 2;
 /// The version without hash field expiry, which older binaries can also read.
@@ -78,6 +83,7 @@ const ENTRY: u8 = 0x04;
 const MORE: u8 = 0x05;
 const END: u8 = 0x06;
 const SWAPPED: u8 = 0x07;
+const SELECT: u8 = 0x08;
 
 const INTEGER: u8 = 1;
 const BYTES: u8 = 2;

@@ -4,9 +4,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    AccessClock, Consumer, DbIndex, End, Error, Group, HashLimits, HashValue, Keyspace, ListLimit, ListValue,
-    Millis, Rng, Seed, SetLimits, SetValue, SortedSetLimits, SortedSetValue, StreamId, StreamLimits,
-    StreamValue, StringValue, Value, Version,
+    AccessClock, Consumer, DbIndex, DrainOrder, End, Error, Group, HashLimits, HashValue, Keyspace,
+    ListLimit, ListValue, Millis, Rng, Seed, SetLimits, SetValue, SortedSetLimits, SortedSetValue, StreamId,
+    StreamLimits, StreamValue, StringValue, Value, Version,
 };
 
 #[path = "../../../../tests/released/kept.rs"]
@@ -163,12 +163,65 @@ fn check_round_trip(keyspace: &Keyspace) {
     loaded.flush_all(Millis(0), Version(u64::MAX / 2));
 }
 
+/// Applies a random write to one of the databases of [`sample`], or to an unused one.
+fn write_randomly(keyspace: &mut Keyspace, rng: &mut Rng) {
+    let version = Version(rng.next_u64() >> 2);
+    let [index, other] = [(); 2].map(|()| DbIndex::new(rng.below(4) as i64 * 7).expect("below the maximum"));
+    let db = keyspace.db_mut(index);
+    let key = db.sample(rng).map_or(Vec::new(), |(key, _)| key.to_vec());
+    match rng.below(2_000) {
+        0 => _ = db.flush(NOW, version),
+        1 if index != other => keyspace.swap(index, other, NOW, version),
+        2..500 => _ = db.remove(&key, NOW, version),
+        500..1_000 => _ = db.set(&key, Value::string(&[b'w'; 300]), None, version),
+        1_000..1_500 => _ = db.set(&version.0.to_le_bytes(), Value::integer(1), None, version),
+        _ => {
+            let Some(mut entry) = db.get_mut(&key, NOW, version) else { return };
+            match entry.value_mut() {
+                Value::String(string) => _ = string.append(b"more"),
+                Value::Hash(hash) => _ = hash.insert(b"new", b"value", HashLimits::default(), Seed([0; 16])),
+                _ => {}
+            }
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
     fn what_is_encoded_decodes(seed in any::<u64>(), keys in 0usize..200, scale in 0usize..100) {
         check_round_trip(&sample(seed, keys, scale));
+    }
+
+    #[test]
+    fn writes_during_encoding_do_not_change_the_snapshot(
+        seed in any::<u64>(),
+        small_keys in 0u64..6_000,
+        writes_per_block in 0usize..60,
+        order in prop::sample::select(&[DrainOrder::Sequential, DrainOrder::Interleaved][..]),
+    ) {
+        let (mut keyspace, mut rng) = (sample(seed, 40, 20), Rng::from_u64(seed));
+        for n in 0..small_keys {
+            let db = keyspace.db_mut(DbIndex::new(n as i64 % 3 * 7).expect("0, 7 or 14"));
+            db.set(&n.to_le_bytes(), Value::string(&[n as u8; 200]), None, Version(n));
+        }
+        let expected: Vec<Vec<u8>> = keyspace.capture().encode().collect();
+        let digest = keyspace.digest();
+        let mut for_digest = Some(keyspace.capture());
+        let mut decoder = Decoder::new();
+        for (number, block) in keyspace.capture().encode_in(order).enumerate() {
+            prop_assert!(block.len() <= BLOCK_BYTES_MAX && !block.is_empty());
+            prop_assert!(number > 0 || order == DrainOrder::Interleaved || block[5] <= 3);
+            decoder.push(&block).expect("a valid block");
+            (0..writes_per_block).for_each(|_| write_randomly(&mut keyspace, &mut rng));
+            if let Some(snapshot) = for_digest.take() {
+                prop_assert_eq!(snapshot.into_digest(), digest);
+            }
+        }
+        let loaded = decoder.finish().expect("a complete snapshot");
+        prop_assert_eq!(loaded.digest(), digest);
+        prop_assert!(loaded.capture().encode().eq(expected));
     }
 
     #[test]
@@ -306,6 +359,30 @@ fn databases_above_15_are_written_as_version_3_once_they_are_used() {
     check_round_trip(&keyspace);
     let as_version_2 = [&written[..5], &[2], &written[6..]].concat();
     assert!(matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Corrupt(_))));
+}
+
+#[test]
+fn interleaved_databases_are_written_as_version_4() {
+    let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));
+    let other = DbIndex::new(5).expect("a database");
+    let interleaved = |keyspace: &Keyspace| keyspace.capture().encode_in(DrainOrder::Interleaved);
+    keyspace.db_mut(DbIndex::ZERO).set(b"a", Value::integer(7), None, Version(300));
+    assert!(interleaved(&keyspace).eq(keyspace.capture().encode()), "one database needs no new version");
+
+    keyspace.db_mut(other).set(b"b", Value::integer(8), None, Version(301));
+    let sequential = keyspace.capture().encode().next().expect("a block");
+    let as_version = |bytes: &[u8], version| [&bytes[..5], &[version], &bytes[6..]].concat();
+    assert!(interleaved(&keyspace).eq([as_version(&sequential, 4)]), "without writes, nothing else differs");
+
+    let (digest, mut encoder) = (keyspace.digest(), interleaved(&keyspace));
+    keyspace.db_mut(other).set(b"b", Value::integer(9), None, Version(302));
+    let written = encoder.next().expect("a block");
+    let kept = kept::check("fixtures/v4/blocks.txt", &[("block-0", written.clone())]);
+    assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), digest);
+    let error = |bytes: Vec<u8>| Keyspace::decode([bytes]).err();
+    assert_eq!(error(as_version(&written, 3)), Some(Error::Unknown { what: "record", tag: SELECT }));
+    let undeclared = [&written[..24], &[SELECT, 0]].concat();
+    assert_eq!(error(undeclared), Some(Error::Corrupt("databases out of order")));
 }
 
 #[test]

@@ -159,7 +159,7 @@ impl StateMachine for Applier {
         Box::new(self.shared.read(|replicated| Captured {
             head: Some(encode_head(replicated).into()),
             time: replicated.state.clock,
-            state: self.context.memory.captures.count(1, replicated.state.capture().encode()),
+            state: self.context.memory.captures.count(1, replicated.state.encode_live()),
         }))
     }
 

@@ -49,10 +49,7 @@ impl Divergence {
     /// Computes the digest of a state captured at `index`, on its own thread unless `inline`.
     pub(crate) fn compute(self: &Arc<Self>, index: u64, state: Counted<StateSnapshot>, inline: bool) {
         let divergence = self.clone();
-        let compute = move || {
-            divergence.computed(index, state.value.digest());
-            drop(state);
-        };
+        let compute = move || divergence.computed(index, digest(state));
         if inline {
             return compute();
         }
@@ -97,6 +94,11 @@ impl Divergence {
         }
         result
     }
+}
+
+/// Consumes a capture, which stays counted until the digest is complete.
+fn digest(state: Counted<StateSnapshot>) -> u64 {
+    state.value.into_digest()
 }
 
 #[cfg(test)]
