@@ -52,8 +52,8 @@ pub use ledger::{Ledger, LedgerCheck};
 pub use lineage::Lineage;
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;
 pub use log::{
-    Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogSpace, LogState, Recovered,
-    WhenFull,
+    Done, Executor, Later, Log, LogEngineKind, LogMemory, LogMetrics, LogOptions, LogSpace, LogState,
+    Recovered, WhenFull,
 };
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{

@@ -55,7 +55,7 @@ pub struct LogOptions {
     /// Size of a segment file in bytes; a larger single append gets a segment of its own size. Segments are smaller
     /// while the volume has free space for fewer than eight.
     pub segment_bytes: u64,
-    /// Bytes of recent entries cached in memory, in addition to the entries that are not durable yet.
+    /// Bytes of entries in memory above which the durable ones are evicted. [`Log::evict`] evicts them earlier.
     pub recent_bytes_max: usize,
     /// Size limit of a commit group. A larger operation gets a group of its own.
     pub group_bytes_max: usize,
@@ -181,6 +181,15 @@ pub struct LogState {
     pub overtaking_votes: u64,
 }
 
+/// The entries that a log holds in memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogMemory {
+    /// Bytes of the operations that are not durable yet. The log does not limit them; its caller must.
+    pub backlog_bytes: usize,
+    /// Bytes of the durable entries that are cached.
+    pub cache_bytes: usize,
+}
+
 /// The result of log recovery.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
@@ -285,6 +294,17 @@ impl Log {
     #[must_use]
     pub fn read_recent(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
         self.handle.read_recent(&range, bytes_max)
+    }
+
+    /// Evicts the durable entries before `index` from memory. They stay readable from disk.
+    pub fn evict(&self, index: u64) {
+        self.handle.evict(index);
+    }
+
+    /// Returns the size of the entries in memory.
+    #[must_use]
+    pub fn memory(&self) -> LogMemory {
+        self.handle.memory()
     }
 
     /// Returns the current state.

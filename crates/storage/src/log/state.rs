@@ -2,7 +2,11 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{Done, LogEngine, LogState, Record, pacing::Pacing, view::LogView};
+use super::{
+    Done, LogEngine, LogMemory, LogState, Record,
+    pacing::Pacing,
+    view::{LogView, shrink},
+};
 use crate::{
     error::Error,
     id::{Entry, LogId, Vote},
@@ -61,6 +65,14 @@ impl State {
             unsynced_bytes: self.unsynced_bytes,
             disk_full: self.disk_full,
             overtaking_votes: self.overtaking_votes,
+        }
+    }
+
+    pub(super) fn memory(&self) -> LogMemory {
+        let unwritten = usize::try_from(self.view.bytes_from(self.durable_end)).unwrap_or(usize::MAX);
+        LogMemory {
+            backlog_bytes: usize::try_from(self.unsynced_bytes).unwrap_or(usize::MAX),
+            cache_bytes: self.tail_bytes.saturating_sub(unwritten),
         }
     }
 
@@ -140,6 +152,16 @@ impl State {
             let entry = self.tail.pop_front();
             self.tail_bytes -= entry.map_or(0, |entry| entry.bytes());
         }
+    }
+
+    /// Takes the durable entries before `index` out of the tail.
+    pub(super) fn take_before(&mut self, index: u64) -> Vec<Entry> {
+        let end = index.min(self.durable_end);
+        let count = self.tail.partition_point(|entry| entry.id.index < end);
+        let taken: Vec<Entry> = self.tail.drain(..count).collect();
+        self.tail_bytes -= taken.iter().map(Entry::bytes).sum::<usize>();
+        shrink(&mut self.tail);
+        taken
     }
 
     /// Advances `durable_end` past a written group, except for entries that a queued truncation removes: other entries

@@ -4,6 +4,9 @@ use std::collections::VecDeque;
 
 use crate::id::{Entry, LeaderId, LogId};
 
+/// A queue keeps room for this many items when it shrinks.
+const CAPACITY_MIN: usize = 4096;
+
 /// Positions, leaders and sizes of all entries.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogView {
@@ -127,6 +130,7 @@ impl LogView {
             self.bytes_before = *last;
         }
         self.ends.drain(..gone);
+        shrink(&mut self.ends);
         if self.ends.is_empty() {
             self.leaders.clear();
             return true;
@@ -136,6 +140,13 @@ impl LogView {
             self.leaders.pop_front();
         }
         true
+    }
+}
+
+/// Frees the memory of a queue that is mostly empty.
+pub(super) fn shrink<T>(queue: &mut VecDeque<T>) {
+    if queue.len() < queue.capacity() / 4 {
+        queue.shrink_to(CAPACITY_MIN.max(2 * queue.len()));
     }
 }
 

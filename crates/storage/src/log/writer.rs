@@ -13,8 +13,8 @@ use std::{
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
-    Done, Executor, Later, LogEngine, LogMetrics, LogOptions, LogReader, LogSpace, LogState, Record,
-    Recovered, WhenFull,
+    Done, Executor, Later, LogEngine, LogMemory, LogMetrics, LogOptions, LogReader, LogSpace, LogState,
+    Record, Recovered, WhenFull,
     engine::Recovery,
     pacing::Pacing,
     space::Allocator,
@@ -124,6 +124,7 @@ impl Handle {
             state.tail.push_back(entry.clone());
         }
         state.tail_bytes += bytes;
+        state.evict(self.shared.options.recent_bytes_max);
         let records = entries.into_iter().map(Record::Entry).collect();
         self.shared.submit(state, Operation { records, bytes, is_append: true, is_lazy, done: Some(done) });
     }
@@ -221,6 +222,16 @@ impl Handle {
             state.read_tail(range, bytes_max, 0, &mut entries);
         }
         entries
+    }
+
+    pub(super) fn evict(&self, index: u64) {
+        let evicted = self.shared.state.lock().take_before(index);
+        // Without the lock, which the writer needs.
+        drop(evicted);
+    }
+
+    pub(super) fn memory(&self) -> LogMemory {
+        self.shared.state.lock().memory()
     }
 
     pub(super) fn state(&self) -> LogState {
