@@ -140,6 +140,8 @@ pub(crate) fn decode(buffer: &mut BytesMut, body_bytes_max: usize) -> io::Result
 pub(crate) struct FrameReader<R> {
     reader: R,
     buffer: BytesMut,
+    /// The buffer was allocated for one large frame.
+    is_dedicated: bool,
     body_bytes_max: usize,
     idle_timeout: Duration,
     last_read: Option<Instant>,
@@ -149,7 +151,15 @@ pub(crate) struct FrameReader<R> {
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(crate) fn new(reader: R, body_bytes_max: usize, idle_timeout: Duration) -> Self {
-        Self { reader, buffer: BytesMut::new(), body_bytes_max, idle_timeout, last_read: None, timer: None }
+        Self {
+            reader,
+            buffer: BytesMut::new(),
+            is_dedicated: false,
+            body_bytes_max,
+            idle_timeout,
+            last_read: None,
+            timer: None,
+        }
     }
 
     /// Returns the next frame; `None` if the peer closed the connection between frames. Cancel-safe.
@@ -160,11 +170,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         loop {
             match decode(&mut self.buffer, self.body_bytes_max)? {
                 Ok(received) => return Ok(Some(received)),
-                Err(missing) => {
-                    if self.buffer.capacity() - self.buffer.len() < missing.max(SPARE_BYTES_MIN) {
-                        self.buffer.reserve(missing.max(READ_BYTES));
-                    }
-                }
+                Err(missing) => self.reserve(missing),
             }
             if self.read().await? == 0 {
                 if self.buffer.is_empty() {
@@ -172,6 +178,23 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 }
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
+        }
+    }
+
+    /// Makes room for the missing bytes of a frame. A large frame gets a buffer of exactly its size. That buffer is not
+    /// reused, because the connection and later small frames would keep it alive.
+    fn reserve(&mut self, missing: usize) {
+        let (held, spare) = (self.buffer.len(), self.buffer.capacity() - self.buffer.len());
+        if spare >= missing && (spare >= SPARE_BYTES_MIN || self.is_dedicated) {
+            return;
+        }
+        let is_large = held + missing > READ_BYTES;
+        if std::mem::replace(&mut self.is_dedicated, is_large) || is_large {
+            let mut buffer = BytesMut::with_capacity((held + missing).max(READ_BYTES));
+            buffer.extend_from_slice(&self.buffer);
+            self.buffer = buffer;
+        } else {
+            self.buffer.reserve(READ_BYTES);
         }
     }
 
@@ -289,6 +312,17 @@ mod tests {
             assert!(reader.next().await.expect("a clean end").is_none());
             writing.await.expect("no panic").expect("all is written");
         }
+    }
+
+    #[tokio::test]
+    async fn the_buffer_of_a_large_frame_is_not_kept() {
+        let mut bytes = sent(&Frame::new(Class::Request, 1, 1, Bytes::from(vec![7; 64 * READ_BYTES])));
+        bytes.extend_from_slice(&sent(&Frame::keepalive()));
+        let mut reader = FrameReader::new(&bytes[..], usize::MAX, IDLE_TIMEOUT);
+        for expected in [64 * READ_BYTES, 0] {
+            assert_eq!(reader.next().await.expect("valid").expect("not the end").body.len(), expected);
+        }
+        assert!(reader.buffer.capacity() <= READ_BYTES, "{}", reader.buffer.capacity());
     }
 
     #[tokio::test(start_paused = true)]
