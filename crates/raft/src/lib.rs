@@ -44,7 +44,7 @@ pub mod transport;
 mod types;
 mod wire;
 
-pub use quorate_storage::{Entry, Executor, LeaderId, Log, LogId, NodeId, SnapshotStore, Vote};
+pub use quorate_storage::{Entry, Executor, LeaderId, Log, LogId, LogMemory, NodeId, SnapshotStore, Vote};
 
 pub use self::{
     adapters::runtime::seed_simulation,

@@ -19,12 +19,14 @@ pub struct RaftOptions {
     pub election_max: Duration,
     /// Entries in one replication message.
     pub append_entries_max: u64,
-    /// Bytes in one replication message, unless a single entry is larger.
+    /// Bytes in one replication message, and in one step of applying, unless a single entry is larger.
     pub append_bytes_max: usize,
     /// Replication messages in flight to one follower.
     pub append_inflight_max: usize,
     /// Bytes in flight to one follower at which sending pauses.
     pub append_inflight_bytes_max: usize,
+    /// Bytes of unwritten entries at which proposals wait, and a follower stops receiving entries.
+    pub log_backlog_bytes_max: usize,
     /// A snapshot is taken when the log since the last one exceeds this and [`Self::snapshot_log_percent`].
     pub snapshot_log_bytes: u64,
     /// A snapshot is taken only when the log since the last one exceeds this part of the last one's size, in percent.
@@ -66,6 +68,7 @@ impl Default for RaftOptions {
             append_bytes_max: 4 << 20,
             append_inflight_max: 64,
             append_inflight_bytes_max: 16 << 20,
+            log_backlog_bytes_max: 256 << 20,
             snapshot_log_bytes: settings::SNAPSHOT_LOG_BYTES.default,
             snapshot_log_percent: 100,
             snapshot_replay_max: Duration::from_secs(2),
@@ -85,6 +88,17 @@ impl Default for RaftOptions {
 }
 
 impl RaftOptions {
+    /// Sets [`Self::log_backlog_bytes_max`], and lowers the replication window to fit into it.
+    #[must_use]
+    pub fn with_log_backlog(self, bytes: usize) -> Self {
+        Self {
+            log_backlog_bytes_max: bytes,
+            append_bytes_max: self.append_bytes_max.min(bytes / 8),
+            append_inflight_bytes_max: self.append_inflight_bytes_max.min(bytes / 2),
+            ..self
+        }
+    }
+
     /// Rejects invalid options before anything is started.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let bad = |name, reason: &str| Err(Error::Option { name, reason: reason.to_owned() });
@@ -99,6 +113,9 @@ impl RaftOptions {
         }
         if self.append_entries_max == 0 || self.append_inflight_max == 0 || self.append_bytes_max == 0 {
             return bad("append_entries_max", "replication limits must not be 0");
+        }
+        if self.log_backlog_bytes_max < 1024 {
+            return bad("log_backlog_bytes_max", "must be at least 1 KiB");
         }
         if !(1024..=16 << 20).contains(&self.snapshot_chunk_bytes) {
             return bad("snapshot_chunk_bytes", "must be between 1 KiB and 16 MiB");

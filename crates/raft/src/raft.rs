@@ -21,7 +21,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::{Executor, LeaderId, Log, LogId, NodeId, SnapshotStore, UnsyncedMarker};
+use quorate_storage::{Executor, LeaderId, Log, LogId, LogMemory, NodeId, SnapshotStore, UnsyncedMarker};
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -33,6 +33,7 @@ use crate::{
     StateMachine, Transport,
     adapters::{
         Consensus, Durability, Elections, Replication, Storage,
+        backlog::APPLY_QUEUE_MAX,
         machine::{Machine, MachineStore},
         network::Network,
         now,
@@ -224,7 +225,8 @@ impl Raft {
     }
 
     /// Proposes bytes on the leader, after those of all calls that have returned. Returns when openraft's core has the
-    /// proposal; success shows only in [`StateMachine::apply`].
+    /// proposal; success shows only in [`StateMachine::apply`]. Waits while this node's disk or state machine is far
+    /// behind.
     ///
     /// `rejected` is called at most once, from any task, if the leader rejects or loses the proposal.
     /// [`LeaderRejection`] says what that implies for the outcome.
@@ -238,10 +240,21 @@ impl Raft {
     ) -> Result<(), Error> {
         self.wait_until_confirmed().await;
         self.raft.storage.space.unpaused().await;
+        tokio::select! {
+            biased;
+            () = self.raft.admit_proposal(data.len()) => {}
+            // openraft rejects the proposal then.
+            () = self.not_leading() => {}
+        }
         let (leadership, node) = (self.leadership.clone(), self.raft.node);
         let responder =
             RejectionResponder::new(move |why| rejected(with_leader_hint(why, &leadership, node)));
         self.raft.client_write_ff(Data(data), Some(responder)).await.map_err(|fatal| self.stopped(&fatal))
+    }
+
+    /// Waits until this node is not the leader, or Raft has stopped.
+    async fn not_leading(&self) {
+        drop(self.leadership().wait_for(|now| !now.leader_is_me).await);
     }
 
     /// Waits until a quorum has confirmed a new leader, some milliseconds after it won. Until then openraft rejects
@@ -296,6 +309,12 @@ impl Raft {
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         self.raft.current_metrics()
+    }
+
+    /// Returns the size of the log's entries in memory.
+    #[must_use]
+    pub fn log_memory(&self) -> LogMemory {
+        self.raft.storage.log.memory()
     }
 
     /// Returns the latency histograms and other measurements for monitoring.
@@ -497,6 +516,7 @@ fn config(options: &RaftOptions) -> Result<Config, Error> {
         max_in_snapshot_log_to_keep: NEVER,
         purge_batch_size: PURGE_ENTRIES_MIN,
         api_channel_size: Some(CORE_QUEUE_MAX),
+        state_machine_channel_size: Some(APPLY_QUEUE_MAX),
         // A leader that resumed its old term after a restart would serve reads from its stored commit index, which may
         // be below what it has acknowledged. Only committing an entry of a new term reveals the true one (Raft thesis,
         // section 6.4).

@@ -7,7 +7,7 @@
 //!
 //! Full disk: the log (opened with `WhenFull::Wait`) holds an append until there is space and keeps its entries
 //! readable, so openraft sees a slow disk, not a failed one. Meanwhile the policy task frees space or has writes
-//! rejected; on a follower the replication window bounds the held entries. A vote overtakes such appends, because
+//! rejected, and [`super::backlog`] bounds the held entries. A vote overtakes such appends, because
 //! openraft's core waits for the vote, and only the core can start the snapshot and the purge that free space. openraft
 //! then considers those appends durable, so its responses to a leader pass through [`may_acknowledge`].
 //!
@@ -39,8 +39,6 @@ use crate::{
     types::{self, OEntry, OLogId, OVote, TypeConfig},
 };
 
-/// Bytes that one step of applying reads from the log.
-const APPLY_BYTES_MAX: usize = 4 << 20;
 /// Entries that one step of applying reads from the log.
 const APPLY_ENTRIES_MAX: u64 = 4096;
 
@@ -160,7 +158,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 return None;
             }
             let end = range.end.min(range.start.saturating_add(APPLY_ENTRIES_MAX));
-            let items: Vec<_> = match reader.read(range.start..end, APPLY_BYTES_MAX) {
+            let items: Vec<_> = match reader.read(range.start..end, reader.storage.options.append_bytes_max) {
                 // End of the log. `MachineStore` detects missing entries.
                 Ok(entries) if entries.is_empty() => return None,
                 Ok(entries) => {

@@ -31,8 +31,6 @@ use crate::{
 
 /// The most entries in one call of `apply`.
 const CHUNK_ENTRIES_MAX: usize = 1024;
-/// A chunk takes no further entry once it holds this many bytes.
-const CHUNK_BYTES_MAX: usize = 4 << 20;
 /// Entries replayed at startup before yielding to other tasks, such as the one that stops the node.
 const REPLAY_ENTRIES_MAX: u64 = 64;
 /// How often a snapshot that waits for a majority of disks checks the free space.
@@ -101,7 +99,7 @@ impl MachineStore {
             }
             let entries = storage
                 .log
-                .read(next..end.min(next + REPLAY_ENTRIES_MAX), CHUNK_BYTES_MAX)
+                .read(next..end.min(next + REPLAY_ENTRIES_MAX), storage.options.append_bytes_max)
                 .map_err(Fault::new)?;
             if entries.first().is_none_or(|first| first.id.index != next) {
                 return Err(Fault::new(format!(
@@ -157,7 +155,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                 }
                 committed.push(self.advance(entry).map_err(|fault| self.storage.fail(fault))?);
                 responders.extend(responder);
-                if bytes >= CHUNK_BYTES_MAX {
+                if bytes >= self.storage.options.append_bytes_max {
                     break;
                 }
             }
@@ -171,6 +169,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             self.storage.replay.lock().applied(took);
             self.storage.instruments.apply.record(took);
             *self.storage.applied.lock() = last;
+            self.storage.backlog.applied.notify_waiters();
             for responder in responders {
                 responder.send(());
             }

@@ -5,6 +5,7 @@
 //! [`Replication`], and each holds the ones that it needs. [`Consensus`] is the running openraft node on top of them.
 
 mod append_stream;
+pub(crate) mod backlog;
 mod commit_notices;
 mod completions;
 mod consensus;

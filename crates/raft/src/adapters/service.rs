@@ -122,6 +122,14 @@ impl RaftService for Service {
             let _end = StreamEnd(&replication.completions);
             let pending = replication.completions.start_stream(responder);
             let (arrivals, raft) = (Arc::clone(&pending), Arc::clone(&self.raft));
+            let gate = Arc::clone(&self.raft);
+            let messages = messages.then(move |(id, message)| {
+                let raft = Arc::clone(&gate);
+                async move {
+                    raft.admit(message.len()).await;
+                    (id, message)
+                }
+            });
             // A malformed message ends the stream, and with it the connection.
             let requests = messages.scan((), move |(), (id, message)| {
                 let request = message::decode_append(message).inspect_err(

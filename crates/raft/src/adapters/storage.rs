@@ -11,7 +11,7 @@ use quorate_storage::{Executor, Log, LogId, SnapshotStore};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::{replay::ReplayTime, space::Space};
+use super::{backlog::Backlog, replay::ReplayTime, space::Space};
 use crate::{Fault, Instruments, RaftOptions, SnapshotStats};
 
 pub(crate) struct Storage {
@@ -20,6 +20,7 @@ pub(crate) struct Storage {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) executor: Executor,
     pub(crate) space: Space,
+    pub(super) backlog: Backlog,
     pub(crate) instruments: Arc<Instruments>,
     /// The first entry that is not known to be archived.
     pub(crate) unarchived: AtomicU64,
@@ -46,6 +47,7 @@ impl Storage {
             snapshots,
             executor,
             space: Space::default(),
+            backlog: Backlog::default(),
             instruments: Arc::default(),
             unarchived: AtomicU64::new(0),
             written: Notify::new(),

@@ -52,6 +52,8 @@ pub(crate) struct View {
     stuck_after: Option<u64>,
     /// The last entry on this node's disk, if later ones are committed.
     disk_stuck_after: Option<u64>,
+    /// The last entry, if a quorum of other voters has it on disk.
+    written_by_others: Option<u64>,
     /// Other voters that reply to heartbeats.
     pub(crate) responsive: BTreeSet<NodeId>,
     /// Voters, this node included, that have the first uncommitted entry on disk or are being sent entries.
@@ -85,6 +87,9 @@ impl View {
                 view.replicating.insert(voter);
             }
         }
+        let has_all = |voter: &NodeId| metrics.matched(*voter).map(|id| id.index) >= metrics.last_log;
+        let complete = view.responsive.iter().copied().filter(has_all).collect();
+        view.written_by_others = metrics.last_log.filter(|_| members.is_quorum(&complete));
         // If full disks leave no quorum, a successor could not even commit its first entry, and reads would stop too.
         let with_space = view.responsive.difference(full_peers).copied().chain((!disk_full).then_some(me));
         if (disk_full || !full_peers.is_empty()) && !members.is_quorum(&with_space.collect()) {
@@ -168,6 +173,30 @@ impl HungDisk {
     }
 }
 
+/// Detects a leader whose disk alone makes proposals wait for most of the time: its backlog is full, and a quorum of
+/// other voters has written all of it. Disks that are about equally slow never meet this, so leadership does not flap.
+#[derive(Debug, Default)]
+pub(crate) struct SlowDisk {
+    /// The time in that state, less the time outside it.
+    excess: Duration,
+}
+
+impl SlowDisk {
+    /// Takes a view every election timeout. Returns the index that a successor must have, if one should take over.
+    pub(crate) fn observe(&mut self, view: &View, is_backlog_full: bool, election: Duration) -> Option<u64> {
+        let Some(last) = view.written_by_others.filter(|_| is_backlog_full) else {
+            self.excess = self.excess.saturating_sub(election);
+            return None;
+        };
+        self.excess += election;
+        if self.excess < stall_timeout(election) {
+            return None;
+        }
+        self.excess = Duration::ZERO;
+        Some(last)
+    }
+}
+
 fn stall_timeout(election: Duration) -> Duration {
     STALL_TIMEOUT.max(election * STALL_FACTOR)
 }
@@ -211,6 +240,21 @@ mod tests {
         assert_eq!(first_stall(3, |tick| Some(tick / 5), &[2, 3], &[1]), None, "it commits every 2.5 s");
         assert_eq!(first_stall(3, |_| Some(7), &[2, 3], &[1, 2, 3]), None, "all are busy with one entry");
         assert_eq!(first_stall(3, |_| Some(7), &[], &[1]), None, "nobody receives its heartbeats");
+    }
+
+    #[test]
+    fn a_disk_is_slow_only_if_it_alone_makes_proposals_wait_for_most_of_the_time() {
+        let first_tick = |is_full: fn(u64) -> bool, are_others_done: fn(u64) -> bool| {
+            let mut disk = SlowDisk::default();
+            (1..1000).find(|tick| {
+                let view = View { written_by_others: are_others_done(*tick).then_some(7), ..View::default() };
+                disk.observe(&view, is_full(*tick), ELECTION).is_some()
+            })
+        };
+        assert_eq!(first_tick(|_| true, |_| true), Some(6));
+        assert_eq!(first_tick(|tick| tick % 5 > 0, |_| true), Some(8), "a write completes now and then");
+        assert_eq!(first_tick(|tick| tick % 10 < 4, |_| true), None, "bursts");
+        assert_eq!(first_tick(|_| true, |tick| tick % 2 == 0), None, "the others are slow too");
     }
 
     #[test]

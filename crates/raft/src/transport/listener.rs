@@ -39,6 +39,11 @@ use crate::wire::{
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Append messages of one stream that wait for Raft.
 const APPEND_QUEUE_MAX: usize = 64;
+/// The same in bytes, unless a single message is larger. A follower that takes no entries leaves them in the socket.
+const APPEND_QUEUE_BYTES_MAX: u32 = 1 << 20;
+
+/// An append message with its id, and its share of [`APPEND_QUEUE_BYTES_MAX`].
+type QueuedAppend = (u64, Bytes, OwnedSemaphorePermit);
 
 /// The error of a request from a peer. Its text is sent back, and arrives as [`super::CallError::Remote`].
 pub type ServiceError = Box<dyn std::error::Error + Send + Sync>;
@@ -181,6 +186,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         permits: Arc::new(Semaphore::new(options.inflight_max)),
         broken: broken.clone(),
         append: None,
+        append_bytes: Arc::new(Semaphore::new(APPEND_QUEUE_BYTES_MAX as usize)),
     };
     let reader = FrameReader::new(reader, options.frame_bytes_max, options.idle_timeout);
     let ended = tokio::select! {
@@ -225,7 +231,8 @@ struct Requests {
     permits: Arc<Semaphore>,
     broken: CancellationToken,
     /// The current append stream and where its messages go.
-    append: Option<(u32, mpsc::Sender<(u64, Bytes)>)>,
+    append: Option<(u32, mpsc::Sender<QueuedAppend>)>,
+    append_bytes: Arc<Semaphore>,
 }
 
 impl Requests {
@@ -322,8 +329,11 @@ impl Requests {
             self.append = Some((stream, sender));
         }
         if let Some((_, messages)) = &self.append {
+            let bytes = u32::try_from(received.body.len()).unwrap_or(u32::MAX).min(APPEND_QUEUE_BYTES_MAX);
+            let share = Arc::clone(&self.append_bytes).acquire_many_owned(bytes).await;
+            let share = share.expect("the semaphore is never closed");
             // Fails if the stream has ended: messages after a rejected one are stale.
-            let _ = messages.send((received.id, received.body.freeze())).await;
+            let _ = messages.send((received.id, received.body.freeze(), share)).await;
         }
     }
 }
@@ -369,7 +379,7 @@ impl AppendResponder {
 /// closed.
 async fn serve_appends(
     raft: Arc<dyn RaftService>,
-    messages: mpsc::Receiver<(u64, Bytes)>,
+    messages: mpsc::Receiver<QueuedAppend>,
     writer: FrameWriter,
     broken: CancellationToken,
 ) {
@@ -380,7 +390,7 @@ async fn serve_appends(
         if message.is_none() {
             ended.store(true, Ordering::Release);
         }
-        message.map(|message| (message, (messages, ended)))
+        message.map(|(id, body, _share)| ((id, body), (messages, ended)))
     });
     let responding = raft.append(messages.boxed(), AppendResponder(writer));
     let rejected = broken.run_until_cancelled(responding).await;

@@ -38,6 +38,8 @@ pub(crate) struct Counter {
     pub(crate) seen: Arc<Mutex<Seen>>,
     /// Bytes that each snapshot is made larger by.
     pub(crate) ballast_bytes: Arc<AtomicU64>,
+    /// Apply waits while this is locked.
+    pub(crate) pause: Arc<tokio::sync::Mutex<()>>,
 }
 
 const BLOCK_BYTES: u64 = 1 << 20;
@@ -52,6 +54,9 @@ impl Capture for Blocks {
 
 impl StateMachine for Counter {
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), Fault> {
+        if self.pause.try_lock().is_err() {
+            tokio::task::block_in_place(|| drop(self.pause.blocking_lock()));
+        }
         let mut seen = self.seen.lock();
         for entry in entries {
             if seen.last.is_some_and(|last| last.index + 1 != entry.id.index) {

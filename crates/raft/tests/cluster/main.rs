@@ -1,5 +1,6 @@
 //! Clusters over loopback: elections, replication, restarts, snapshots, membership, reads.
 
+mod backlog;
 mod disks;
 mod harness;
 mod holds;

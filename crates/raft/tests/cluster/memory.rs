@@ -10,17 +10,17 @@ use crate::harness::{Cluster, propose_until_applied, retry, test_options};
 
 /// Log writes that a test can suspend.
 #[derive(Debug)]
-struct Disks {
+pub(crate) struct Disks {
     are_hung: Mutex<bool>,
     resumed: Condvar,
 }
 
 impl Disks {
-    fn leak() -> &'static Self {
+    pub(crate) fn leak() -> &'static Self {
         Box::leak(Box::new(Self { are_hung: Mutex::new(false), resumed: Condvar::new() }))
     }
 
-    fn set_hung(&self, are_hung: bool) {
+    pub(crate) fn set_hung(&self, are_hung: bool) {
         *self.are_hung.lock() = are_hung;
         self.resumed.notify_all();
     }

@@ -14,7 +14,7 @@ use crate::harness::{Cluster, propose_until_applied, retry, test_options};
 
 /// Delays each write of a log by this many milliseconds.
 #[derive(Debug)]
-struct SlowDisk(AtomicU64);
+pub(crate) struct SlowDisk(pub(crate) AtomicU64);
 
 impl Later for SlowDisk {
     fn run(&self, work: Box<dyn FnOnce() + Send>) {

@@ -1,4 +1,5 @@
-//! Converts openraft's metrics into [`Leadership`], [`Members`] and [`Metrics`], and updates the transport's addresses.
+//! Converts openraft's metrics into [`Leadership`], [`Members`] and [`Metrics`]. The transport's addresses and the log
+//! cache follow them.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -98,7 +99,9 @@ pub(crate) async fn publish_metrics(
                 () = sleep_until(ticker.next(IDLE_REPORT_INTERVAL)) => {}
             }
         };
-        metrics.send_replace(raft.current_metrics());
+        let current = raft.current_metrics();
+        raft.evict_unneeded(&current);
+        metrics.send_replace(current);
         tokio::select! {
             () = stopped.cancelled() => return,
             () = pause => {}

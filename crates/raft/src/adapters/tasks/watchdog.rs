@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     Leadership, Members, Transport,
     adapters::Consensus,
-    protocol::watchdog::{Detector, HungDisk, SUSPENSION_FACTOR, Stall, View},
+    protocol::watchdog::{Detector, HungDisk, SUSPENSION_FACTOR, SlowDisk, Stall, View},
     transport::Path,
 };
 
@@ -41,6 +41,7 @@ impl Watchdog {
         let election = self.raft.options.election_max;
         let mut ticks = self.transport.ticker().every(election);
         let (mut detector, mut disk) = (Detector::default(), HungDisk::default());
+        let mut slow_disk = SlowDisk::default();
         let mut probe = pin!(self.probe_after_timeout());
         let (mut logged_stall, mut logged_lossy) = (None, BTreeSet::new());
         loop {
@@ -62,6 +63,7 @@ impl Watchdog {
                     {
                         tracing::warn!(?since, "the leader's disk does not complete its writes; transferring leadership");
                     }
+                    self.check_backlog(&mut slow_disk, &view).await;
                     detector.observe(&view, &self.members(), self.raft.node, election)
                 }
             };
@@ -73,6 +75,22 @@ impl Watchdog {
             }
             self.suspend(stall).await;
             detector = Detector::default();
+        }
+    }
+
+    /// Transfers leadership if this node's disk limits the writes of the cluster.
+    async fn check_backlog(&self, slow_disk: &mut SlowDisk, view: &View) {
+        let log = self.raft.storage.log.state();
+        // A full disk is the policy task's concern.
+        let is_full = self.raft.is_backlog_full() && !log.disk_full;
+        if let Some(last) = slow_disk.observe(view, is_full, self.raft.options.election_max)
+            && self.raft.transfer_to_best_voter(last).await
+        {
+            tracing::warn!(
+                node = %self.raft.node,
+                unwritten_bytes = log.unsynced_bytes,
+                "the leader's disk is too slow for the write rate, and other voters keep up; transferring leadership"
+            );
         }
     }
 
