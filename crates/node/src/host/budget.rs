@@ -40,6 +40,16 @@ impl Budget {
         (self.limit_bytes / 32).min(64 << 20)
     }
 
+    /// The share of the log entries that are not written yet. They displace the log cache.
+    pub(crate) fn log_backlog_bytes(self) -> usize {
+        (self.limit_bytes / 32).clamp(4 << 20, 256 << 20)
+    }
+
+    /// The share of the archiver's uploads. One part of a snapshot takes 8 MiB, and more than 32 MiB have no use.
+    pub(crate) fn archiver_bytes(self) -> usize {
+        (self.limit_bytes / 32).clamp(16 << 20, 32 << 20)
+    }
+
     /// The use from which apply waits for memory to be freed.
     pub(crate) fn pause_bytes(self) -> usize {
         self.limit_bytes.saturating_sub((self.limit_bytes / 32).max(MARGIN_BYTES_MIN))

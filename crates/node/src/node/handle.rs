@@ -160,6 +160,7 @@ pub(crate) struct Running {
     pub(crate) contact: Arc<LeaderProbe>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) directory: Mutex<Option<DataDir>>,
+    pub(crate) archiver_memory: crate::clients::node_memory::Counter,
 }
 
 impl Node {

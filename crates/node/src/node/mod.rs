@@ -15,6 +15,7 @@ mod error;
 pub(crate) mod formats;
 mod handle;
 mod health;
+mod log_memory;
 pub(crate) mod managed;
 mod memory_limit;
 mod memory_monitor;

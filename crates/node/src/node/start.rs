@@ -207,15 +207,18 @@ impl Startup {
     }
 
     fn open(&self, disk: &Arc<dyn Disk>, node_id: NodeId, lock: Option<DirLock>) -> Result<DataDir, Error> {
+        let (budget, defaults) = (memory_limit::budget(&self.inner), LogOptions::default());
         let options = DataDirOptions {
             node_id,
             log: LogOptions {
                 segment_bytes: self.inner.options.segment_bytes,
                 when_full: WhenFull::Wait,
-                recent_bytes_max: memory_limit::budget(&self.inner).log_cache_bytes(),
+                recent_bytes_max: budget.log_cache_bytes(),
+                // The backlog fills again while its other half is written.
+                group_bytes_max: defaults.group_bytes_max.min(budget.log_backlog_bytes() / 2),
                 // With an injected disk, all randomness must come from the injected seeds.
                 salt_seed: self.disk.is_some().then(|| (self.seeds)()),
-                ..LogOptions::default()
+                ..defaults
             },
             engine: self.inner.options.log_engine,
             executor: self.executor,
@@ -276,6 +279,8 @@ impl Startup {
         let origin = Origin { node: me, incarnation: identity.incarnation };
         let shared = inner.shared.clone();
         let batcher = Batcher::new(origin, inner.options.limits.clone());
+        let backlog_bytes = memory_limit::budget(&inner).log_backlog_bytes();
+        batcher.set_in_flight_bytes_max(backlog_bytes / 2);
         let machine = Applier {
             shared: shared.clone(),
             batcher: batcher.clone(),
@@ -306,7 +311,7 @@ impl Startup {
         let progress = log_progress(inner.clone(), shared.clone(), directory.log.clone());
         let started = tokio::select! {
             biased;
-            started = Raft::start(me, raft_options(&inner), components) => started,
+            started = Raft::start(me, raft_options(&inner).with_log_backlog(backlog_bytes), components) => started,
             never = progress => match never {},
         };
         // No `.await` until `running` is set: a stop would cancel this task, and nothing would shut Raft down.
@@ -402,6 +407,7 @@ impl Startup {
             contact,
             cluster,
             directory: Mutex::new(Some(directory)),
+            archiver_memory: Default::default(),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
         inner.tasks.spawn(durability::log_warnings(inner.clone()));

@@ -9,6 +9,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -61,6 +62,7 @@ pub(crate) struct Proposal {
 /// The handle of the leader task.
 pub(crate) struct Leader {
     inbox: mpsc::Sender<Proposal>,
+    inbox_bytes: AtomicUsize,
     peers: Peers,
     pub(crate) time: ClusterClock,
 }
@@ -68,16 +70,23 @@ pub(crate) struct Leader {
 impl Leader {
     pub(crate) fn new(time: ClusterClock, peers: Peers) -> (Arc<Leader>, mpsc::Receiver<Proposal>) {
         let (inbox, proposals) = mpsc::channel(INBOX_BATCHES);
-        (Arc::new(Leader { inbox, peers, time }), proposals)
+        (Arc::new(Leader { inbox, inbox_bytes: AtomicUsize::new(0), peers, time }), proposals)
     }
 
     /// Queues a batch, or rejects it at once if the queue is full.
     pub(crate) fn propose(&self, proposal: Proposal) {
+        self.inbox_bytes.fetch_add(proposal.data.len(), Relaxed);
         if let Err(error) = self.inbox.try_send(proposal) {
             let (mpsc::error::TrySendError::Full(proposal) | mpsc::error::TrySendError::Closed(proposal)) =
                 error;
+            self.inbox_bytes.fetch_sub(proposal.data.len(), Relaxed);
             (proposal.on_rejected)(LeaderRejection::Retry("too many batches are queued"));
         }
+    }
+
+    /// Returns the bytes of the queued batches. Each origin limits its batches in flight, and so this sum.
+    pub(crate) fn inbox_bytes(&self) -> usize {
+        self.inbox_bytes.load(Relaxed)
     }
 
     /// Returns the time for a read index, or `None` unless this node is the ready leader of `term`. That is its cluster
@@ -152,7 +161,9 @@ impl Leader {
                         return;
                     }
                     for proposal in batches.drain(..) {
+                        let bytes = proposal.data.len();
                         self.propose_one(&raft, &shared, leading, seeds(), proposal, &mut times).await;
+                        self.inbox_bytes.fetch_sub(bytes, Relaxed);
                     }
                 }
                 () = next_entry(&mut applied, listened), if leading.is_none() => {

@@ -127,6 +127,8 @@ impl PendingGroup {
 struct InFlightBatch {
     sequence: u64,
     groups: Vec<PendingGroup>,
+    /// The size of the groups when it was sealed.
+    bytes: usize,
     /// Delivery acks that piggyback on the batch. They have no slot.
     acks: Option<Request>,
     /// The serialised batch, once its clients have stopped waiting.
@@ -142,8 +144,7 @@ impl InFlightBatch {
             return BytesMut::from(&data[..]);
         }
         // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
-        let bytes: usize = self.groups.iter().map(|handed| handed.bytes).sum();
-        let mut batch = BatchBuilder::with_capacity(bytes + 64);
+        let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
         for slot in self.groups.iter().flat_map(|handed| &handed.group.slots) {
             slot.encode(&mut batch);
         }
@@ -160,6 +161,8 @@ struct Inner {
     /// A connection has yielded so that other ready ones can add their groups, and will flush afterwards.
     is_coalescing: bool,
     in_flight: VecDeque<InFlightBatch>,
+    /// No further batch is sealed while this many bytes are in flight.
+    in_flight_bytes_max: usize,
     pacing: Pacing,
     /// How many batches at the front of `in_flight` were sent over the current link.
     sent: usize,
@@ -172,6 +175,10 @@ struct Inner {
 }
 
 impl Inner {
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|open| open.bytes).sum()
+    }
+
     fn groups_in_flight(&self) -> usize {
         self.in_flight.iter().map(|open| open.groups.len()).sum()
     }
@@ -211,6 +218,7 @@ impl Batcher {
             queued_bytes: 0,
             is_coalescing: false,
             in_flight: VecDeque::new(),
+            in_flight_bytes_max: usize::MAX,
             pacing: Pacing::default(),
             sent: 0,
             sequence: 0,
@@ -240,6 +248,16 @@ impl Batcher {
     pub(crate) fn gauges(&self) -> Gauges {
         let inner = self.lock();
         Gauges { waiting: inner.queued.len(), waiting_bytes: inner.queued_bytes, open: inner.in_flight.len() }
+    }
+
+    /// Returns the bytes of the requests that are queued or in flight.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.inner.lock().map_or(0, |inner| inner.queued_bytes + inner.bytes_in_flight())
+    }
+
+    /// Limits the bytes in flight, which every node holds a copy of. One batch of any size still passes.
+    pub(crate) fn set_in_flight_bytes_max(&self, bytes: usize) {
+        self.lock().in_flight_bytes_max = bytes.max(1);
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -329,7 +347,8 @@ impl Batcher {
         } else {
             inner.pacing.should_overlap(inner.queued.len(), inner.groups_in_flight())
         };
-        is_enough || inner.queued_bytes >= self.limits.batch_bytes_eager
+        (is_enough || inner.queued_bytes >= self.limits.batch_bytes_eager)
+            && inner.bytes_in_flight() < inner.in_flight_bytes_max
     }
 
     /// Seals the oldest queued groups into a batch, up to the limits. A single group may exceed them.
@@ -359,6 +378,7 @@ impl Batcher {
         inner.in_flight.push_back(InFlightBatch {
             sequence,
             groups,
+            bytes,
             acks,
             orphaned: None,
             sealed: now,

@@ -375,3 +375,22 @@ async fn a_failed_assertion_reaches_the_critical_task() {
     batcher.close();
     assert_eq!(waiting.await.unwrap(), Err(Failure::Unknown), "and those that wait are told");
 }
+
+#[tokio::test(start_paused = true)]
+async fn groups_wait_while_the_bytes_in_flight_are_at_their_limit() {
+    let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+    batcher.set_in_flight_bytes_max(150_000);
+    batcher.connect(Some(Box::new(leader.clone())));
+    let mut tasks = Vec::new();
+    for bytes in [100_000, 100_000, 900_000] {
+        tasks.push(write(&batcher, bytes).await);
+    }
+    assert_eq!(leader.sequences(), [1, 2]);
+    assert_eq!(batcher.held_bytes() / 100_000, 11);
+    apply(&batcher, 1);
+    assert_eq!(leader.sequences(), [1, 2, 3], "a batch above the limit passes");
+    apply(&batcher, 2);
+    apply(&batcher, 3);
+    all_answered(tasks).await;
+    assert_eq!(batcher.held_bytes(), 0);
+}
