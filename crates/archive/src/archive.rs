@@ -8,6 +8,9 @@ use crate::format::{LOG, Name, body, frame};
 use crate::store::{Object, Store};
 use crate::{Catalog, ClusterId, Defect, Error, Location, Options, Timeline, blocking};
 
+/// Why a file is not written that readers would ignore or reject.
+const OUT_OF_RANGE: &str = "an index, time or size is out of range";
+
 /// An archive. Clones share their connections.
 #[derive(Debug, Clone)]
 pub struct Archive {
@@ -110,17 +113,29 @@ impl Archive {
 
     /// Compresses and uploads a file, and returns its size.
     pub(crate) async fn put(&self, cluster: ClusterId, name: Name, body: Vec<u8>) -> Result<u64, Error> {
-        let rejected = |reason: &dyn std::fmt::Display| Error::Input {
-            reason: format!("cannot archive {name}: {reason}"),
-        };
-        // Readers would ignore or reject such a file.
-        if Name::parse(&name.to_string()) != Some(name) || body.len() as u64 > frame::body_bytes_max(name) {
-            return Err(rejected(&"an index, time or size is out of range"));
+        if body.len() as u64 > frame::body_bytes_max(name) {
+            return Err(rejected(name, OUT_OF_RANGE));
         }
-        let file =
-            blocking(move || frame::encode(cluster, name, &body)).await.map_err(|error| rejected(&error))?;
+        let file = blocking(move || frame::encode(cluster, name, &body)).await;
+        self.put_encoded(cluster, name, file.map_err(|error| rejected(name, error))?).await
+    }
+
+    /// Uploads a complete file, and returns its size.
+    pub(crate) async fn put_encoded(
+        &self,
+        cluster: ClusterId,
+        name: Name,
+        file: Bytes,
+    ) -> Result<u64, Error> {
+        if Name::parse(&name.to_string()) != Some(name) {
+            return Err(rejected(name, OUT_OF_RANGE));
+        }
         let bytes = file.len() as u64;
         self.store.put(&format!("{cluster}/{name}"), file).await?;
         Ok(bytes)
     }
+}
+
+fn rejected(name: Name, reason: impl std::fmt::Display) -> Error {
+    Error::Input { reason: format!("cannot archive {name}: {reason}") }
 }

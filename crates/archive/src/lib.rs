@@ -43,7 +43,9 @@ pub use self::model::{
 pub use self::read::{LogReader, SnapshotReader};
 pub use self::retention::Pruned;
 pub use self::timeline::{Plan, Target, Timeline};
-pub use self::write::{End, SEGMENT_BYTES_TARGET};
+pub use self::write::{
+    End, SEGMENT_BYTES_TARGET, segment_bytes_within, segment_upload_bytes, snapshot_upload_bytes,
+};
 
 /// Runs a function on a blocking thread.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

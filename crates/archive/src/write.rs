@@ -1,10 +1,12 @@
 //! Uploads, and the position at which a new leader continues them.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
+
+use crc_fast::CrcAlgorithm;
 
 use crate::format::body::{self, ClusterRecord};
-use crate::format::{GAPS, LOG, Name, PART_BYTES, PARTS, SNAPSHOTS, Upload, crc};
+use crate::format::{GAPS, LOG, Name, PART_BYTES, PARTS, SNAPSHOTS, Upload, frame};
 use crate::store::Object;
 use crate::{
     Archive, ClusterId, Defect, Digest, Entry, Error, Gap, Moment, Parent, SegmentFile, SnapshotFile,
@@ -13,6 +15,29 @@ use crate::{
 
 /// The payload size at which a writer should start another segment. Readers hold several segments in memory.
 pub const SEGMENT_BYTES_TARGET: usize = 8 << 20;
+/// The memory of one Zstandard stream at our compression level.
+const COMPRESSOR_BYTES: usize = 3 << 19;
+/// Bytes per read of a snapshot file.
+const READ_BYTES: usize = 128 << 10;
+
+/// Returns the most memory that uploading a snapshot of this size holds: one compressed part.
+#[must_use]
+pub fn snapshot_upload_bytes(snapshot_bytes: u64) -> usize {
+    body::part_bytes(snapshot_bytes, 0) + COMPRESSOR_BYTES
+}
+
+/// Returns the most memory that uploading entries of this size holds: the body, and the entries or the compressed file.
+#[must_use]
+pub fn segment_upload_bytes(entry_bytes: usize) -> usize {
+    2 * entry_bytes + COMPRESSOR_BYTES
+}
+
+/// Returns the target size of segments with which a segment and a snapshot are uploaded together in `memory_bytes`.
+#[must_use]
+pub fn segment_bytes_within(memory_bytes: usize) -> usize {
+    let fixed = snapshot_upload_bytes(PART_BYTES) + segment_upload_bytes(0);
+    (memory_bytes.saturating_sub(fixed) / 2).clamp(READ_BYTES, SEGMENT_BYTES_TARGET)
+}
 
 /// The newest files of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,10 +157,18 @@ impl Archive {
         let uploaded = self.parts(cluster, upload).await?;
         let mut checksums = Vec::new();
         for number in 0..bytes.div_ceil(PART_BYTES) {
+            let (name, is_uploaded) = (Name::Part(upload, number), uploaded.contains_key(&number));
             let read = blocking(move || {
-                let mut part = vec![0; body::part_bytes(bytes, number)];
-                file.read_exact(&mut part)?;
-                io::Result::Ok((file, crc(&part), part))
+                let (length, mut checksum) = (body::part_bytes(bytes, number), 0);
+                let mut copy =
+                    |to: &mut dyn Write| copy_part(&mut file, length, to).map(|crc| checksum = crc);
+                let part = if is_uploaded {
+                    copy(&mut io::sink())?;
+                    None
+                } else {
+                    Some(frame::encode_with(cluster, name, length, copy)?)
+                };
+                io::Result::Ok((file, checksum, part))
             });
             let (rest, checksum, part) = read.await.map_err(|error| Error::Local {
                 action: "read the snapshot",
@@ -144,8 +177,8 @@ impl Archive {
             })?;
             file = rest;
             checksums.push(checksum);
-            if !uploaded.contains_key(&number) {
-                self.put(cluster, Name::Part(upload, number), part).await?;
+            if let Some(part) = part {
+                self.put_encoded(cluster, name, part).await?;
             }
         }
         // Retention may have taken the parts of an earlier attempt for abandoned.
@@ -179,4 +212,18 @@ impl Archive {
         });
         Ok(parts.collect())
     }
+}
+
+/// Copies the next `bytes` of a snapshot file, and returns their CRC-32C.
+fn copy_part(from: &mut impl Read, mut bytes: usize, to: &mut dyn Write) -> io::Result<u32> {
+    let mut buffer = vec![0; bytes.min(READ_BYTES)];
+    let mut crc = crc_fast::Digest::new(CrcAlgorithm::Crc32Iscsi);
+    while bytes > 0 {
+        let piece = &mut buffer[..bytes.min(READ_BYTES)];
+        from.read_exact(piece)?;
+        crc.update(piece);
+        to.write_all(piece)?;
+        bytes -= piece.len();
+    }
+    Ok(crc.finalize() as u32)
 }

@@ -16,7 +16,7 @@
 //! Later versions keep the magic, the version and the header's checksum at these offsets. A corrupt version field is
 //! therefore never mistaken for a newer format.
 
-use std::io;
+use std::io::{self, Write};
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -37,19 +37,33 @@ pub(crate) fn body_bytes_max(name: Name) -> u64 {
 
 /// Compresses a body, and returns the file.
 pub(crate) fn encode(cluster: ClusterId, name: Name, body: &[u8]) -> io::Result<Bytes> {
+    encode_with(cluster, name, body.len(), |compressor| compressor.write_all(body))
+}
+
+/// Like [`encode`], for a body of `body_bytes` that `write` supplies in pieces. Only the file is held in memory.
+pub(crate) fn encode_with(
+    cluster: ClusterId,
+    name: Name,
+    body_bytes: usize,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<Bytes> {
     let name = name.to_string();
-    let compressed = zstd::bulk::compress(body, COMPRESSION_LEVEL)?;
-    let length = HEADER_BYTES + name.len() + compressed.len();
-    let mut file = Vec::with_capacity(length);
+    let mut file =
+        Vec::with_capacity(HEADER_BYTES + name.len() + zstd::zstd_safe::compress_bound(body_bytes));
     file.put_slice(MAGIC);
     file.put_u32_le(FORMAT_VERSION);
     file.put_u32_le(name.len() as u32);
     file.put_slice(&cluster.0);
-    file.put_u64_le(length as u64);
-    file.put_u64_le(body.len() as u64);
+    file.put_u64_le(0);
+    file.put_u64_le(body_bytes as u64);
     file.put_u64_le(0);
     file.put_slice(name.as_bytes());
-    file.put_slice(&compressed);
+    let mut compressor = zstd::stream::write::Encoder::new(file, COMPRESSION_LEVEL)?;
+    compressor.set_pledged_src_size(Some(body_bytes as u64))?;
+    write(&mut compressor)?;
+    let mut file = compressor.finish()?;
+    let length = file.len() as u64;
+    file[32..40].copy_from_slice(&length.to_le_bytes());
     seal(&mut file);
     Ok(file.into())
 }

@@ -142,3 +142,12 @@ async fn invalid_uploads_are_rejected() {
     }
     assert!(archive.catalog().await.unwrap().is_empty());
 }
+
+#[test]
+fn a_segment_and_a_snapshot_are_uploaded_within_the_given_memory() {
+    for memory in [12 << 20, 16 << 20, 32 << 20] {
+        let segment = crate::segment_upload_bytes(crate::segment_bytes_within(memory));
+        assert!(segment + crate::snapshot_upload_bytes(u64::MAX) <= memory, "{memory}");
+    }
+    assert_eq!(crate::segment_bytes_within(32 << 20), crate::SEGMENT_BYTES_TARGET);
+}

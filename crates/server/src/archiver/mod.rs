@@ -8,6 +8,8 @@
 //!
 //! Invariants:
 //! - No write waits for the archiver. It reads applied entries from the log, on a thread of its own.
+//! - At most one segment and one part of a snapshot are in memory, and together they fit the archiver's share of the
+//!   memory limit, unless one entry is larger than a segment. A slow store only delays the next read.
 //! - The store is the only record of progress, so a new leader needs nothing from the old one.
 //! - Every upload continues the archive's log, or follows a snapshot that is already in the archive. The archive's end
 //!   is therefore restorable after a crash at any point.
@@ -76,6 +78,8 @@ pub(crate) struct Archiver {
     node: Node,
     archive: Archive,
     options: ServeOptions,
+    /// The size at which a segment is complete.
+    segment_bytes: usize,
     state: Arc<Mutex<State>>,
 }
 
@@ -109,7 +113,14 @@ impl Archiver {
             let report = reported.lock().report(first_entry);
             std::future::ready(serde_json::to_value(report).unwrap_or_default()).boxed()
         });
-        let archiver = Arc::new(Archiver { node: node.clone(), archive, options: options.clone(), state });
+        let segment_bytes = quorate_archive::segment_bytes_within(node.archiver_bytes_max());
+        let archiver = Arc::new(Archiver {
+            node: node.clone(),
+            archive,
+            options: options.clone(),
+            segment_bytes,
+            state,
+        });
 
         let (finish, finishing) = oneshot::channel();
         let (ended, finished) = oneshot::channel::<()>();

@@ -9,7 +9,8 @@ use quorate::admin::{Refusal, RefusalKind};
 use quorate::backup::BackupFile;
 use quorate::retained::{StoredSnapshot, entry_time_ms};
 use quorate_archive::{
-    ClusterId, Digest, End, Entry, Moment, SEGMENT_BYTES_TARGET, SegmentFile, SnapshotFile,
+    ClusterId, Digest, End, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes,
+    snapshot_upload_bytes,
 };
 use tokio::time::sleep;
 
@@ -46,8 +47,9 @@ impl Archiver {
         if cursor.next >= end {
             return Ok(None);
         }
-        let (node, range) = (self.node.clone(), cursor.next..end);
-        let (entries, bytes) = blocking(move || read_segment(&node, range)).await?;
+        let (node, range, bytes_max) = (self.node.clone(), cursor.next..end, self.segment_bytes);
+        let (entries, bytes) = blocking(move || read_segment(&node, range, bytes_max)).await?;
+        let _counted = self.node.count_archiver_bytes(segment_upload_bytes(bytes));
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(None) };
         let digests = self.node.state_digests().into_iter().map(|(index, digest)| Digest { index, digest });
         let digests: Vec<_> =
@@ -103,6 +105,7 @@ impl Archiver {
         snapshot: &StoredSnapshot,
     ) -> Result<SnapshotFile, Error> {
         let file = SnapshotReader { file: self.open_verified(snapshot).await?, offset: 0 };
+        let _counted = self.node.count_archiver_bytes(snapshot_upload_bytes(snapshot.bytes));
         let at = Moment { index: snapshot.index, time_ms: snapshot.time_ms };
         let space_is_needed = async {
             while self
@@ -143,9 +146,13 @@ impl Archiver {
 }
 
 /// Reads the first entries of `range` that make up a segment, and returns them with their size.
-fn read_segment(node: &Node, mut range: Range<u64>) -> Result<(Vec<Entry>, usize), Refusal> {
+fn read_segment(
+    node: &Node,
+    mut range: Range<u64>,
+    bytes_max: usize,
+) -> Result<(Vec<Entry>, usize), Refusal> {
     let (mut entries, mut bytes) = (Vec::new(), 0);
-    while bytes < SEGMENT_BYTES_TARGET && !range.is_empty() {
+    while bytes < bytes_max && !range.is_empty() {
         let read = match node.read_log(range.clone(), READ_BYTES_MAX) {
             Ok(read) if !read.is_empty() => read,
             // After some entries, the next call reports the error.
