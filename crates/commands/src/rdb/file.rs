@@ -1,7 +1,7 @@
 //! Incremental writer for RDB files.
 //!
 //! ```text
-//! file := header aux* function* ( database key* )* end      see `quorate-migrate` for the bytes of each
+//! file := header aux* function* ( ( database | select ) key* )* end      see `quorate-migrate` for the bytes of each
 //! ```
 //!
 //! Each function appends to a buffer. A caller that drains it must keep a running checksum ([`super::crc64_update`]).
@@ -9,7 +9,7 @@
 use quorate_keyspace::{DbIndex, Millis, Value};
 
 use super::save::{self, length, string};
-use super::{FieldExpiries, VERSION, VERSION_EXPIRIES, crc64_update};
+use super::{FieldExpiries, VERSION, VERSION_EXPIRIES, crc64_update, kind};
 
 const FUNCTION: u8 = 0xf5;
 const AUX: u8 = 0xfa;
@@ -43,12 +43,17 @@ pub fn function(code: &[u8], out: &mut Vec<u8>) {
 
 /// Starts a database with about `keys` keys.
 pub fn database(db: DbIndex, keys: usize, out: &mut Vec<u8>) {
-    out.push(DATABASE);
-    length(db.as_u8().into(), out);
+    select(db, out);
     out.push(RESIZE);
     length(keys as u64, out);
     // The number of expiring keys is only a sizing hint.
     length(0, out);
+}
+
+/// Returns to a database that was started before.
+pub fn select(db: DbIndex, out: &mut Vec<u8>) {
+    out.push(DATABASE);
+    length(db.as_u8().into(), out);
 }
 
 /// Writes a key, with or without field expiries.
@@ -59,13 +64,23 @@ pub fn key_with(
     fields: FieldExpiries,
     out: &mut Vec<u8>,
 ) {
+    key_head(key, save::kind(value, fields), expires, out);
+    save::body(value, fields, out);
+}
+
+/// Writes a string key up to the `len` bytes of its value, which the caller writes itself.
+pub fn string_key_head(key: &[u8], len: usize, expires: Option<Millis>, out: &mut Vec<u8>) {
+    key_head(key, kind::STRING, expires, out);
+    length(len as u64, out);
+}
+
+fn key_head(key: &[u8], kind: u8, expires: Option<Millis>, out: &mut Vec<u8>) {
     if let Some(expires) = expires {
         out.push(EXPIRES_MILLIS);
         out.extend(expires.0.to_le_bytes());
     }
-    out.push(save::kind(value, fields));
+    out.push(kind);
     string(key, out);
-    save::body(value, fields, out);
 }
 
 /// Writes the trailer. `checksum` covers the bytes already drained from the buffer.

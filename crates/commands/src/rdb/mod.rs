@@ -134,6 +134,16 @@ pub fn dump_with(value: &Value, expiries: FieldExpiries) -> Vec<u8> {
     seal_as(version, payload)
 }
 
+/// Returns the bytes before and after a string in its `DUMP` payload, so that a long one can be sent without a copy.
+pub fn dump_around(string: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let mut head = vec![kind::STRING];
+    save::length(string.len() as u64, &mut head);
+    let mut tail = VERSION.to_le_bytes().to_vec();
+    let checksum = crc64_update(crc64_update(crc64(&head), string), &tail);
+    tail.extend(checksum.to_le_bytes());
+    (head, tail)
+}
+
 /// Like [`dump`], for Redis 5.0 to 6.2. Hashes with field expiries keep the newer format.
 pub fn dump_legacy(value: &Value) -> Vec<u8> {
     if FieldExpiries::Kept.expiring_hash(value).is_some() {

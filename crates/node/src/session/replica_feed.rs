@@ -12,7 +12,7 @@
 //! lacks `HPEXPIREAT` logs an error and keeps the fields until they expire here and the hash is sent again. A tool that
 //! wants only the RDB file, or announces no port, gets the expiry times in the file.
 //!
-//! At most [`WINDOW_BYTES`] plus one value are queued for the replica. The state is captured copy-on-write while it is
+//! At most [`WINDOW_BYTES`] plus one collection are queued for the replica. The state is captured copy-on-write while it is
 //! sent. An interrupted stream ends with a whole command, and the keys of its last round are marked dirty again.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,12 +22,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_commands::Message;
 use quorate_commands::rdb::{self, FieldExpiries};
-use quorate_keyspace::{DbIndex, Entry, Millis};
+use quorate_keyspace::{DbIndex, DrainOrder, Entry, Millis};
 use quorate_resp::encode_request;
 use tokio::time::{Instant, timeout};
 
 use crate::clients::replicas::changes::Changed;
-use crate::clients::replicas::rdb_encoder::{CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource};
+use crate::clients::replicas::rdb_encoder::{
+    CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource, share_long_string,
+};
 use crate::clients::replicas::replica::{Replica, ReplicaState};
 use crate::clients::replicas::stream::{Stream, random_id};
 use crate::session::{Backend, ConnectedClient};
@@ -128,7 +130,10 @@ impl<B: Backend> Feed<B> {
         if let Some(highest) = DbIndex::all().filter(|db| has_keys(&source, *db)).last() {
             self.stream.databases = self.stream.databases.max(highest.index() + 1);
         }
-        self.send_rdb(&source, request).await?;
+        // Field expiries that follow the file need the capture a second time. Otherwise the file consumes it.
+        let has_dropped = source.keyspace.has_expiring_fields() && self.expiries() == FieldExpiries::Dropped;
+        let for_expiries = has_dropped.then(|| source.clone());
+        self.send_rdb(source, request).await?;
         // Redis finds the EOF mark only if nothing follows it, so send nothing until the replica acknowledges. An
         // `rdb-only` client disconnects instead.
         if request.supports_eof_mark || request.rdb_only {
@@ -140,11 +145,11 @@ impl<B: Backend> Feed<B> {
         }
         self.replica.set_state(ReplicaState::Online);
         self.is_streaming = true;
-        if source.keyspace.has_expiring_fields() && self.expiries() == FieldExpiries::Dropped {
-            for db in DbIndex::all() {
-                for (key, entry) in source.keyspace.entries(db) {
-                    self.send_field_expiries(db, key, entry, source.now).await?;
-                }
+        if let Some(source) = for_expiries {
+            let mut entries = source.keyspace.drain(DrainOrder::Interleaved);
+            while let Some((db, key, entry)) = entries.peek() {
+                self.send_field_expiries(db, key, entry, source.now).await?;
+                entries.advance();
             }
             self.flush().await?;
         }
@@ -237,17 +242,20 @@ impl<B: Backend> Feed<B> {
     }
 
     /// Sends the state as an RDB file.
-    async fn send_rdb(&mut self, source: &RdbSource, request: SyncRequest) -> Result<(), Disconnected> {
+    async fn send_rdb(&mut self, source: RdbSource, request: SyncRequest) -> Result<(), Disconnected> {
         if request.is_psync {
             self.out.extend_from_slice(format!("+FULLRESYNC {} 0\r\n", self.stream.id).as_bytes());
         }
         let expiries = if request.rdb_only { FieldExpiries::Kept } else { self.expiries() };
         let mark = if request.supports_eof_mark { random_id() } else { String::new() };
+        // Each change of database adds bytes, so a length that is announced in advance forbids interleaving.
+        let order = if request.supports_eof_mark { DrainOrder::Interleaved } else { DrainOrder::Sequential };
         if request.supports_eof_mark {
             self.out.extend_from_slice(format!("$EOF:{mark}\r\n").as_bytes());
         } else {
             // Encode the file twice, the first time only to learn its length.
-            let (mut copier, mut bytes) = (RdbEncoder::new(source, request.parts, expiries), 0);
+            let (mut copier, mut bytes) =
+                (RdbEncoder::new(source.clone(), request.parts, expiries, order), 0);
             while let Some(piece) = copier.next_chunk() {
                 bytes += piece.len();
                 tokio::task::yield_now().await;
@@ -258,9 +266,9 @@ impl<B: Backend> Feed<B> {
             self.out.extend_from_slice(format!("${bytes}\r\n").as_bytes());
         }
         self.flush().await?;
-        let mut copier = RdbEncoder::new(source, request.parts, expiries);
+        let mut copier = RdbEncoder::new(source, request.parts, expiries, order);
         while let Some(piece) = copier.next_chunk() {
-            self.send(piece.into()).await?;
+            self.send(piece).await?;
         }
         self.out.extend_from_slice(mark.as_bytes());
         self.flush().await
@@ -328,6 +336,9 @@ impl<B: Backend> Feed<B> {
         match entry.filter(|entry| !entry.is_expired(now)) {
             Some(entry) => {
                 let expires = entry.expires().map_or(0, |at| at.0.max(1)).to_string();
+                if let Some(string) = share_long_string(entry.value()) {
+                    return self.send_long_string(key, &expires, string).await;
+                }
                 let payload = rdb::dump_with(entry.value(), FieldExpiries::Dropped);
                 self.command(&[b"RESTORE", key, expires.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
             }
@@ -335,6 +346,31 @@ impl<B: Backend> Feed<B> {
             None => self.command(&[b"DEL", key]),
         }
         if self.out.len() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    /// Sends a `RESTORE` without copying the string. All of it enters the backlog before any of it is sent.
+    async fn send_long_string(
+        &mut self,
+        key: &[u8],
+        expires: &str,
+        string: Bytes,
+    ) -> Result<(), Disconnected> {
+        let (head, tail) = rdb::dump_around(&string);
+        let payload_bytes = head.len() + string.len() + tail.len();
+        self.out.extend_from_slice(format!("*6\r\n$7\r\nRESTORE\r\n${}\r\n", key.len()).as_bytes());
+        self.out.extend_from_slice(key);
+        let middle = format!("\r\n${}\r\n{expires}\r\n${payload_bytes}\r\n", expires.len());
+        self.out.extend_from_slice(middle.as_bytes());
+        self.out.extend_from_slice(&head);
+        let before = self.take_output();
+        self.record(&string);
+        self.out.extend_from_slice(&tail);
+        self.out.extend_from_slice(b"\r\n$7\r\nREPLACE\r\n$6\r\nABSTTL\r\n");
+        let after = self.take_output();
+        for bytes in [before, string, after] {
+            self.send(bytes).await?;
+        }
+        Ok(())
     }
 
     /// Sends the expiry times of a hash's fields, if any.
@@ -380,14 +416,19 @@ impl<B: Backend> Feed<B> {
         self.send(bytes).await
     }
 
-    /// Takes the buffered output, and appends it to the backlog if it is part of the stream.
+    /// Takes the buffered output, and records it.
     fn take_output(&mut self) -> Bytes {
         let bytes = std::mem::take(&mut self.out).freeze();
+        self.record(&bytes);
+        bytes
+    }
+
+    /// Appends output to the backlog if it is part of the stream.
+    fn record(&mut self, bytes: &[u8]) {
         if self.is_streaming && !bytes.is_empty() {
-            self.stream.push(&bytes, self.backend.front().tunables().replica_backlog_bytes);
+            self.stream.push(bytes, self.backend.front().tunables().replica_backlog_bytes);
             self.replica.set_produced_bytes(self.stream.produced_bytes());
         }
-        bytes
     }
 
     async fn send(&mut self, mut bytes: Bytes) -> Result<(), Disconnected> {
@@ -419,7 +460,7 @@ mod tests {
     use super::*;
     use crate::session::{ClientOrigin, InMemoryBackend, Session};
 
-    /// Returns the databases and keys that a replica would restore from a stream.
+    /// Returns the databases and keys that a replica would restore from a stream of long strings.
     fn restored(stream: &[u8]) -> Vec<(String, String)> {
         let (mut decoder, mut stream) = (Decoder::new(Limits::default()), BytesMut::from(stream));
         let (mut db, mut done, mut transaction) = ("0".to_owned(), Vec::new(), None);
@@ -434,7 +475,12 @@ mod tests {
                     done.truncate(len);
                 }
                 "SELECT" => db = arg(1),
-                "RESTORE" => done.push((db.clone(), arg(1))),
+                "RESTORE" => {
+                    let value = quorate_keyspace::Value::string(&vec![b'v'; 2 * CHUNK_BYTES]);
+                    assert!(request.arg(3) == rdb::dump_with(&value, FieldExpiries::Dropped));
+                    assert_eq!([arg(2), arg(4), arg(5)], ["0", "REPLACE", "ABSTTL"]);
+                    done.push((db.clone(), arg(1)));
+                }
                 other => panic!("{other}"),
             }
         }

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use quorate_commands::rdb::FieldExpiries;
 use quorate_commands::{Args, Error};
+use quorate_keyspace::DrainOrder;
 use quorate_storage::{Disk, RealDisk};
 
 use super::Session;
@@ -122,7 +123,7 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
         let read_index = backend.barrier(ReadMode::Index).await;
         read_index.map_err(|failure| io::Error::other(failure.to_string()))?;
         let source = backend.with_state(RdbSource::of);
-        let written = tokio::task::spawn_blocking(move || write(&source, &file)).await;
+        let written = tokio::task::spawn_blocking(move || write(source, &file)).await;
         written.map_err(io::Error::other)?
     }
     .await;
@@ -136,7 +137,7 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
 }
 
 /// Writes and fsyncs a temporary file, then renames it to `path`.
-fn write(source: &RdbSource, path: &Path) -> io::Result<()> {
+fn write(source: RdbSource, path: &Path) -> io::Result<()> {
     let name = path.file_name().and_then(OsStr::to_str);
     let name = name.ok_or_else(|| io::Error::other("rdb-file must be the path of a file"))?;
     let dir = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -144,7 +145,8 @@ fn write(source: &RdbSource, path: &Path) -> io::Result<()> {
     let partial = format!("{name}{PARTIAL}");
     let written = (|| {
         let file = disk.create(&partial)?;
-        let (mut copier, mut offset) = (RdbEncoder::new(source, RdbParts::ALL, FieldExpiries::Kept), 0);
+        let mut copier = RdbEncoder::new(source, RdbParts::ALL, FieldExpiries::Kept, DrainOrder::Interleaved);
+        let mut offset = 0;
         while let Some(piece) = copier.next_chunk() {
             file.write_at(offset, &[IoSlice::new(&piece)])?;
             offset += piece.len() as u64;

@@ -1,16 +1,21 @@
 //! Streams the state at one log position as an RDB file, for a replica's full resync and for `BGSAVE`.
 //!
-//! It buffers at most one chunk plus one value. The capture is copy-on-write, so it costs memory only for values that
-//! change meanwhile. The same capture always yields the same bytes.
+//! It buffers at most one chunk plus one collection. It drains the capture, so the order of keys depends on concurrent
+//! writes. With [`DrainOrder::Sequential`], the length of the file does not.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
 use quorate_commands::rdb::{self, FieldExpiries};
 use quorate_commands::{Scripts, State, redis_version};
-use quorate_keyspace::{Blob, DbIndex, Entry, Millis, Snapshot};
+use quorate_keyspace::{DbIndex, Drain, DrainOrder, Millis, Snapshot, StringValue, Value};
 
 /// A chunk is returned once it reaches this size.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 
 /// The state at one log position.
+#[derive(Clone)]
 pub(crate) struct RdbSource {
     pub(crate) keyspace: Snapshot,
     pub(crate) scripts: Scripts,
@@ -40,87 +45,155 @@ impl RdbParts {
     pub(crate) const ALL: RdbParts = RdbParts { keys: true, functions: true };
 }
 
-pub(crate) struct RdbEncoder<'m> {
-    source: &'m RdbSource,
-    parts: RdbParts,
+pub(crate) struct RdbEncoder {
+    /// The start of the first chunk.
+    head: Vec<u8>,
+    now: Millis,
     expiries: FieldExpiries,
-    /// The next database.
-    db: usize,
-    entries: Option<Box<dyn Iterator<Item = (&'m Blob, &'m Entry)> + Send + 'm>>,
+    /// The number of keys in each database that is not yet started.
+    unstarted: BTreeMap<DbIndex, usize>,
+    /// The database of the last key.
+    db: Option<DbIndex>,
+    entries: Option<Drain>,
+    /// The rest of a long string, which follows the last chunk.
+    string: Bytes,
     checksum: u64,
-    has_begun: bool,
     has_ended: bool,
 }
 
-impl<'m> RdbEncoder<'m> {
-    pub(crate) fn new(source: &'m RdbSource, parts: RdbParts, expiries: FieldExpiries) -> RdbEncoder<'m> {
+impl RdbEncoder {
+    pub(crate) fn new(
+        source: RdbSource,
+        parts: RdbParts,
+        expiries: FieldExpiries,
+        order: DrainOrder,
+    ) -> RdbEncoder {
         RdbEncoder {
-            source,
-            parts,
+            head: head(&source, parts, expiries),
+            now: source.now,
             expiries,
-            db: 0,
-            entries: None,
+            unstarted: DbIndex::all().map(|db| (db, source.keyspace.db_len(db))).collect(),
+            db: None,
+            entries: parts.keys.then(|| source.keyspace.drain(order)),
+            string: Bytes::new(),
             checksum: 0,
-            has_begun: false,
             has_ended: false,
         }
     }
 
     /// Returns the next chunk, or `None` at the end.
-    pub(crate) fn next_chunk(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
         if self.has_ended {
             return None;
         }
-        let mut out = Vec::with_capacity(CHUNK_BYTES);
-        if !std::mem::replace(&mut self.has_begun, true) {
-            self.begin(&mut out);
-        }
-        while out.len() < CHUNK_BYTES {
-            match self.entries.as_mut().and_then(Iterator::next) {
-                Some((_, entry)) if entry.is_expired(self.source.now) => {}
-                Some((key, entry)) => {
-                    rdb::file::key_with(key, entry.value(), entry.expires(), self.expiries, &mut out);
-                }
-                None if self.next_database(&mut out) => {}
-                None => {
+        let chunk = if self.string.is_empty() {
+            let mut out = std::mem::take(&mut self.head);
+            out.reserve(CHUNK_BYTES);
+            while out.len() < CHUNK_BYTES && self.string.is_empty() {
+                if !self.next_key(&mut out) {
                     self.has_ended = true;
                     rdb::file::end(self.checksum, &mut out);
-                    return Some(out);
+                    return Some(out.into());
                 }
             }
-        }
-        self.checksum = rdb::crc64_update(self.checksum, &out);
-        Some(out)
-    }
-
-    fn begin(&self, out: &mut Vec<u8>) {
-        if self.expiries == FieldExpiries::Kept && self.source.keyspace.has_expiring_fields() {
-            rdb::file::header_with_expiries(out);
+            out.into()
         } else {
-            rdb::file::header(out);
-        }
-        rdb::file::aux("redis-ver", self.source.redis_version, out);
-        rdb::file::aux("redis-bits", "64", out);
-        rdb::file::aux("quorate-clock", &self.source.now.0.to_string(), out);
-        if self.parts.functions {
-            for code in self.source.scripts.library_codes() {
-                rdb::file::function(code, out);
+            self.string.split_to(self.string.len().min(CHUNK_BYTES))
+        };
+        self.checksum = rdb::crc64_update(self.checksum, &chunk);
+        Some(chunk)
+    }
+
+    /// Writes the next key unless it has expired. Returns false if there is none.
+    fn next_key(&mut self, out: &mut Vec<u8>) -> bool {
+        let Some(entries) = &mut self.entries else { return false };
+        let Some((db, key, entry)) = entries.peek() else { return false };
+        if self.db.replace(db) != Some(db) {
+            match self.unstarted.remove(&db) {
+                Some(keys) => rdb::file::database(db, keys, out),
+                None => rdb::file::select(db, out),
             }
+        }
+        if !entry.is_expired(self.now) {
+            if let Some(string) = share_long_string(entry.value()) {
+                rdb::file::string_key_head(key, string.len(), entry.expires(), out);
+                self.string = string;
+            } else {
+                rdb::file::key_with(key, entry.value(), entry.expires(), self.expiries, out);
+            }
+        }
+        entries.advance();
+        true
+    }
+}
+
+fn head(source: &RdbSource, parts: RdbParts, expiries: FieldExpiries) -> Vec<u8> {
+    let mut out = Vec::new();
+    if expiries == FieldExpiries::Kept && source.keyspace.has_expiring_fields() {
+        rdb::file::header_with_expiries(&mut out);
+    } else {
+        rdb::file::header(&mut out);
+    }
+    rdb::file::aux("redis-ver", source.redis_version, &mut out);
+    rdb::file::aux("redis-bits", "64", &mut out);
+    rdb::file::aux("quorate-clock", &source.now.0.to_string(), &mut out);
+    if parts.functions {
+        for code in source.scripts.library_codes() {
+            rdb::file::function(code, &mut out);
+        }
+    }
+    out
+}
+
+/// Returns the bytes of a string that is longer than a chunk, without copying them.
+pub(crate) fn share_long_string(value: &Value) -> Option<Bytes> {
+    struct Buffer(Arc<Vec<u8>>);
+
+    impl AsRef<[u8]> for Buffer {
+        fn as_ref(&self) -> &[u8] {
+            &self.0
         }
     }
 
-    /// Advances to the next non-empty database. Returns false if there is none.
-    fn next_database(&mut self, out: &mut Vec<u8>) -> bool {
-        let dbs = DbIndex::all().skip(self.db).take_while(|_| self.parts.keys);
-        for db in dbs {
-            self.db += 1;
-            let count = self.source.keyspace.db_len(db);
-            if count > 0 {
-                rdb::file::database(db, count, out);
-                self.entries = Some(Box::new(self.source.keyspace.entries(db)));
-                return true;
+    match value.as_string().filter(|string| string.len() > CHUNK_BYTES)? {
+        StringValue::Int(_) => None,
+        StringValue::Bytes(blob) => Some(Bytes::from_owner(blob.clone())),
+        StringValue::Raw(buffer) => Some(Bytes::from_owner(Buffer(Arc::clone(buffer)))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_keyspace::{Seed, Version};
+
+    use super::*;
+
+    fn encoder(state: &State, order: DrainOrder) -> RdbEncoder {
+        RdbEncoder::new(RdbSource::of(state), RdbParts::ALL, FieldExpiries::Kept, order)
+    }
+
+    #[test]
+    fn a_copied_key_goes_first_and_a_long_string_goes_in_chunks() {
+        let mut state = State::new(Seed([0; 16]));
+        let other = DbIndex::new(3).expect("a database");
+        let (long, short) = (Value::string(&vec![b'x'; 3 * CHUNK_BYTES + 1]), Value::string(b"old"));
+        state.keyspace.db_mut(DbIndex::ZERO).set(b"long", long.clone(), Some(Millis(9)), Version(1));
+        state.keyspace.db_mut(other).set(b"short", short.clone(), None, Version(1));
+        let keys = [(DbIndex::ZERO, &b"long"[..], long, Some(Millis(9))), (other, b"short", short, None)];
+
+        for (order, sequence) in [(DrainOrder::Interleaved, [1, 0]), (DrainOrder::Sequential, [0, 1])] {
+            let mut expected = head(&RdbSource::of(&state), RdbParts::ALL, FieldExpiries::Kept);
+            for (db, key, value, expires) in sequence.map(|at| &keys[at]) {
+                rdb::file::database(*db, 1, &mut expected);
+                rdb::file::key_with(key, value, *expires, FieldExpiries::Kept, &mut expected);
             }
+            rdb::file::end(0, &mut expected);
+
+            let mut encoder = encoder(&state, order);
+            state.keyspace.db_mut(other).set(b"short", keys[1].2.clone(), None, Version(2));
+            let chunks: Vec<Bytes> = std::iter::from_fn(|| encoder.next_chunk()).collect();
+            assert!(chunks.iter().all(|chunk| chunk.len() <= CHUNK_BYTES), "{order:?}");
+            assert!(chunks.concat() == expected, "{order:?}");
         }
-        false
     }
 }
