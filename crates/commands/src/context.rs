@@ -351,7 +351,8 @@ impl Write<'_> {
         edit: impl FnOnce(&mut StringValue) -> T,
     ) -> T {
         let gate = self.state.keyspace.copy_gate();
-        if let Some(mut entry) = self.get_mut_within(key, Scope::Bytes(ranges)) {
+        let scope = self.string_scope(ranges);
+        if let Some(mut entry) = self.get_mut_within(key, scope) {
             let string = entry.value_mut().as_string_mut().expect("the caller has checked the type");
             string.before_edit(gate.as_deref());
             return edit(string);
@@ -365,15 +366,19 @@ impl Write<'_> {
     /// Converts a string to the `raw` encoding, as a write that changes no byte does in Redis. The key's version stays.
     pub(crate) fn mark_raw(&mut self, key: &[u8]) {
         let Some(version) = self.get(key).map(Entry::version) else { return };
-        let (now, gate) = (self.now, self.state.keyspace.copy_gate());
-        let Some(mut entry) = self.db_mut().get_mut_within(key, Scope::Bytes(&[]), now, version) else {
-            return;
-        };
-        if let Some(string @ (StringValue::Int(_) | StringValue::Bytes(_))) =
-            entry.value_mut().as_string_mut()
-        {
-            string.before_edit(gate.as_deref());
-            string.make_raw();
+        let (now, scope) = (self.now, self.string_scope(&[]));
+        let Some(mut entry) = self.db_mut().get_mut_within(key, scope, now, version) else { return };
+        if let Some(string) = entry.value_mut().as_string_mut() {
+            string.mark_raw();
+        }
+    }
+
+    /// The scope of an edit of these bytes. What a script's journal saves for it counts towards the script's limits.
+    fn string_scope<'r>(&self, ranges: &'r [Range<usize>]) -> Scope<'r, 'r> {
+        if self.state.feature_level >= State::MEMORY_BUDGET {
+            Scope::Bytes(ranges)
+        } else {
+            Scope::RawBytes(ranges)
         }
     }
 

@@ -123,11 +123,6 @@ impl Blob {
         }
     }
 
-    /// Whether [`Blob::into_buffer`] has to copy large bytes, because a clone shares them.
-    pub(crate) fn is_large_and_shared(&self) -> bool {
-        matches!(&self.0, Repr::Large(bytes) if Arc::strong_count(bytes) > 1)
-    }
-
     /// Compacts a blob that may share its bytes with one other, which `find_twin` looks up. Both then share the copy.
     pub(crate) fn compact_with_twin<'a>(
         &mut self,
@@ -147,6 +142,25 @@ impl Blob {
             step.count_move(bytes.len());
         }
         Ok(())
+    }
+
+    /// The inverse of [`Blob::into_buffer`].
+    pub(crate) fn from_buffer(mut buffer: Arc<Vec<u8>>) -> Blob {
+        if !matches!(StorageClass::of(buffer.len()), StorageClass::Large) {
+            return Blob::new(&buffer);
+        }
+        if let Some(bytes) = Arc::get_mut(&mut buffer) {
+            bytes.shrink_to_fit();
+        }
+        Blob(Repr::Large(buffer))
+    }
+
+    /// The buffer of a large blob.
+    pub(crate) fn buffer(&self) -> Option<&Arc<Vec<u8>>> {
+        match &self.0 {
+            Repr::Large(bytes) => Some(bytes),
+            _ => None,
+        }
     }
 
     /// Returns the heap size of a blob of this length, for memory accounting.

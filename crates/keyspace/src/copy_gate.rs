@@ -58,11 +58,7 @@ impl StringValue {
         }
     }
 
-    fn is_buffer_shared(&self) -> bool {
-        match self {
-            StringValue::Int(_) => false,
-            StringValue::Bytes(blob) => blob.is_large_and_shared(),
-            StringValue::Raw(buffer) => Arc::strong_count(buffer) > 1,
-        }
+    pub(crate) fn is_buffer_shared(&self) -> bool {
+        self.buffer().is_some_and(|buffer| Arc::strong_count(buffer) > 1)
     }
 }

@@ -515,9 +515,9 @@ impl Db {
     }
 
     /// Keeps a reference to a value that is slow to free, so that the caller does not drop the last one. See
-    /// [`GarbageBin`].
+    /// [`GarbageBin`]. A string that has another owner is left to it: one more reference would make its edits copy.
     fn defer_free(&mut self, value: &Value) {
-        if value.is_slow_to_free() {
+        if value.is_slow_to_free() && !value.is_shared_string() {
             let share = || Garbage::Value(value.clone());
             self.garbage.keep(self.accounted_bytes, value.heap_bytes(), share);
         }

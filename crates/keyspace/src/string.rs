@@ -13,6 +13,10 @@ const INTEGER_BYTES_MAX: usize = 20;
 const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
 /// A gap larger than this and than the string is not filled; a zeroed buffer is allocated instead.
 const LAZY_ZEROS_BYTES_MIN: usize = 4 * 1024 * 1024;
+/// A buffer longer than this grows with [`relocate`], because the allocator would hold it twice while it copies it.
+const REALLOCATED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The bytes that [`relocate`] moves at a time, and thus holds twice.
+const MOVE_STEP_BYTES: usize = 4 * 1024 * 1024;
 
 /// A string value. Which variant a value has is part of the replicated state, because
 /// `OBJECT ENCODING` shows it; snapshots keep it.
@@ -147,8 +151,8 @@ impl StringValue {
         self.make_raw_for(0)
     }
 
-    /// Like [`StringValue::make_raw`]. A copy reserves `len` bytes at once, so that growing it needs no second copy.
-    fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
+    /// Changes the encoding to "raw". A long string is not copied, even if a snapshot shares it.
+    pub fn mark_raw(&mut self) {
         if !matches!(self, StringValue::Raw(_)) {
             let old = std::mem::replace(self, StringValue::Int(0));
             *self = StringValue::Raw(match old {
@@ -157,6 +161,27 @@ impl StringValue {
                 StringValue::Raw(buffer) => buffer,
             });
         }
+    }
+
+    /// Undoes [`StringValue::mark_raw`] for a string that was not a number.
+    pub(crate) fn unmark_raw(&mut self) {
+        if let StringValue::Raw(buffer) = self {
+            *self = StringValue::Bytes(Blob::from_buffer(std::mem::take(buffer)));
+        }
+    }
+
+    /// The buffer of a string that can be changed without a copy, as long as it is not shared.
+    pub(crate) fn buffer(&self) -> Option<&Arc<Vec<u8>>> {
+        match self {
+            StringValue::Int(_) => None,
+            StringValue::Bytes(blob) => blob.buffer(),
+            StringValue::Raw(buffer) => Some(buffer),
+        }
+    }
+
+    /// Like [`StringValue::make_raw`]. A copy reserves `len` bytes at once, so that growing it needs no second copy.
+    fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
+        self.mark_raw();
         match self {
             StringValue::Raw(buffer) => {
                 if len > buffer.len() && Arc::strong_count(buffer) > 1 {
@@ -207,10 +232,7 @@ pub(crate) fn canonical_integer(bytes: &[u8]) -> Option<i64> {
 
 fn grow_to(buffer: &mut Vec<u8>, len: usize) {
     if len > buffer.capacity() && len.saturating_sub(buffer.len()) > buffer.len().max(LAZY_ZEROS_BYTES_MIN) {
-        // The kernel provides zeroed pages lazily, which avoids the cost of writing them.
-        let mut grown = vec![0; len];
-        grown[..buffer.len()].copy_from_slice(buffer);
-        *buffer = grown;
+        relocate(buffer, len, len);
     } else if len > buffer.len() {
         reserve(buffer, len - buffer.len());
         buffer.resize(len, 0);
@@ -224,7 +246,26 @@ fn reserve(buffer: &mut Vec<u8>, additional: usize) {
         buffer.reserve_exact(needed);
     } else if needed > buffer.capacity() {
         let spare = if needed <= DOUBLING_BYTES_MAX { needed } else { needed / 4 };
-        buffer.reserve_exact(additional + spare);
+        if buffer.len() > REALLOCATED_BYTES_MAX {
+            relocate(buffer, buffer.len(), needed + spare);
+        } else {
+            buffer.reserve_exact(additional + spare);
+        }
+    }
+}
+
+/// Moves a buffer to a new allocation, and extends it with zeros to `len`.
+///
+/// The kernel provides zeroed pages lazily, so the new allocation becomes resident only as it is filled. It is filled
+/// from the end, while the old one shrinks in place.
+fn relocate(buffer: &mut Vec<u8>, len: usize, capacity: usize) {
+    let mut old = std::mem::replace(buffer, vec![0; capacity]);
+    buffer.truncate(len);
+    while !old.is_empty() {
+        let start = if old.len() > REALLOCATED_BYTES_MAX { old.len() - MOVE_STEP_BYTES } else { 0 };
+        buffer[start..old.len()].copy_from_slice(&old[start..]);
+        old.truncate(start);
+        old.shrink_to_fit();
     }
 }
 
@@ -284,6 +325,17 @@ mod tests {
         let mut value = StringValue::new(b"ab");
         let len = value.set_range(2 * LAZY_ZEROS_BYTES_MIN, b"y");
         assert!(*value.bytes() == [&b"ab"[..], &vec![0; len - 3], b"y"].concat());
+    }
+
+    #[test]
+    fn a_long_string_keeps_its_bytes_when_it_moves() {
+        let pattern: Vec<u8> = (0..251).collect();
+        let bytes = pattern.repeat((REALLOCATED_BYTES_MAX + 2 * MOVE_STEP_BYTES) / 251 + 1);
+        for gap in [0, 5, 2 * bytes.len()] {
+            let mut value = StringValue::new(&bytes);
+            value.set_range(bytes.len() + gap, b"end");
+            assert!(*value.bytes() == [&bytes[..], &vec![0; gap], b"end"].concat(), "a gap of {gap}");
+        }
     }
 
     #[test]

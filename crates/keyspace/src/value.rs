@@ -220,6 +220,11 @@ impl Value {
         self.as_hash().is_some_and(|hash| hash.at(now).is_empty())
     }
 
+    /// Whether this is a long string whose bytes something else also holds. No result may depend on it.
+    pub(crate) fn is_shared_string(&self) -> bool {
+        self.as_string().is_some_and(StringValue::is_buffer_shared)
+    }
+
     /// Whether freeing the value could stall apply.
     pub(crate) fn is_slow_to_free(&self) -> bool {
         match self {

@@ -37,6 +37,8 @@ pub enum Scope<'s, 'e> {
     Metadata,
     /// These bytes of a string. The string may also grow, and lose bytes of these ranges at its end.
     Bytes(&'s [Range<usize>]),
+    /// As `Bytes`, but a string that was never changed in place is cloned. Older feature levels count that clone.
+    RawBytes(&'s [Range<usize>]),
     /// These fields of a hash, but not their expiries, or these members of a set or a sorted set.
     Elements(&'s mut dyn Iterator<Item = &'e [u8]>),
     /// The members of a set or a sorted set that have these ranks before the change.
@@ -80,11 +82,25 @@ struct SavedEntry {
 /// The old contents of a part of a value. None of these encodings ever changes back, so applying a patch is exact.
 #[derive(Clone, Debug)]
 enum Patch {
+    /// The string had not been changed in place.
+    NotRaw,
     Length(usize),
-    Bytes { offset: usize, old: Blob },
-    Field { name: Blob, old: Option<Blob> },
-    Member { name: Blob, was_present: bool },
-    Score { name: Blob, old: Option<f64> },
+    Bytes {
+        offset: usize,
+        old: Blob,
+    },
+    Field {
+        name: Blob,
+        old: Option<Blob>,
+    },
+    Member {
+        name: Blob,
+        was_present: bool,
+    },
+    Score {
+        name: Blob,
+        old: Option<f64>,
+    },
 }
 
 #[derive(Debug)]
@@ -144,13 +160,19 @@ impl Db {
     pub(crate) fn commit(&mut self) {
         if let Some(journal) = self.journal.take() {
             self.changed_keys.prepend(journal.changed_keys);
+            // The journal may be the last owner of a string that `defer_free` left to it.
+            for (_, saved) in &journal.keys {
+                if let SavedKey::Stored(SavedEntry { value: Some(value @ Value::String(_)), .. }) = saved {
+                    self.defer_free(value);
+                }
+            }
         }
     }
 
     /// Ends the journal and undoes the changes.
     pub(crate) fn roll_back(&mut self) {
         let Some(journal) = self.journal.take() else { return };
-        let Journal { keys, all, removals, changed_keys, awaited_changes, usage: _ } = *journal;
+        let Journal { mut keys, all, removals, changed_keys, awaited_changes, usage: _ } = *journal;
         if let Some(all) = all {
             self.map = all.map;
             self.expiries = all.expiries;
@@ -163,11 +185,12 @@ impl Db {
             self.removals.restore(hash, version);
         }
         let seed = self.map.seed();
-        for (key, saved) in &keys {
-            let hash = seed.hash(key);
-            let current = self.unlink(hash, key);
-            if let SavedKey::Stored(saved) = saved {
-                self.put_hashed(hash, key, saved.restore(current, seed));
+        // Each record is removed first, because a patch would copy a value that the record still shares.
+        while let Some(key) = keys.nth(0).map(|(key, _)| key.clone()) {
+            let hash = seed.hash(&key);
+            let current = self.unlink(hash, &key);
+            if let Some(SavedKey::Stored(saved)) = keys.remove_hashed(hash, &key) {
+                self.put_hashed(hash, &key, saved.restore(current, seed));
             }
         }
         self.changed_keys.restore(changed_keys);
@@ -290,8 +313,8 @@ impl SavedEntry {
         true
     }
 
-    fn restore(&self, current: Option<Entry>, seed: Seed) -> Entry {
-        let value = self.value.clone().or_else(|| current.map(Entry::into_value));
+    fn restore(self, current: Option<Entry>, seed: Seed) -> Entry {
+        let value = self.value.or_else(|| current.map(Entry::into_value));
         let mut value = value.expect("a value is saved before its key is removed");
         self.patches.iter().rev().for_each(|patch| patch.apply(&mut value, seed));
         Entry::new(value, self.expires, self.version, self.accessed)
@@ -301,7 +324,12 @@ impl SavedEntry {
 /// Adds the patches that undo a change within `scope`; false if the value's encoding has none.
 fn push_patches(value: &Value, scope: Scope<'_, '_>, patches: &mut Vec<Patch>) -> bool {
     match (value, scope) {
-        (Value::String(StringValue::Raw(bytes)), Scope::Bytes(ranges)) => {
+        (Value::String(string), Scope::Bytes(ranges))
+        | (Value::String(string @ StringValue::Raw(_)), Scope::RawBytes(ranges)) => {
+            let Some(bytes) = string.buffer() else { return false };
+            if !matches!(string, StringValue::Raw(_)) {
+                patches.push(Patch::NotRaw);
+            }
             patches.push(Patch::Length(bytes.len()));
             patches.extend(ranges.iter().filter_map(|range| {
                 let old = bytes.get(range.start..range.end.min(bytes.len()))?;
@@ -343,7 +371,7 @@ impl Patch {
     fn bytes(&self) -> usize {
         PATCH_BYTES
             + match self {
-                Patch::Length(_) => 0,
+                Patch::NotRaw | Patch::Length(_) => 0,
                 Patch::Bytes { old, .. } => old.len(),
                 Patch::Field { name, old } => name.len() + old.as_deref().map_or(0, <[u8]>::len),
                 Patch::Member { name, .. } | Patch::Score { name, .. } => name.len(),
@@ -353,10 +381,13 @@ impl Patch {
     /// The limits of the compact encodings do not matter here: the value has left them.
     fn apply(&self, value: &mut Value, seed: Seed) {
         match (self, value) {
+            (Patch::NotRaw, Value::String(string)) => string.unmark_raw(),
             (Patch::Length(len), Value::String(string)) => {
-                let buffer = string.make_raw();
-                buffer.truncate(*len);
-                buffer.shrink_to(2 * len);
+                if string.len() > *len {
+                    let buffer = string.make_raw();
+                    buffer.truncate(*len);
+                    buffer.shrink_to(len + len / 4);
+                }
             }
             (Patch::Bytes { offset, old }, Value::String(string)) => {
                 let (buffer, end) = (string.make_raw(), offset + old.len());

@@ -111,3 +111,48 @@ fn listeners_see_earlier_changes_and_committed_ones_in_order() {
         assert!(keyspace.has_ready_keys(), "a later change still wakes blocked clients");
     }
 }
+
+fn with_string_as_set() -> Keyspace {
+    let mut keyspace = Keyspace::new(SEED);
+    keyspace.db_mut(DB).set(b"string", Value::string(&vec![b'x'; 2 * MIB]), None, Version(1));
+    keyspace
+}
+
+fn overwrite(keyspace: &mut Keyspace, scope: Scope<'_, '_>) {
+    let mut entry = keyspace.db_mut(DB).get_mut_within(b"string", scope, NOW, Version(2)).expect("the key");
+    entry.value_mut().as_string_mut().expect("a string").set_range(5, b"new");
+}
+
+#[test]
+fn the_first_edit_of_a_long_string_is_undone_in_place_with_its_encoding() {
+    for is_removed in [false, true] {
+        let mut keyspace = with_string_as_set();
+        let before = (keyspace.digest(), keyspace.memory_bytes(), address(&keyspace));
+        keyspace.begin_journal();
+        overwrite(&mut keyspace, Scope::Bytes(slice::from_ref(&(5..8))));
+        assert_eq!(address(&keyspace), before.2);
+        assert!(keyspace.journal_bytes() < 1024);
+        if is_removed {
+            keyspace.db_mut(DB).remove(b"string", NOW, Version(3));
+        }
+        keyspace.roll_back();
+        assert_eq!((keyspace.digest(), keyspace.memory_bytes(), address(&keyspace)), before);
+    }
+}
+
+#[test]
+fn older_feature_levels_count_a_clone_for_the_first_edit() {
+    let mut keyspace = with_string_as_set();
+    keyspace.begin_journal();
+    overwrite(&mut keyspace, Scope::RawBytes(slice::from_ref(&(5..8))));
+    assert_eq!(keyspace.journal_bytes(), RECORD_BYTES + 48 + 2 * MIB);
+}
+
+#[test]
+fn a_string_that_only_the_journal_holds_becomes_garbage() {
+    let mut keyspace = with_string_as_set();
+    keyspace.begin_journal();
+    keyspace.db_mut(DB).remove(b"string", NOW, Version(2));
+    keyspace.commit();
+    assert_eq!(keyspace.take_garbage().len(), 1);
+}
