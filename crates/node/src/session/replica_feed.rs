@@ -460,7 +460,7 @@ mod tests {
     use super::*;
     use crate::session::{ClientOrigin, InMemoryBackend, Session};
 
-    /// Returns the databases and keys that a replica would restore from a stream of long strings.
+    /// Returns the databases and keys that a replica would restore from a stream.
     fn restored(stream: &[u8]) -> Vec<(String, String)> {
         let (mut decoder, mut stream) = (Decoder::new(Limits::default()), BytesMut::from(stream));
         let (mut db, mut done, mut transaction) = ("0".to_owned(), Vec::new(), None);
@@ -475,12 +475,7 @@ mod tests {
                     done.truncate(len);
                 }
                 "SELECT" => db = arg(1),
-                "RESTORE" => {
-                    let value = quorate_keyspace::Value::string(&vec![b'v'; 2 * CHUNK_BYTES]);
-                    assert!(request.arg(3) == rdb::dump_with(&value, FieldExpiries::Dropped));
-                    assert_eq!([arg(2), arg(4), arg(5)], ["0", "REPLACE", "ABSTTL"]);
-                    done.push((db.clone(), arg(1)));
-                }
+                "RESTORE" => done.push((db.clone(), arg(1))),
                 other => panic!("{other}"),
             }
         }
@@ -543,8 +538,14 @@ mod tests {
 
         let again = connect();
         feed.client = again.handle();
+        let payload = rdb::dump(&quorate_keyspace::Value::string(value.as_bytes()));
+        let restore = |key: &'static [u8]| vec![&b"RESTORE"[..], key, b"0", &payload, b"REPLACE", b"ABSTTL"];
+        let commands: [Vec<&[u8]>; 5] =
+            [vec![b"MULTI"], vec![b"SELECT", b"5"], restore(b"a"), restore(b"b"), vec![b"EXEC"]];
+        let mut round = BytesMut::new();
+        commands.iter().for_each(|command| encode_request(command, &mut round));
         let told = async {
-            while again.unread_bytes() < 2 * value.len() {
+            while again.unread_bytes() < round.len() {
                 again.pushes_ready().await;
                 tokio::task::yield_now().await;
             }
@@ -552,6 +553,8 @@ mod tests {
         };
         let (Disconnected, ()) = tokio::join!(feed.stream_changes(), told);
         let expected = ["a", "b"].map(|key| ("5".to_owned(), key.to_owned()));
-        assert_eq!(restored(&feed.stream.backlog_from(1).expect("all is kept")), expected);
+        let stream = feed.stream.backlog_from(1).expect("all is kept");
+        assert_eq!(restored(&stream), expected);
+        assert!(stream.ends_with(&round), "long strings are framed like any other payload");
     }
 }
