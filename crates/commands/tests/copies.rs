@@ -138,3 +138,21 @@ fn a_write_that_changes_no_byte_does_not_copy_a_captured_string() {
     node.run_line("SETBIT key 0 0");
     assert!(held_bytes() - before < 64 << 10);
 }
+
+#[test]
+fn the_journal_counts_the_whole_string_only_for_older_nodes() {
+    let _turn = take_turn();
+    for feature_level in [State::MEMORY_BUDGET - 1, State::MEMORY_BUDGET] {
+        let mut node = Measured::new();
+        node.state.feature_level = feature_level;
+        node.run(&[b"SET", b"key", &vec![0; MIB]]);
+        let before = (node.state.digest(), node.state.used_bytes());
+        node.state.keyspace.begin_journal();
+        ["SETBIT key 0 0", "APPEND key more", "SETBIT key 0 1"]
+            .into_iter()
+            .for_each(|line| node.run_line(line));
+        assert_eq!(node.state.keyspace.journal_bytes() > MIB, feature_level < State::MEMORY_BUDGET);
+        node.state.keyspace.roll_back();
+        assert_eq!((node.state.digest(), node.state.used_bytes()), before);
+    }
+}
