@@ -42,8 +42,13 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     Setting::new("maxmemory-eviction-tenacity", Cluster, Integer(0, 100), "10", "Effort spent on eviction.")
         .compatibility_only(),
-    Setting::new("maxmemory-clients", Cluster, MemoryOrPercent, "0", "Memory limit for all client buffers.")
-        .compatibility_only(),
+    Setting::new(
+        "maxmemory-clients",
+        Cluster,
+        MemoryOrPercent,
+        "0",
+        "Memory limit for the clients of each node, in bytes or as a percentage of `maxmemory`. The largest clients are disconnected first. 0 leaves only the node's own limit.",
+    ),
     Setting::new(
         "notify-keyspace-events",
         Cluster,

@@ -51,6 +51,8 @@ pub(super) struct ClientFrontend<'a> {
     read_seed: u64,
     notifications: Vec<Notification>,
     replies: Vec<(oneshot::Sender<Result<Bytes, Failure>>, Bytes)>,
+    /// The size of `replies`.
+    reply_bytes: usize,
     wakes: UnblockContext<'a>,
     slowest: Option<SlowestGroup>,
 }
@@ -83,6 +85,7 @@ impl<'a> ClientFrontend<'a> {
             read_seed: 0,
             notifications: Vec::new(),
             replies: Vec::new(),
+            reply_bytes: 0,
             wakes: UnblockContext::new(&node.blocked, node.batcher.acks(), has_pushes),
             slowest: None,
         }
@@ -127,14 +130,20 @@ impl<'a> ClientFrontend<'a> {
             self.notifications.push(Notification::Author(None));
         }
         let own_time = (pending.sealed - pending.since) + (self.calls.last_end() - began);
+        let replies = match &self.calls.client {
+            Some(client) if !is_whole || !client.admit_replies(replies.len(), self.reply_bytes) => None,
+            Some(client) => Some(client.take_chunk(&mut replies, true)),
+            None => is_whole.then(|| replies.take()),
+        };
         if let (Some(client), Some(summary)) = (self.calls.client.take(), summary)
             && self.slowest.as_ref().is_none_or(|slowest| slowest.own_time < own_time)
         {
             self.slowest = Some(SlowestGroup { client, summary, queued: pending.since.into_std(), own_time });
         }
-        if is_whole {
-            self.replies.push((pending.reply, memory.count_replies(replies.take())));
-        } else {
+        if let Some(replies) = replies {
+            self.reply_bytes += replies.len();
+            self.replies.push((pending.reply, memory.count_replies(replies)));
+        } else if !is_whole {
             // Dropping the sender makes the outcome unknown to the client.
             tracing::warn!(
                 "closing a connection: the replies to its writes exceed the memory ceiling; the writes have taken effect"

@@ -14,6 +14,8 @@ pub(crate) struct LimitDisconnections {
     pub(crate) input: AtomicU64,
     /// For `client-output-buffer-limit`.
     pub(crate) output: AtomicU64,
+    /// For `maxmemory-clients` or the clients' share of the node's memory. Counted at the eviction.
+    pub(crate) evicted: AtomicU64,
 }
 
 impl LimitDisconnections {
@@ -29,6 +31,7 @@ impl LimitDisconnections {
     pub(crate) fn reset(&self) {
         self.input.store(0, Relaxed);
         self.output.store(0, Relaxed);
+        self.evicted.store(0, Relaxed);
     }
 }
 

@@ -39,6 +39,7 @@ const LATENCY_TRACKING: SettingId = SettingId::of("latency-tracking");
 const LATENCY_TRACKING_INFO_PERCENTILES: SettingId = SettingId::of("latency-tracking-info-percentiles");
 const MAXCLIENTS: SettingId = SettingId::of("maxclients");
 const MAXMEMORY: SettingId = SettingId::of("maxmemory");
+const MAXMEMORY_CLIENTS: SettingId = SettingId::of("maxmemory-clients");
 const PROTECTED_MODE: SettingId = SettingId::of("protected-mode");
 const SLOWLOG_MAX_LEN: SettingId = SettingId::of("slowlog-max-len");
 const SLOWLOG_LOG_SLOWER_THAN: SettingId = SettingId::of("slowlog-log-slower-than");
@@ -148,6 +149,7 @@ impl ServerContext {
         let tunables = Tunables::of(&Settings::default(), &Users::default());
         ServerContext {
             notifications: Arc::new(Notifications::new(Arc::clone(&clients))),
+            replicas: Arc::new(RedisReplicas::new(Arc::clone(&clients.memory))),
             clients,
             stats: Stats::default(),
             pause: Pause::default(),
@@ -155,7 +157,6 @@ impl ServerContext {
             delays: LatencyMonitor::default(),
             node_settings,
             started: Instant::now(),
-            replicas: Arc::default(),
             memory: NodeMemory::default(),
             requests: RequestStats::default(),
             saves: SaveStatus::default(),
@@ -202,9 +203,11 @@ impl ServerContext {
         self.stats.track_latency(next.tracks_latency);
         self.slow_threshold_micros.store(next.slow_threshold_micros(), Ordering::Relaxed);
         self.notifications.tracking.limit(next.tracked_keys_max, &next.output_limits);
+        self.clients.memory.set_maxmemory_clients(next.maxmemory_clients());
         let before = std::mem::replace(&mut *tunables, next);
         self.version.fetch_add(1, Ordering::Release);
         drop(tunables);
+        self.clients.memory.check_all();
         if !before.users.is_same(&state.users) {
             self.apply_user_changes(&before.users, &state.users);
         }
@@ -249,8 +252,36 @@ impl ServerContext {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Samples rates and resets old buffer peaks. Call it about every 100 ms.
+    /// Returns the memory of all clients: connections, buffers, queued messages and replication streams.
+    pub fn client_bytes(&self) -> usize {
+        self.clients.memory.total_bytes()
+    }
+
+    /// Returns whether the clients' share of memory has space for a connection that costs `fixed_bytes`.
+    pub fn fits_connection(&self, fixed_bytes: usize) -> bool {
+        self.clients.memory.set_share(self.memory.clients_bytes_max());
+        self.clients.memory.fits_connection(fixed_bytes)
+    }
+
+    /// Adopts the current share of the clients, and evicts some if a limit is exceeded. Cheap if none is.
+    pub(crate) fn limit_client_memory(&self) {
+        self.clients.memory.set_share(self.memory.clients_bytes_max());
+        self.clients.memory.check();
+    }
+
+    /// Disconnects the Redis replicas that keep a capture of the keyspace alive: those in a full resync, and those that
+    /// stall in a round of changes. Returns whether there were any.
+    pub(crate) fn abort_full_syncs(&self) -> bool {
+        self.replicas.streams.disconnect_capture_holders()
+    }
+
+    /// Samples rates, resets old buffer peaks and enforces the limits on client memory. Call it about every 100 ms.
     pub fn tick(&self, now: Instant) {
+        self.clients.memory.set_share(self.memory.clients_bytes_max());
+        if self.clients.memory.is_common_excessive() {
+            self.replicas.streams.remove_detached();
+        }
+        self.clients.memory.check_all();
         self.stats.sample(now);
         let period = now.saturating_duration_since(self.started).as_secs() / PEAK_SECONDS;
         if self.peak_period.swap(period, Ordering::Relaxed) != period {
@@ -280,6 +311,7 @@ impl ServerContext {
         loop {
             self.notifications.arrived().await;
             let limits = self.tunables().output_limits;
+            self.limit_client_memory();
             while self.notifications.deliver_batch(&limits) {
                 tokio::task::yield_now().await;
             }
@@ -339,6 +371,15 @@ impl Tunables {
             denials_max: size(ACLLOG_MAX_LEN),
             settings: settings.clone(),
         }
+    }
+
+    /// Returns `maxmemory-clients` in bytes; 0 means unlimited.
+    fn maxmemory_clients(&self) -> usize {
+        let bytes = match self.settings.value(MAXMEMORY_CLIENTS) {
+            Value::Percent(percent) => self.maxmemory() as u128 * u128::from(percent.unsigned_abs()) / 100,
+            _ => u128::from(self.settings.number(MAXMEMORY_CLIENTS).cast_unsigned()),
+        };
+        usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     fn slow_threshold_micros(&self) -> u64 {

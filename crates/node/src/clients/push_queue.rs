@@ -12,9 +12,10 @@
 //! - A blocked client receives pushes at once. When it is unblocked through the log, an empty chunk marks the position
 //!   of its reply in the queue, so that pushes from earlier log positions precede the reply.
 //! - The queue plus unwritten replies is bounded by `client-output-buffer-limit`, and the queue alone by
-//!   [`PUSH_BYTES_MAX`]. A client that exceeds either is disconnected.
+//!   [`PUSH_BYTES_MAX`]. A client that exceeds either is disconnected. So is one that `super::memory` evicts.
 //! - An empty queue allocates nothing, and costs one atomic load per iteration of the connection's task.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -25,6 +26,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use quorate_commands::settings::OutputLimit;
 
+use super::memory::{Charge, ClientMemory, SharedPush};
 use super::registry::{Class, ConnectedClient};
 
 /// The most queued push bytes per connection, regardless of settings.
@@ -34,24 +36,54 @@ pub const PUSH_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// so that a status reply fits under any limit.
 pub const OUTPUT_BYTES_UNCOUNTED: usize = 16 * 1024;
 
-#[derive(Debug, Default)]
+/// The slots of a shorter queue are part of the connection's fixed cost.
+const COUNTED_SLOTS_MIN: usize = 32;
+
+#[derive(Debug)]
 pub(crate) struct PushQueue {
     queue: Mutex<Queue>,
     bytes: AtomicUsize,
     waker: AtomicWaker,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Queue {
     /// An empty chunk marks the position of a reply.
-    chunks: Vec<Bytes>,
+    chunks: VecDeque<Bytes>,
+    /// The longest chunk since the queue was empty.
+    largest_bytes: usize,
+    /// The memory of the slots of `chunks`.
+    slots: Charge,
     /// The connection is closed or closing, so pushes are discarded.
     closed: bool,
 }
 
+impl Queue {
+    fn take(&mut self) -> VecDeque<Bytes> {
+        self.largest_bytes = 0;
+        self.slots.set(0);
+        std::mem::take(&mut self.chunks)
+    }
+}
+
 impl PushQueue {
+    pub(super) fn new(memory: &ClientMemory) -> PushQueue {
+        let queue = Queue {
+            chunks: VecDeque::new(),
+            largest_bytes: 0,
+            slots: memory.charge_buffers(0),
+            closed: false,
+        };
+        PushQueue { queue: Mutex::new(queue), bytes: AtomicUsize::new(0), waker: AtomicWaker::new() }
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
+    }
+
+    /// Returns an upper bound of the longest queued chunk.
+    pub(super) fn largest_bytes(&self) -> usize {
+        if self.bytes() == 0 { 0 } else { self.queue.lock().largest_bytes.min(self.bytes()) }
     }
 
     pub(crate) fn chunk_count(&self) -> usize {
@@ -62,11 +94,16 @@ impl PushQueue {
         self.queue.lock().closed
     }
 
+    /// Wakes the connection's task if it waits for pushes.
+    pub(super) fn wake(&self) {
+        self.waker.wake();
+    }
+
     /// Discards queued and future pushes.
     pub(crate) fn close(&self) {
         let mut queue = self.queue.lock();
         queue.closed = true;
-        let pieces = std::mem::take(&mut queue.chunks);
+        let pieces = queue.take();
         self.bytes.store(0, Relaxed);
         drop(queue);
         drop(pieces);
@@ -79,7 +116,12 @@ impl PushQueue {
             return None;
         }
         let bytes = self.bytes.load(Relaxed) + chunk.len();
-        queue.chunks.push(chunk);
+        queue.largest_bytes = queue.largest_bytes.max(chunk.len());
+        queue.chunks.push_back(chunk);
+        let slots = queue.chunks.capacity();
+        if slots >= COUNTED_SLOTS_MIN {
+            queue.slots.set(slots * size_of::<Bytes>());
+        }
         self.bytes.store(bytes, Release);
         Some(bytes)
     }
@@ -88,14 +130,25 @@ impl PushQueue {
     fn push_mark(&self) {
         let mut queue = self.queue.lock();
         if !queue.closed {
-            queue.chunks.push(Bytes::new());
+            queue.chunks.push_back(Bytes::new());
         }
     }
 
-    pub(crate) fn take(&self) -> Vec<Bytes> {
+    /// Takes chunks until they reach `bytes_max`.
+    pub(crate) fn take(&self, bytes_max: usize) -> Vec<Bytes> {
         let mut queue = self.queue.lock();
-        self.bytes.store(0, Relaxed);
-        std::mem::take(&mut queue.chunks)
+        if self.bytes() <= bytes_max {
+            self.bytes.store(0, Relaxed);
+            return queue.take().into();
+        }
+        let mut bytes = 0;
+        let is_within = |chunk: &&Bytes| {
+            let before = bytes;
+            bytes += chunk.len();
+            before < bytes_max
+        };
+        let count = queue.chunks.iter().take_while(is_within).count();
+        self.take_first(&mut queue, count)
     }
 
     /// Takes the chunks before the first mark, up to `chunks_max`.
@@ -103,7 +156,15 @@ impl PushQueue {
         let mut queue = self.queue.lock();
         let count = queue.chunks.iter().take(chunks_max).position(Bytes::is_empty);
         let count = count.unwrap_or(queue.chunks.len().min(chunks_max));
-        let pieces: Vec<Bytes> = queue.chunks.drain(..count).collect();
+        self.take_first(&mut queue, count)
+    }
+
+    fn take_first(&self, queue: &mut Queue, count: usize) -> Vec<Bytes> {
+        let pieces: Vec<Bytes> = if count == queue.chunks.len() {
+            queue.take().into()
+        } else {
+            queue.chunks.drain(..count).collect()
+        };
         let taken: usize = pieces.iter().map(Bytes::len).sum();
         self.bytes.fetch_sub(taken, Relaxed);
         pieces
@@ -112,13 +173,13 @@ impl PushQueue {
     /// Removes the mark at the head of the queue, if there is one.
     pub(crate) fn take_mark(&self) {
         let mut queue = self.queue.lock();
-        if queue.chunks.first().is_some_and(Bytes::is_empty) {
-            queue.chunks.remove(0);
+        if queue.chunks.front().is_some_and(Bytes::is_empty) {
+            queue.chunks.pop_front();
         }
     }
 
     fn has_push_before_mark(&self) -> bool {
-        self.bytes() > 0 && self.queue.lock().chunks.first().is_some_and(|piece| !piece.is_empty())
+        self.bytes() > 0 && self.queue.lock().chunks.front().is_some_and(|piece| !piece.is_empty())
     }
 }
 
@@ -153,6 +214,11 @@ impl ConnectedClient {
     /// Returns false and drops the message if the connection is closed, or if it exceeds its output buffer limit, which
     /// disconnects it.
     pub fn send(&self, message: Bytes, limits: &OutputLimits) -> bool {
+        self.send_shared(self.memory.node.share_push(message), limits)
+    }
+
+    /// Like [`ConnectedClient::send`], for a message with several recipients.
+    pub(crate) fn send_shared(&self, SharedPush(message): SharedPush, limits: &OutputLimits) -> bool {
         if message.is_empty() {
             return true;
         }
@@ -165,8 +231,9 @@ impl ConnectedClient {
             self.kill();
             return false;
         }
-        self.push_queue.waker.wake();
-        true
+        self.push_queue.wake();
+        self.memory.node.check();
+        !self.is_evicted()
     }
 
     /// Marks the position of an unblocked client's reply among its pushes.
@@ -249,7 +316,7 @@ mod tests {
         let mut got = Vec::new();
         while got.len() < 99 {
             client.pushes_ready().await;
-            got.extend(client.push_queue.take());
+            got.extend(client.push_queue.take(1000));
         }
         assert!(sent.await.expect("it ends"));
         let expected: Vec<_> = (1..100_u8).map(|i| Bytes::from(vec![i; usize::from(i)])).collect();

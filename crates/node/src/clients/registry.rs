@@ -5,7 +5,6 @@
 //! A kill is only a request: the task that owns the socket closes it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst,
 };
@@ -19,8 +18,9 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::buffer_limits::LimitDisconnections;
-use super::push_queue::{OUTPUT_BYTES_UNCOUNTED, PushQueue};
-use super::stats::{Stats, StatsIndex};
+use super::memory::{ClientMemory, ClientUsage};
+use super::push_queue::PushQueue;
+use super::stats::StatsIndex;
 use crate::clients::notifications::outbox::Relay;
 use crate::clients::replicas::Replica;
 
@@ -28,7 +28,7 @@ use crate::clients::replicas::Replica;
 const NODE_SHIFT: u32 = 40;
 
 /// All open connections, by id.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ClientRegistry {
     last_id: AtomicU64,
     /// The node's number in its cluster, once it has one.
@@ -38,6 +38,7 @@ pub struct ClientRegistry {
     clients: Mutex<BTreeMap<u64, Arc<ConnectedClient>>>,
     open: AtomicUsize,
     pub(crate) limit_disconnections: LimitDisconnections,
+    pub(crate) memory: Arc<ClientMemory>,
 }
 
 /// Where a connection comes from.
@@ -74,7 +75,7 @@ pub struct ConnectedClient {
     /// Its user was deleted or lost access to a subscribed channel. It closes after the current requests.
     revoked: AtomicBool,
     /// The last command's statistics index plus one; 0 before the first command.
-    last_command: AtomicU32,
+    pub(super) last_command: AtomicU32,
     kill: CancellationToken,
     pub(crate) db: AtomicU8,
     pub(crate) resp: AtomicU8,
@@ -105,6 +106,7 @@ pub struct ConnectedClient {
     /// It is being disconnected for exceeding `client-query-buffer-limit`.
     pub(crate) over_input_limit: AtomicBool,
     pub(crate) push_queue: PushQueue,
+    pub(crate) memory: ClientUsage,
     /// The id of its tracking redirect plus one, or 0 if tracking is off.
     pub(crate) tracking: AtomicU64,
     pub(crate) tracks_by_prefix: AtomicBool,
@@ -173,9 +175,25 @@ pub struct Registration {
     client: Arc<ConnectedClient>,
 }
 
+impl Default for ClientRegistry {
+    fn default() -> ClientRegistry {
+        let memory = Arc::<ClientMemory>::default();
+        ClientRegistry {
+            last_id: AtomicU64::new(0),
+            number: AtomicU32::new(0),
+            relay: Relay::new(Arc::clone(&memory)),
+            clients: Mutex::default(),
+            open: AtomicUsize::new(0),
+            limit_disconnections: LimitDisconnections::default(),
+            memory,
+        }
+    }
+}
+
 impl ClientRegistry {
     /// Registers a connection.
     pub fn register(self: &Arc<Self>, origin: ClientOrigin) -> Registration {
+        self.memory.attach(self);
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
         let client = Arc::new(ConnectedClient {
             id,
@@ -206,7 +224,8 @@ impl ClientRegistry {
             input_ended: AtomicBool::new(false),
             over_output_limit: AtomicBool::new(false),
             over_input_limit: AtomicBool::new(false),
-            push_queue: PushQueue::default(),
+            push_queue: PushQueue::new(&self.memory),
+            memory: ClientUsage::new(Arc::clone(&self.memory)),
             tracking: AtomicU64::new(0),
             tracks_by_prefix: AtomicBool::new(false),
             broken_redirect: AtomicBool::new(false),
@@ -350,7 +369,7 @@ impl ConnectedClient {
     }
 
     /// Returns the bytes of queued pushes and unwritten replies.
-    pub(crate) fn unread_bytes(&self) -> usize {
+    pub fn unread_bytes(&self) -> usize {
         self.push_queue.bytes() + self.output_bytes.load(Relaxed)
     }
 
@@ -376,6 +395,9 @@ impl ConnectedClient {
         self.tracking.store(mode.map_or(0, |(redirect, _)| redirect.saturating_add(1)), Relaxed);
         self.tracks_by_prefix.store(mode.is_some_and(|(_, bcast)| bcast), Relaxed);
         self.broken_redirect.store(false, Relaxed);
+        if mode.is_none() {
+            self.memory.prefix_bytes.store(0, Relaxed);
+        }
     }
 
     /// Records that the target of its tracking redirect has disconnected.
@@ -450,90 +472,6 @@ impl ConnectedClient {
         let millis = u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX);
         millis.saturating_sub(self.active_millis.load(Relaxed)) / 1000
     }
-
-    /// Returns the `flags` field of `CLIENT LIST`.
-    fn flags(&self) -> String {
-        let mut flags = String::new();
-        for (set, letter) in [
-            (self.replica.get().is_some(), 'S'),
-            (self.monitoring.load(Relaxed), 'O'),
-            (self.is_subscribed(), 'P'),
-            (self.queued.load(Relaxed) >= 0, 'x'),
-            (self.blocked.load(Relaxed), 'b'),
-            (self.tracking.load(Relaxed) > 0, 't'),
-            (self.has_broken_redirect(), 'R'),
-            (self.tracks_by_prefix.load(Relaxed), 'B'),
-            (self.closing.load(Relaxed), 'c'),
-            (self.is_killed(), 'A'),
-            (self.origin.unix, 'U'),
-            (self.no_evict.load(Relaxed), 'e'),
-            (self.no_touch.load(Relaxed), 'T'),
-        ] {
-            if set {
-                flags.push(letter);
-            }
-        }
-        if flags.is_empty() {
-            flags.push('N');
-        }
-        flags
-    }
-
-    /// The connection's line of `CLIENT LIST`, without a line end, as Redis 7.4 writes it.
-    pub fn line<'a>(&'a self, stats: &'a Stats) -> impl fmt::Display + 'a {
-        Line { client: self, stats }
-    }
-}
-
-struct Line<'a> {
-    client: &'a ConnectedClient,
-    stats: &'a Stats,
-}
-
-impl fmt::Display for Line<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let client = self.client;
-        let names = client.names();
-        let input = client.input_bytes.load(Relaxed);
-        let free = client.input_free_bytes.load(Relaxed);
-        let output = client.output_bytes.load(Relaxed);
-        let request = client.request_bytes.load(Relaxed);
-        let queued = client.queued.load(Relaxed);
-        let queued_bytes = client.queued_bytes.load(Relaxed);
-        let command = match client.last_command.load(Relaxed).checked_sub(1) {
-            Some(place) => self.stats.command(StatsIndex::at(place)).full_name(),
-            None => "NULL".to_owned(),
-        };
-        write!(f, "id={} addr={} laddr={}", client.id, client.origin.addr, client.origin.laddr)?;
-        write!(f, " fd={} name={}", client.origin.fd, names.name)?;
-        write!(f, " age={} idle={}", client.age_seconds(), client.idle_seconds())?;
-        write!(f, " flags={} db={}", client.flags(), client.db.load(Relaxed))?;
-        let [sub, psub, ssub] = client.subscriptions.each_ref().map(|count| count.load(Relaxed));
-        write!(f, " sub={sub} psub={psub} ssub={ssub} multi={queued}")?;
-        write!(f, " watch={} qbuf={input} qbuf-free={free}", client.watched_keys.load(Relaxed))?;
-        write!(f, " argv-mem={request} multi-mem={queued_bytes} rbs={output} rbp={output}")?;
-        // Split as in Redis: the static buffer (`obl`), and the reply list after it (`oll`, `omem`).
-        let static_bytes = output.min(OUTPUT_BYTES_UNCOUNTED);
-        let list_bytes = output - static_bytes + client.push_queue.bytes();
-        let pieces = if list_bytes == 0 {
-            0
-        } else {
-            client.output_pieces.load(Relaxed).max(1) + client.push_queue.chunk_count()
-        };
-        write!(f, " obl={static_bytes} oll={pieces} omem={list_bytes}")?;
-        let capacity = client.room_bytes.load(Relaxed);
-        write!(
-            f,
-            " tot-mem={}",
-            input + free + capacity + static_bytes + list_bytes + queued_bytes + size_of::<ConnectedClient>()
-        )?;
-        let redirect = i64::try_from(client.tracking.load(Relaxed)).map_or(i64::MAX, |redirect| redirect - 1);
-        let resp = client.resp.load(Relaxed);
-        let user = client.user();
-        let user = String::from_utf8_lossy(user.name());
-        write!(f, " events=r cmd={command} user={user} redir={redirect} resp={resp}")?;
-        write!(f, " lib-name={} lib-ver={}", names.lib_name, names.lib_ver)
-    }
 }
 
 #[cfg(test)]
@@ -565,26 +503,5 @@ mod tests {
             [1, late.id, cluster_wide_id(1, 6)].map(|id| registry.remote_node_of(id)),
             [None, None, Some(6)]
         );
-    }
-
-    #[test]
-    fn the_line_has_the_fields_of_redis_in_order() {
-        let registry = Arc::new(ClientRegistry::default());
-        let origin = ClientOrigin {
-            addr: "1.2.3.4:5".to_owned(),
-            laddr: "6.7.8.9:10".to_owned(),
-            fd: 8,
-            ..ClientOrigin::default()
-        };
-        let client = registry.register(origin);
-        client.set_names(|names| names.name = "me".to_owned());
-        let line = client.line(&Stats::default()).to_string();
-        assert!(
-            line.starts_with("id=1 addr=1.2.3.4:5 laddr=6.7.8.9:10 fd=8 name=me age=0 idle=0 flags=N db=0 ")
-        );
-        let fields: Vec<_> = line.split(' ').filter_map(|field| field.split_once('=')).map(|f| f.0).collect();
-        let expected = "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem \
-                        multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp lib-name lib-ver";
-        assert_eq!(fields.join(" "), expected);
     }
 }

@@ -33,7 +33,7 @@ use super::call_stats::CallContext;
 use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
 use super::subscribe::is_answered_by_push;
-use super::{Flow, ReplyMode, Session};
+use super::{COUNTED_CHUNK_BYTES_MIN, Flow, ReplyMode, Session};
 use crate::apply::reading::ReadContext;
 use crate::requests::group::{Failure, RequestGroup, Slot, count_classes, summarize};
 
@@ -43,7 +43,7 @@ pub const GROUP_REQUESTS_MAX: usize = 1024;
 /// A group is closed once its requests reach this size.
 pub const GROUP_BYTES_MAX: usize = 1024 * 1024;
 
-/// Execution pauses until the output is written once it reaches this size.
+/// Execution pauses until the output is written once it reaches this size, or less if memory is short.
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 
 /// The most reads that join a write's group. Their replies are produced at apply and buffered together.
@@ -51,9 +51,6 @@ pub const GROUP_READS_MAX: usize = 128;
 
 /// How long one connection's reads may hold the state lock before they yield to apply.
 const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
-
-/// A group's replies of at least this size become their own output chunk instead of being copied.
-const CHUNK_BYTES_MIN: usize = 16 * 1024;
 
 /// The arguments of a request, without allocation in the common case.
 pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
@@ -85,6 +82,7 @@ impl<B: Backend> Session<B> {
         self.client.set_executing(true);
         self.refresh();
         self.now = Instant::now();
+        self.renew_reply_allowance();
         self.drain_pushes();
         let mut flow = self.execute_some(requests).await;
         self.client.set_executing(false);
@@ -127,7 +125,7 @@ impl<B: Backend> Session<B> {
             }
             let full = self.pending.len() >= GROUP_REQUESTS_MAX
                 || self.pending_bytes >= GROUP_BYTES_MAX
-                || self.pending_writes && self.pending_reads >= GROUP_READS_MAX
+                || self.pending_writes && self.has_enough_reads()
                 || self.subscription_backlog_full();
             // A change of settings or users may affect what the next request may do.
             if full || self.pending_settings {
@@ -139,12 +137,20 @@ impl<B: Backend> Session<B> {
             if self.client.is_revoked() {
                 return Flow::Close;
             }
-            if self.output_bytes() >= OUTPUT_BYTES_PAUSE && !requests.is_empty() {
+            if self.is_output_full() && !requests.is_empty() {
                 let flow = self.flush().await;
                 return if flow == Flow::Continue { Flow::More } else { flow };
             }
         }
         self.flush().await
+    }
+
+    /// Whether no further read may join the pending group. Apply cannot pause in the middle of a group.
+    fn has_enough_reads(&self) -> bool {
+        let allowance = self.reply_allowance_bytes;
+        self.pending_reads >= GROUP_READS_MAX
+            || allowance < OUTPUT_BYTES_PAUSE
+                && self.pending_reads.saturating_mul(self.read_reply_bytes) >= allowance
     }
 
     /// Processes one request: adds it to the pending ones, or answers it.
@@ -176,8 +182,8 @@ impl<B: Backend> Session<B> {
         let route = command.route_of(request.args());
         if is_paused || blocks || !queued && self.must_wait_for_pending(route) {
             match self.flush().await {
-                Flow::Continue => {}
-                Flow::More => return Step::Retry(request),
+                Flow::Continue if !self.is_output_full() => {}
+                Flow::Continue | Flow::More => return Step::Retry(request),
                 Flow::Close => return Step::Close,
             }
         }
@@ -419,12 +425,13 @@ impl<B: Backend> Session<B> {
         };
         match barrier {
             Ok(now) => loop {
+                self.renew_reply_allowance();
                 let done = self.read_slice(now, started);
                 self.pending.drain(..done);
                 if self.pending.is_empty() {
                     return Flow::Continue;
                 }
-                if self.output_bytes() >= OUTPUT_BYTES_PAUSE {
+                if self.is_output_full() {
                     self.reading_at = Some(now);
                     return Flow::More;
                 }
@@ -443,7 +450,7 @@ impl<B: Backend> Session<B> {
     /// Their latency counts from `since`.
     fn read_slice(&mut self, now: Millis, since: Instant) -> usize {
         let mut done = 0;
-        let Session { backend, pending, reply, seed, client, .. } = self;
+        let Session { backend, pending, reply, seed, client, reply_allowance_bytes: bytes_max, .. } = self;
         let shown = backend.time();
         let (started, ended) = backend.with_state(|state| {
             // Created under the lock, so that the wait for it is not execution time.
@@ -453,7 +460,7 @@ impl<B: Backend> Session<B> {
             while let Some(slot) = pending.get_mut(done) {
                 reading.run_slot(slot, reply);
                 done += 1;
-                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= OUTPUT_BYTES_PAUSE {
+                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= *bytes_max {
                     break;
                 }
             }
@@ -482,7 +489,9 @@ impl<B: Backend> Session<B> {
         let settings = std::mem::take(&mut self.pending_settings);
         let flow = match self.backend.write(group).await {
             Ok(bytes) => {
-                if bytes.len() >= CHUNK_BYTES_MIN {
+                self.read_reply_bytes =
+                    bytes.len().checked_div(self.pending_reads).unwrap_or(self.read_reply_bytes);
+                if bytes.len() >= COUNTED_CHUNK_BYTES_MIN {
                     self.finish_chunk();
                     self.output.push(bytes);
                 } else {

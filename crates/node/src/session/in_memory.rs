@@ -153,6 +153,11 @@ impl InMemoryBackend {
         *self.admission.lock() = admission;
     }
 
+    /// Bounds the clients' share of memory, which a node without a memory limit does not.
+    pub fn limit_client_bytes(&self, bytes: usize) {
+        self.context.clients.memory.cap_share(bytes);
+    }
+
     /// Sets what the node reports about itself.
     pub fn set_facts(&self, facts: NodeFacts) {
         *self.facts.lock() = facts;

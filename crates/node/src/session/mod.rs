@@ -14,7 +14,7 @@
 //! - Between calls of [`Session::execute`] no request is in progress, except for reads deferred by [`Flow::More`].
 //! - Memory is bounded: a group by [`GROUP_REQUESTS_MAX`], [`GROUP_READS_MAX`] and [`GROUP_BYTES_MAX`], a transaction
 //!   by [`TRANSACTION_BYTES_MAX`], read replies by [`OUTPUT_BYTES_PAUSE`] plus one reply, and pushes by
-//!   [`PUSH_BYTES_MAX`].
+//!   [`PUSH_BYTES_MAX`]. The bounds on replies shrink with the clients' share of memory (`crate::clients::memory`).
 
 mod acl;
 mod admit;
@@ -73,6 +73,7 @@ pub use crate::clients::blocked::Reader;
 pub use crate::clients::context::{ServerContext, Tunables};
 pub use crate::clients::host_hooks::{Answers, ClusterEmulation, Log, Lost, Target, Targets};
 pub use crate::clients::latency::LatencyMonitor;
+pub use crate::clients::memory::{BufferUsage, COUNTED_CHUNK_BYTES_MIN, ClientAccount};
 pub use crate::clients::pause::{Pause, PauseScope};
 pub use crate::clients::push_queue::{OUTPUT_BYTES_UNCOUNTED, OutputLimits, PUSH_BYTES_MAX};
 pub use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient, Names, Registration};
@@ -95,6 +96,9 @@ pub(crate) const REMOVED: &str =
 
 /// The largest reply buffer that a session keeps between requests.
 const REPLY_CAPACITY_MAX: usize = 64 * 1024;
+
+/// The expected reply to a read in a session's first group.
+const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
 
 /// The next action for the owner of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,6 +143,10 @@ pub struct Session<B: Backend> {
     pending_bytes: usize,
     pending_reads: usize,
     pending_writes: bool,
+    /// The replies that may gather before the connection must take them.
+    reply_allowance_bytes: usize,
+    /// The expected reply to a read that joins a group, from the last such group.
+    read_reply_bytes: usize,
     /// The cluster time of pending reads that were deferred because the output is full.
     reading_at: Option<Millis>,
     /// Whether a pending write may change settings or users.
@@ -199,6 +207,8 @@ impl<B: Backend> Session<B> {
             pending: Vec::new(),
             pending_bytes: 0,
             pending_reads: 0,
+            reply_allowance_bytes: OUTPUT_BYTES_PAUSE,
+            read_reply_bytes: FIRST_READ_REPLY_BYTES,
             reading_at: None,
             pending_writes: false,
             pending_settings: false,
@@ -323,14 +333,21 @@ impl<B: Backend> Session<B> {
         self.reply.capacity() + self.pending.capacity() * size_of::<Slot>()
     }
 
+    fn renew_reply_allowance(&mut self) {
+        self.reply_allowance_bytes = self.client.memory.node.reply_allowance_bytes().min(OUTPUT_BYTES_PAUSE);
+    }
+
+    /// Whether the output must be written before more requests run.
+    fn is_output_full(&self) -> bool {
+        self.output_bytes() >= self.reply_allowance_bytes
+    }
+
     fn finish_chunk(&mut self) {
         if self.reply.is_empty() {
             return;
         }
-        let chunk = self.reply.take();
-        if chunk.len() > REPLY_CAPACITY_MAX {
-            self.reply = Reply::new(self.reply.protocol());
-        }
+        let is_last = self.reply.len() > REPLY_CAPACITY_MAX;
+        let chunk = self.client.take_chunk(&mut self.reply, is_last);
         self.output.push(self.backend.front().memory.count_replies(chunk));
     }
 

@@ -5,10 +5,10 @@
 use bytes::Bytes;
 
 use super::backend::Backend;
-use super::{REPLY_CAPACITY_MAX, Session};
+use super::{COUNTED_CHUNK_BYTES_MIN, REPLY_CAPACITY_MAX, Session};
 
-/// A push of at least this size becomes its own output chunk instead of being copied.
-const CHUNK_BYTES_MIN: usize = 4096;
+/// The pushes that an idle connection takes at a time.
+const TAKE_BYTES_MAX: usize = 256 * 1024;
 
 impl<B: Backend> Session<B> {
     /// Delivers all applied effects, and outputs the pushes that precede the reply of an unblocked request.
@@ -42,13 +42,21 @@ impl<B: Backend> Session<B> {
         if !self.client.has_pushes() {
             return;
         }
-        let pushes = self.client.push_queue.take();
+        let pushes = self.client.push_queue.take(usize::MAX);
+        self.append_pushes(pushes);
+    }
+
+    /// Like [`Session::take_pushes`], but takes only enough for a write. The rest stay shared with other subscribers.
+    pub fn take_some_pushes(&mut self) {
+        self.renew_reply_allowance();
+        let pushes = self.client.push_queue.take(self.reply_allowance_bytes.min(TAKE_BYTES_MAX));
         self.append_pushes(pushes);
     }
 
     fn append_pushes(&mut self, pushes: Vec<Bytes>) {
         for chunk in pushes {
-            if chunk.len() >= CHUNK_BYTES_MIN {
+            if chunk.len() >= COUNTED_CHUNK_BYTES_MIN {
+                self.client.note_arriving(chunk.len());
                 self.finish_chunk();
                 self.output.push(chunk);
                 continue;

@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -26,6 +27,7 @@ use quorate_keyspace::{DbIndex, DrainOrder, Entry, Millis};
 use quorate_resp::encode_request;
 use tokio::time::{Instant, timeout};
 
+use crate::clients::node_memory::Counted;
 use crate::clients::replicas::changes::Changed;
 use crate::clients::replicas::rdb_encoder::{
     CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource, share_long_string,
@@ -45,6 +47,17 @@ const FIELDS_MAX: usize = 1024;
 const TRANSACTION_KEYS_MAX: usize = 1024;
 
 struct Disconnected;
+
+/// Whether a feed has a capture of the keyspace.
+enum Capture {
+    None,
+    /// For a round that has not had to wait for the replica.
+    Brief,
+    /// For as long as the replica takes, so it counts among the node's captures.
+    Lasting {
+        _counted: Counted<()>,
+    },
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SyncRequest {
@@ -81,14 +94,17 @@ pub(crate) async fn feed<B: Backend>(
         out,
         in_transaction,
         is_streaming: false,
+        capture: Capture::None,
     };
     let begun = match beginning {
         Ok(source) => feed.full_resync(source, request).await,
         Err(missed) => feed.partial_resync(missed).await,
     };
+    feed.release_capture();
     if begun.is_ok() {
         let Disconnected = feed.stream_changes().await;
     }
+    feed.release_capture();
     let Feed { client, stream, is_streaming: follows, .. } = feed;
     tracing::info!(replica = %client.origin.addr, "replica disconnected");
     // Close the connection, so that the replica notices that its stream has ended.
@@ -119,11 +135,13 @@ struct Feed<B> {
     in_transaction: bool,
     /// The resync is complete, so output belongs to the replication stream.
     is_streaming: bool,
+    capture: Capture,
 }
 
 impl<B: Backend> Feed<B> {
     /// Sends the RDB file, and waits until the replica has loaded it.
     async fn full_resync(&mut self, source: RdbSource, request: SyncRequest) -> Result<(), Disconnected> {
+        self.count_capture();
         let keys = source.keyspace.len();
         tracing::info!(replica = %self.client.origin.addr, keys, "starting full resync of a replica");
         self.replica.set_state(ReplicaState::SendBulk);
@@ -134,10 +152,20 @@ impl<B: Backend> Feed<B> {
         let has_dropped = source.keyspace.has_expiring_fields() && self.expiries() == FieldExpiries::Dropped;
         let for_expiries = has_dropped.then(|| source.clone());
         self.send_rdb(source, request).await?;
+        if for_expiries.is_none() {
+            self.release_capture();
+        }
         // Redis finds the EOF mark only if nothing follows it, so send nothing until the replica acknowledges. An
         // `rdb-only` client disconnects instead.
         if request.supports_eof_mark || request.rdb_only {
-            while timeout(PING_INTERVAL, self.replica.acknowledgement()).await.is_err() || request.rdb_only {
+            loop {
+                let acknowledged = tokio::select! {
+                    acknowledged = timeout(PING_INTERVAL, self.replica.acknowledgement()) => acknowledged.is_ok(),
+                    () = self.client.killed() => false,
+                };
+                if acknowledged && !request.rdb_only {
+                    break;
+                }
                 if self.is_gone() {
                     return Err(Disconnected);
                 }
@@ -154,6 +182,16 @@ impl<B: Backend> Feed<B> {
             self.flush().await?;
         }
         Ok(())
+    }
+
+    fn count_capture(&mut self) {
+        self.capture = Capture::Lasting { _counted: self.backend.front().memory.captures.count(1, ()) };
+        self.replica.holds_capture.store(true, Relaxed);
+    }
+
+    fn release_capture(&mut self) {
+        self.capture = Capture::None;
+        self.replica.holds_capture.store(false, Relaxed);
     }
 
     /// Returns whether the RDB file includes the expiry times of hash fields.
@@ -215,11 +253,13 @@ impl<B: Backend> Feed<B> {
                     self.command(&[b"FUNCTION", b"RESTORE", &source.scripts.dump_libraries(), b"FLUSH"]);
                     self.stream.scripts = source.scripts.clone();
                 }
+                self.capture = Capture::Brief;
                 if let Err(gone) = self.send_round(&changes, &source).await {
                     self.abort_round(changes);
                     return gone;
                 }
             }
+            self.release_capture();
             if let Err(gone) = self.send_messages(messages).await {
                 return gone;
             }
@@ -432,8 +472,14 @@ impl<B: Backend> Feed<B> {
     }
 
     async fn send(&mut self, mut bytes: Bytes) -> Result<(), Disconnected> {
+        // A large value stays in memory until its last piece is queued.
+        let memory = &self.backend.front().clients.memory;
+        let _charge = (bytes.len() > WINDOW_BYTES).then(|| memory.charge_common(bytes.len()));
         while !bytes.is_empty() {
             while self.client.unread_bytes() >= WINDOW_BYTES && !self.is_gone() {
+                if matches!(self.capture, Capture::Brief) {
+                    self.count_capture();
+                }
                 tokio::time::sleep(WINDOW_POLL_INTERVAL).await;
             }
             let piece = bytes.split_to(bytes.len().min(WINDOW_BYTES));
@@ -505,9 +551,36 @@ mod tests {
             out: BytesMut::new(),
             in_transaction: false,
             is_streaming: true,
+            capture: Capture::None,
         };
         let Disconnected = timeout(PING_INTERVAL, feed.stream_changes()).await.expect("the stream ends");
         assert_eq!((feed.is_streaming, feed.stream.produced_bytes()), (false, 0));
+    }
+
+    #[tokio::test]
+    async fn a_stalled_full_sync_can_be_aborted() {
+        let solo = Arc::<InMemoryBackend>::default();
+        let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
+        // Incompressible, and larger than the window.
+        let value: String = (0..WINDOW_BYTES / 10).map(|_| random_id()).collect();
+        let _flow = session.execute(&mut [Request::from_args(["SET", "a", &value])].into()).await;
+        assert!(!solo.front().abort_full_syncs());
+
+        let client = solo.front().clients.register(ClientOrigin::default());
+        let replica = Arc::new(Replica::new("a".to_owned(), 1));
+        let request =
+            SyncRequest { is_psync: true, supports_eof_mark: true, rdb_only: false, parts: RdbParts::ALL };
+        let abort = async {
+            while client.unread_bytes() < WINDOW_BYTES {
+                tokio::task::yield_now().await;
+            }
+            assert!(solo.front().client_bytes() >= WINDOW_BYTES);
+            assert!(solo.front().abort_full_syncs());
+        };
+        tokio::join!(feed(Arc::clone(&solo), client.handle(), Arc::clone(&replica), request, None), abort);
+        assert!(client.is_killed() && !replica.holds_capture.load(Relaxed));
+        drop(client);
+        assert_eq!((solo.front().abort_full_syncs(), solo.front().client_bytes()), (false, 0));
     }
 
     #[tokio::test]
@@ -532,6 +605,7 @@ mod tests {
             out: BytesMut::new(),
             in_transaction: false,
             is_streaming: true,
+            capture: Capture::None,
         };
         let Disconnected = feed.stream_changes().await;
         assert_eq!(restored(&feed.stream.backlog_from(1).expect("all is kept")), [], "it broke off");

@@ -21,6 +21,8 @@ const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the clien
 
 /// The most prefixes per client. Every change is compared with all of them.
 const PREFIXES_MAX: usize = 1024;
+/// A prefix's entries in the session's set and in the node's table.
+const PREFIX_BYTES: usize = 256;
 
 /// A connection's tracking state. Dropping it turns tracking off.
 #[derive(Debug)]
@@ -107,6 +109,8 @@ impl<B: Backend> Session<B> {
         });
         mode.options = options;
         mode.prefixes.extend(prefixes);
+        let bytes = mode.prefixes.iter().map(|prefix| PREFIX_BYTES + prefix.len()).sum();
+        self.client.memory.prefix_bytes.store(bytes, Relaxed);
         self.client.set_tracking_mode(Some((redirect, bcast)));
         Ok(())
     }

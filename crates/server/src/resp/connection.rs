@@ -9,51 +9,38 @@
 //! all of its earlier replies have been written.
 //!
 //! A client may send a whole pipeline before it reads, so waiting for it to read could deadlock. Requests are therefore
-//! still read and executed while the socket is full, up to [`OUTPUT_BYTES_MAX`] of replies.
+//! still read and executed while the socket is full, for as long as the [`Meter`] allows.
 
 use std::collections::VecDeque;
-use std::future::{self, poll_fn};
+use std::future::poll_fn;
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Poll, ready};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use quorate::session::{
-    Backend, ConnectedClient, Flow, GROUP_REQUESTS_MAX, OUTPUT_BYTES_UNCOUNTED, ServerContext, Session,
-    Tunables,
-};
+use quorate::session::{Backend, ConnectedClient, Flow, OUTPUT_BYTES_UNCOUNTED, ServerContext, Session};
 use quorate_resp::{Decoder, ProtocolError, Request};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::input::Input;
+use super::input::{Input, read_ahead};
 use super::latch::Latch;
+use super::meter::Meter;
 use super::output::{Output, Writer};
-
-/// Unwritten output above which a connection stops reading, executing and taking push messages. Large, because clients
-/// send whole pipelines before they read; Redis has no such limit.
-pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
-
-/// Unwritten output of all connections, above which every connection with unwritten output stops.
-const OUTPUT_BYTES_TOTAL_MAX: usize = 1024 * 1024 * 1024;
-
-/// Input that is read ahead while requests execute. For a blocked client the limit is the maximum request size instead,
-/// so that a disconnect behind pipelined requests is noticed.
-pub const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
+use super::output_limits::{
+    check_output, over_output_limit, publish_output_size, soft_limit_duration, soft_limit_expired,
+    track_soft_limit,
+};
 
 /// Unread output allowed for an unauthenticated client, in addition to the uncounted allowance.
 const UNAUTHENTICATED_OUTPUT_BYTES_MAX: usize = 1024;
 
 /// How long a client may take to authenticate.
 pub const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Read size while the client is blocked.
-const BLOCKED_READ_BYTES: usize = 4096;
 
 /// How often an active and an idle connection check their timeouts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,6 +84,8 @@ struct Connection<B: Backend, R, W> {
     input: Input,
     output: Output,
     requests: VecDeque<Request>,
+    /// Declared after the buffers, which it counts until they are freed.
+    meter: Meter,
     /// The client has sent its last byte.
     input_ended: bool,
     /// Read commands are unfinished because the output limit was reached.
@@ -110,7 +99,7 @@ struct Connection<B: Backend, R, W> {
 
 /// Why a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+pub(super) enum End {
     /// The client disconnected or the socket failed.
     Disconnected,
     /// Close immediately.
@@ -123,6 +112,8 @@ enum End {
 enum Event {
     Progress,
     Tick,
+    /// The node needs the memory of the unused buffers.
+    Release,
     End(End),
 }
 
@@ -131,6 +122,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let now = Instant::now();
         Connection {
             client: session.client_handle(),
+            meter: Meter::new(session.client_handle(), W::IS_TLS),
             decoder: Decoder::new(session.limits()),
             session,
             reader,
@@ -159,6 +151,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let drain = pin!(stop.drain.cancelled());
         let (mut killed, mut drain) = (Latch::new(killed), Latch::new(drain));
         let mut tick = pin!(tokio::time::sleep(CHECK_INTERVAL));
+        let mut is_tick_slow = false;
         let end = loop {
             if let Err(end) = self.take_pushes().and_then(|()| self.write_ready()) {
                 break end;
@@ -170,7 +163,14 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             }
             let draining = drain.is_set();
             if self.output.is_empty() && (self.input_ended || draining) {
-                break End::AfterReplies;
+                break self.take_all_pushes().err().unwrap_or(End::AfterReplies);
+            }
+            if let Err(end) = self.prepare_to_wait() {
+                break end;
+            }
+            if is_tick_slow && !(self.input.is_released() && self.output.is_empty()) {
+                is_tick_slow = false;
+                tick.as_mut().reset(tokio::time::Instant::now() + CHECK_INTERVAL);
             }
             let event = tokio::select! {
                 biased;
@@ -180,12 +180,13 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             };
             match event {
                 Event::Progress => {}
+                Event::Release => self.release_buffers(),
                 Event::End(end) => break end,
                 Event::Tick => match self.check_timeouts() {
                     Some(end) => break end,
                     None => {
-                        let is_idle = self.input.is_released() && self.output.is_empty();
-                        let pause = if is_idle { IDLE_CHECK_INTERVAL } else { CHECK_INTERVAL };
+                        is_tick_slow = self.input.is_released() && self.output.is_empty();
+                        let pause = if is_tick_slow { IDLE_CHECK_INTERVAL } else { CHECK_INTERVAL };
                         let pause = self.session.tunables().idle_max.map_or(pause, |idle| idle.min(pause));
                         tick.as_mut().reset(tokio::time::Instant::now() + pause);
                     }
@@ -207,10 +208,19 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         flushed && !self.input_ended
     }
 
-    /// Moves push messages to the output while it has space. Otherwise they stay in the push queue, whose limit
-    /// disconnects the client.
+    /// Moves some push messages to the output once that is written. Until then they stay in the push queue, where they
+    /// are shared with other subscribers, and whose limit disconnects the client.
     fn take_pushes(&mut self) -> Result<(), End> {
-        if !self.client.has_pushes() || !self.has_output_space() {
+        if !self.client.has_pushes() || !self.output.is_empty() {
+            return Ok(());
+        }
+        self.session.take_some_pushes();
+        self.take_output()
+    }
+
+    /// Moves all push messages to the output, so that they precede the next reply or the end of the connection.
+    fn take_all_pushes(&mut self) -> Result<(), End> {
+        if !self.client.has_pushes() {
             return Ok(());
         }
         self.session.take_pushes();
@@ -238,7 +248,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
 
     /// Decodes and executes the buffered input. Returns false if there is none, or the output is full.
     async fn process_input(&mut self, killed: &mut Latch<'_>, drain: &mut Latch<'_>) -> Result<bool, End> {
-        if !self.has_output_space() {
+        if !self.meter.has_output_space(&self.output) {
             return Ok(false);
         }
         let error = self.decode();
@@ -248,10 +258,15 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             self.take_output()?;
             return Err(End::AfterReplies);
         }
+        self.take_all_pushes()?;
         self.publish_buffer_sizes();
+        self.meter.note_requests(&self.requests);
+        self.record_memory();
+        self.meter.enforce(server_context(&self.session))?;
         let backend = Arc::clone(self.session.backend());
         let flow = {
-            let Connection { session, requests, input, output, reader, writer, input_ended, .. } = self;
+            let Connection { session, requests, input, output, reader, writer, input_ended, meter, .. } =
+                self;
             let (client, over_soft_limit) = (&*self.client, &mut self.over_soft_limit);
             let context = backend.front();
             let stats = &context.stats;
@@ -269,10 +284,10 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                         stats.writes.fetch_add(u64::from(written > 0), Relaxed);
                         stats.output_bytes.fetch_add(written as u64, Relaxed);
                         publish_output_size(client, context, output);
-                        track_soft_limit(over_soft_limit, client, &tunables, output);
+                        track_soft_limit(over_soft_limit, client, &tunables);
                         ack_deliveries(client, &*backend, output, writer)?;
                     }
-                    () = client.early_pushes_ready(), if has_output_space(output, context) => {
+                    () = client.early_pushes_ready(), if meter.has_output_space(output) => {
                         // If the blocking command has finished meanwhile, its reply may have to come first.
                         if let Some(flow) = execute.as_mut().now_or_never() {
                             break flow;
@@ -281,11 +296,15 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                             client.take_early_pushes().into_iter().for_each(|piece| output.push(piece));
                             publish_output_size(client, context, output);
                             check_output(client, &tunables, output)?;
-                            track_soft_limit(over_soft_limit, client, &tunables, output);
+                            track_soft_limit(over_soft_limit, client, &tunables);
                         }
                     }
                     () = too_slow => return Err(over_output_limit(client)),
-                    read = read_ahead(reader, input, client, &tunables), if !*input_ended => {
+                    read = read_ahead(reader, input, client, &tunables, meter.is_short()), if !*input_ended => {
+                        let Some(read) = read else {
+                            meter.record(input, output);
+                            continue;
+                        };
                         let read = read.map_err(|_| End::Disconnected)?;
                         if client.is_between_replies() && input.bytes.len() >= tunables.request_bytes_max {
                             // Like Redis, buffer the input behind a blocked command only up to this limit.
@@ -305,19 +324,23 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                         stats.input_bytes.fetch_add(read as u64, Relaxed);
                     }
                 }
+                meter.record(input, output);
+                meter.enforce(context)?;
             }
         };
         self.active = Instant::now();
         self.unfinished = flow == Flow::More;
-        self.take_output()?;
+        if !self.unfinished {
+            self.meter.note_requests(&self.requests);
+        }
         if self.input.is_large() {
             self.input.shrink(Instant::now());
         }
+        if self.meter.is_short() && !self.unfinished {
+            self.input.compact();
+        }
+        self.take_output()?;
         if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
-    }
-
-    fn has_output_space(&self) -> bool {
-        has_output_space(&self.output, server_context(&self.session))
     }
 
     fn decode(&mut self) -> Option<ProtocolError> {
@@ -325,7 +348,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             return None;
         }
         // `AUTH` changes the limits, so decode one request at a time until then.
-        let requests_max = if self.session.must_authenticate() { 1 } else { GROUP_REQUESTS_MAX };
+        let requests_max = if self.session.must_authenticate() { 1 } else { self.meter.requests_max() };
         self.session.refresh();
         self.decoder.set_limits(self.session.limits());
         while self.requests.len() < requests_max {
@@ -344,6 +367,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             self.output.push(piece);
         }
         self.publish_output_size();
+        self.record_memory();
+        self.meter.note_output_taken();
         check_output(&self.client, self.session.tunables(), &self.output)?;
         let bytes = self.output.bytes();
         let unauthenticated_limit = OUTPUT_BYTES_UNCOUNTED + UNAUTHENTICATED_OUTPUT_BYTES_MAX;
@@ -356,19 +381,54 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     }
 
     fn track_soft_limit(&mut self) {
-        track_soft_limit(&mut self.over_soft_limit, &self.client, self.session.tunables(), &self.output);
+        track_soft_limit(&mut self.over_soft_limit, &self.client, self.session.tunables());
+    }
+
+    fn record_memory(&mut self) {
+        self.meter.set_room_bytes(self.room_bytes());
+        self.meter.record(&self.input, &self.output);
+    }
+
+    /// Returns the capacity of the buffers for decoded requests and for replies.
+    fn room_bytes(&self) -> usize {
+        self.session.room_bytes() + self.requests.capacity() * size_of::<Request>()
+    }
+
+    /// Reports the memory that the connection holds while it waits, after freeing what it can if memory is short.
+    fn prepare_to_wait(&mut self) -> Result<(), End> {
+        if self.meter.is_short() {
+            self.release_buffers();
+        }
+        if !self.input.bytes.is_empty() {
+            self.publish_buffer_sizes();
+        }
+        self.meter.set_room_bytes(self.room_bytes());
+        self.meter.record_waiting(&self.input, &self.output, self.unfinished);
+        self.meter.enforce(server_context(&self.session))
+    }
+
+    fn release_buffers(&mut self) {
+        if !self.unfinished {
+            self.input.compact();
+            self.session.release();
+            self.requests.shrink_to_fit();
+        }
+        if self.output.is_empty() {
+            self.output.release();
+        }
     }
 
     /// Waits for the socket, a push message or the timer.
     async fn wait(&mut self, tick: Pin<&mut Sleep>) -> Event {
-        let has_space = self.has_output_space();
-        let reading = !self.input_ended && has_space;
-        let Connection { input, output, reader, writer, client, .. } = self;
+        let Connection { input, output, reader, writer, client, meter, session, .. } = self;
+        let reading = !self.input_ended && meter.may_read(input, output, session.tunables(), self.active);
+        let (is_written, is_short) = (output.is_empty(), meter.is_short());
         let wrote = tokio::select! {
             biased;
-            written = output.write_some(writer), if !output.is_empty() => Ok(written),
-            read = reader.read_buf(input.for_read()), if reading => Err(read),
-            () = client.pushes_ready(), if has_space => return Event::Progress,
+            written = output.write_some(writer), if !is_written => Ok(written),
+            read = poll_fn(|context| input.poll_read(reader, context, is_short)), if reading => Err(read),
+            () = client.pushes_ready(), if is_written => return Event::Progress,
+            () = poll_fn(|_| meter.poll_release()) => return Event::Release,
             () = tick => return Event::Tick,
         };
         match wrote {
@@ -393,6 +453,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let written = written.map_err(|_| End::Disconnected)?;
         if written > 0 {
             self.active = Instant::now();
+            self.meter.note_written();
         }
         self.publish_output_size();
         let stats = &server_context(&self.session).stats;
@@ -407,8 +468,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         self.session.refresh();
         self.input.shrink(now);
         if self.input.is_released() {
-            self.session.release();
-            self.requests.shrink_to_fit();
+            self.release_buffers();
         }
         self.publish_buffer_sizes();
         self.track_soft_limit();
@@ -429,8 +489,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let (input, free) = self.input.sizes();
         self.client.input_bytes.store(input, Relaxed);
         self.client.input_free_bytes.store(free, Relaxed);
-        let capacity = self.session.room_bytes() + self.requests.capacity() * size_of::<Request>();
-        self.client.room_bytes.store(capacity, Relaxed);
+        self.client.room_bytes.store(self.room_bytes(), Relaxed);
         let request: usize = self.requests.front().map_or(0, Request::frame_bytes);
         self.client.request_bytes.store(i64::try_from(request).unwrap_or(i64::MAX), Relaxed);
         let peak = &server_context(&self.session).stats.input_buffer_bytes_peak;
@@ -458,45 +517,17 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
 
     /// Unregisters the client, then discards its input for a short time.
     async fn linger(self) {
-        let Connection { session, mut reader, writer: _open, mut input, .. } = self;
-        drop(session);
+        let Connection { session, mut reader, writer: _open, input, requests, meter, .. } = self;
+        drop((session, input, requests, meter));
         let drop_input = async {
-            input.bytes.clear();
-            while matches!(reader.read_buf(input.for_read()).await, Ok(1..)) {
-                input.bytes.clear();
-            }
+            while matches!(
+                poll_fn(|context| Input::new().poll_read(&mut reader, context, true)).await,
+                Ok(1..)
+            ) {}
         };
         // A timeout and a close are equivalent here.
         let _ended = tokio::time::timeout(LINGER_TIMEOUT, drop_input).await;
     }
-}
-
-/// Reads ahead while requests execute, up to the limit. Only this task changes whether the client is blocked, and it
-/// does so before polling this future.
-async fn read_ahead(
-    reader: &mut (impl AsyncRead + Unpin),
-    input: &mut Input,
-    client: &ConnectedClient,
-    tunables: &Tunables,
-) -> io::Result<usize> {
-    poll_fn(|context| {
-        let is_blocked = client.is_between_replies();
-        let bytes_max = if is_blocked { tunables.request_bytes_max } else { READ_AHEAD_BYTES_MAX };
-        if input.bytes.len() >= bytes_max {
-            return Poll::Pending;
-        }
-        if !is_blocked {
-            return pin!(reader.read_buf(input.for_read())).poll(context);
-        }
-        // A client may block for days, so hold no input buffer until data arrives.
-        input.release();
-        let mut some = [MaybeUninit::uninit(); BLOCKED_READ_BYTES];
-        let mut some = ReadBuf::uninit(&mut some);
-        ready!(Pin::new(&mut *reader).poll_read(context, &mut some))?;
-        input.bytes.extend_from_slice(some.filled());
-        Poll::Ready(Ok(some.filled().len()))
-    })
-    .await
 }
 
 /// Resolves when the node drains while the client is blocked locally. A client that is blocked in the replicated state
@@ -521,65 +552,6 @@ fn ack_deliveries(
         client.note_written(backend);
     }
     Ok(())
-}
-
-/// Publishes the size of the client's unwritten output.
-fn publish_output_size(client: &ConnectedClient, context: &ServerContext, output: &Output) {
-    let bytes = output.bytes();
-    let before = client.output_bytes.swap(bytes, Relaxed);
-    client.output_pieces.store(output.chunk_count(), Relaxed);
-    context.change_output_bytes(before, bytes);
-}
-
-/// Enforces the hard limit of `client-output-buffer-limit`.
-fn check_output(client: &ConnectedClient, tunables: &Tunables, output: &Output) -> Result<(), End> {
-    let bytes = output.bytes();
-    if tunables.output_limits.are_exceeded(client, bytes) {
-        tracing::warn!(client = %client.origin.addr, bytes, "closing a client that exceeded client-output-buffer-limit");
-        return Err(over_output_limit(client));
-    }
-    Ok(())
-}
-
-fn over_output_limit(client: &ConnectedClient) -> End {
-    client.note_output_limit_exceeded();
-    End::Killed
-}
-
-/// Records since when the output has exceeded the soft limit.
-fn track_soft_limit(
-    since: &mut Option<Instant>,
-    client: &ConnectedClient,
-    tunables: &Tunables,
-    output: &Output,
-) {
-    let limit = tunables.output_limits.of(client);
-    let soft_bytes = usize::try_from(limit.soft_bytes).unwrap_or(0);
-    if soft_bytes == 0 || output.bytes().saturating_sub(OUTPUT_BYTES_UNCOUNTED) <= soft_bytes {
-        *since = None;
-    } else if since.is_none() {
-        *since = Some(Instant::now());
-    }
-}
-
-/// Returns how long the output may exceed the soft limit.
-fn soft_limit_duration(client: &ConnectedClient, tunables: &Tunables) -> Duration {
-    let seconds = tunables.output_limits.of(client).soft_seconds;
-    Duration::from_secs(u64::try_from(seconds).unwrap_or(0).min(u64::from(u32::MAX)))
-}
-
-/// Resolves when the output has exceeded the soft limit for too long.
-async fn soft_limit_expired(since: Option<Instant>, client: &ConnectedClient, tunables: &Tunables) {
-    match since {
-        Some(since) => tokio::time::sleep_until((since + soft_limit_duration(client, tunables)).into()).await,
-        None => future::pending().await,
-    }
-}
-
-/// Returns whether more replies and push messages may be queued.
-fn has_output_space(output: &Output, context: &ServerContext) -> bool {
-    output.is_empty()
-        || (output.bytes() < OUTPUT_BYTES_MAX && context.output_bytes() < OUTPUT_BYTES_TOTAL_MAX)
 }
 
 fn server_context<B: Backend>(session: &Session<B>) -> &ServerContext {

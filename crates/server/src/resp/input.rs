@@ -1,11 +1,22 @@
 //! A connection's input buffer (Redis' query buffer).
 //!
 //! As in Redis, a grown buffer shrinks [`SHRINK_DELAY`] after its last large use, and an idle one is freed after
-//! [`RELEASE_DELAY`].
+//! [`RELEASE_DELAY`]. A freed buffer is allocated again only when data has arrived.
 
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
+use quorate::session::{ConnectedClient, Tunables};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+
+/// Input that is read ahead while requests execute. For a blocked client the limit is the maximum request size instead,
+/// so that a disconnect behind pipelined requests is noticed.
+pub const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// Read size, the same as in Redis.
 const READ_BYTES: usize = 16 * 1024;
@@ -13,6 +24,8 @@ const READ_BYTES: usize = 16 * 1024;
 const SPARE_BYTES_MIN: usize = 8 * 1024;
 /// A buffer above this size counts as large.
 const LARGE_BYTES: usize = 32 * 1024;
+/// The most bytes per read while memory is short.
+const FRUGAL_READ_BYTES_MAX: usize = 128 * 1024;
 const SHRINK_DELAY: Duration = Duration::from_millis(500);
 const RELEASE_DELAY: Duration = Duration::from_secs(2);
 
@@ -22,6 +35,8 @@ pub(super) struct Input {
     pub(super) bytes: BytesMut,
     /// Allocated bytes, including those shared with decoded requests.
     allocated: usize,
+    /// The bytes received since the buffer was last replaced. Capacity beyond them has never been touched.
+    received: usize,
     /// When the buffer was last read into, and last needed its size.
     used: Instant,
     large_use: Instant,
@@ -30,12 +45,52 @@ pub(super) struct Input {
 impl Input {
     pub(super) fn new() -> Input {
         let now = Instant::now();
-        Input { bytes: BytesMut::new(), allocated: 0, used: now, large_use: now }
+        Input { bytes: BytesMut::new(), allocated: 0, received: 0, used: now, large_use: now }
+    }
+
+    /// Reads into the buffer. If `is_frugal`, the buffer grows only by what has arrived.
+    pub(super) fn poll_read(
+        &mut self,
+        reader: &mut (impl AsyncRead + Unpin),
+        context: &mut Context<'_>,
+        is_frugal: bool,
+    ) -> Poll<io::Result<usize>> {
+        let read = if self.is_released() || is_frugal && self.needs_growth() {
+            ready!(self.poll_read_through_stack(reader, context, is_frugal))?
+        } else {
+            let bytes_max = if is_frugal { FRUGAL_READ_BYTES_MAX } else { usize::MAX };
+            ready!(pin!(reader.read_buf(&mut self.for_read().limit(bytes_max))).poll(context))?
+        };
+        self.received = self.received.saturating_add(read);
+        self.allocated = self.allocated.max(self.bytes.capacity());
+        Poll::Ready(Ok(read))
+    }
+
+    /// Not inlined, so that other reads do not pay for its stack frame.
+    #[inline(never)]
+    fn poll_read_through_stack(
+        &mut self,
+        reader: &mut (impl AsyncRead + Unpin),
+        context: &mut Context<'_>,
+        is_frugal: bool,
+    ) -> Poll<io::Result<usize>> {
+        let mut some = [MaybeUninit::uninit(); READ_BYTES];
+        let mut some = ReadBuf::uninit(&mut some);
+        ready!(Pin::new(reader).poll_read(context, &mut some))?;
+        let buffer = if is_frugal { &mut self.bytes } else { self.for_read() };
+        buffer.extend_from_slice(some.filled());
+        Poll::Ready(Ok(some.filled().len()))
+    }
+
+    /// Growth doubles the buffer, so a large request first fills what the decoder has reserved for it.
+    fn needs_growth(&self) -> bool {
+        let spare_min = if self.bytes.len() > LARGE_BYTES { 1 } else { SPARE_BYTES_MIN };
+        self.bytes.capacity() - self.bytes.len() < spare_min
     }
 
     /// Returns the buffer, with spare capacity for a read.
-    pub(super) fn for_read(&mut self) -> &mut BytesMut {
-        if self.bytes.capacity() - self.bytes.len() < SPARE_BYTES_MIN {
+    fn for_read(&mut self) -> &mut BytesMut {
+        if self.needs_growth() {
             self.bytes.reserve(READ_BYTES);
         }
         self.allocated = self.allocated.max(self.bytes.capacity());
@@ -61,7 +116,7 @@ impl Input {
             self.release();
         } else if self.is_large() && now.saturating_duration_since(self.large_use) >= SHRINK_DELAY {
             self.bytes = BytesMut::with_capacity(READ_BYTES);
-            self.allocated = READ_BYTES;
+            (self.allocated, self.received) = (READ_BYTES, 0);
         }
     }
 
@@ -69,8 +124,22 @@ impl Input {
     pub(super) fn release(&mut self) {
         if self.bytes.is_empty() && (self.allocated > 0 || self.bytes.capacity() > 0) {
             self.bytes = BytesMut::new();
-            self.allocated = 0;
+            (self.allocated, self.received) = (0, 0);
         }
+    }
+
+    /// Frees the buffer if it is empty, and replaces it if it is mostly unused. No decoded request may share it.
+    pub(super) fn compact(&mut self) {
+        self.release();
+        if self.held_bytes() > LARGE_BYTES + 2 * self.bytes.len() {
+            self.bytes = BytesMut::from(&self.bytes[..]);
+            (self.allocated, self.received) = (self.bytes.capacity(), self.bytes.len());
+        }
+    }
+
+    /// Returns the memory that the buffer occupies.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.allocated.max(self.bytes.capacity()).min(self.received.saturating_add(READ_BYTES))
     }
 
     pub(super) fn is_large(&self) -> bool {
@@ -86,6 +155,35 @@ impl Input {
         let len = self.bytes.len();
         (len, self.allocated.max(self.bytes.capacity()).saturating_sub(len))
     }
+}
+
+/// Reads ahead while requests execute, up to the limit. Returns `None` after it has freed the buffer of a blocked client.
+/// Only this task changes whether the client is blocked, and it does so before polling this future.
+pub(super) async fn read_ahead(
+    reader: &mut (impl AsyncRead + Unpin),
+    input: &mut Input,
+    client: &ConnectedClient,
+    tunables: &Tunables,
+    is_short: bool,
+) -> Option<io::Result<usize>> {
+    poll_fn(|context| {
+        let is_blocked = client.is_between_replies();
+        let bytes_max = match (is_blocked, is_short) {
+            (true, _) => tunables.request_bytes_max,
+            (false, true) => 1,
+            (false, false) => READ_AHEAD_BYTES_MAX,
+        };
+        if input.bytes.len() >= bytes_max {
+            return Poll::Pending;
+        }
+        // A client may block for days, so hold no input buffer until data arrives.
+        if is_blocked && input.bytes.is_empty() && !input.is_released() {
+            input.release();
+            return Poll::Ready(None);
+        }
+        input.poll_read(reader, context, is_blocked || is_short).map(Some)
+    })
+    .await
 }
 
 #[cfg(test)]

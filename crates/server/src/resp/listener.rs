@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection::{self, Stop};
+use super::meter;
 use super::tls::TlsAcceptor;
 use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
@@ -150,9 +151,11 @@ impl<B: Backend> Shared<B> {
     }
 
     /// Admits a client, or returns the error to send it.
-    fn admit(&self, tunables: &Tunables, local: bool) -> Result<(), &'static str> {
+    fn admit(&self, tunables: &Tunables, local: bool, is_tls: bool) -> Result<(), &'static str> {
         let context = self.backend.front();
-        let rejection = if context.clients.len() >= context.clients_max(tunables) {
+        let is_full = context.clients.len() >= context.clients_max(tunables)
+            || !context.fits_connection(meter::fixed_bytes(is_tls));
+        let rejection = if is_full {
             Some(TOO_MANY)
         } else if self.backend.admission() == Admission::Draining {
             Some(DRAINING)
@@ -180,7 +183,7 @@ impl<B: Backend> Shared<B> {
         };
         let tunables = self.backend.front().tunables();
         let local = is_local(peer.ip());
-        if let Err(reason) = self.admit(&tunables, local) {
+        if let Err(reason) = self.admit(&tunables, local, false) {
             // The write is best effort.
             let _written = stream.try_write(reason.as_bytes());
             return;
@@ -220,7 +223,7 @@ impl<B: Backend> Shared<B> {
 
     async fn serve_tls(self, mut stream: Stream<TcpStream>, peer: SocketAddr) {
         let tunables = self.backend.front().tunables();
-        if let Err(reason) = self.admit(&tunables, is_local(peer.ip())) {
+        if let Err(reason) = self.admit(&tunables, is_local(peer.ip()), true) {
             let refuse = async {
                 stream.write_all(reason.as_bytes()).await?;
                 stream.shutdown().await
@@ -245,7 +248,7 @@ impl<B: Backend> Shared<B> {
             return;
         };
         let tunables = self.backend.front().tunables();
-        if let Err(reason) = self.admit(&tunables, true) {
+        if let Err(reason) = self.admit(&tunables, true, false) {
             let _written = stream.try_write(reason.as_bytes());
             return;
         }

@@ -10,6 +10,7 @@
 //! - Replies are written in request order, with one write for all that are ready.
 //! - A connection's memory is bounded: input by the request size limit and [`READ_AHEAD_BYTES_MAX`], output by
 //!   [`OUTPUT_BYTES_MAX`] plus the replies of one `execute`, and push messages by the limit of the push queue.
+//! - All connections together stay within the clients' share of the node's memory (`meter`).
 //! - An idle connection holds no buffers.
 //! - No client can make the listener stop accepting.
 
@@ -17,14 +18,18 @@ mod connection;
 mod input;
 mod latch;
 mod listener;
+mod meter;
 mod output;
+mod output_limits;
 mod stream;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tls;
 pub(crate) mod unix;
 
-pub use self::connection::{AUTH_TIMEOUT, OUTPUT_BYTES_MAX, READ_AHEAD_BYTES_MAX};
+pub use self::connection::AUTH_TIMEOUT;
+pub use self::input::READ_AHEAD_BYTES_MAX;
 pub(crate) use self::listener::{Listener, ListenerOptions, TOO_MANY};
+pub use self::meter::OUTPUT_BYTES_MAX;
 pub use self::stream::serve_stream;
 pub use self::tls::TLS_ONLY;

@@ -7,6 +7,7 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 
 use bytes::{Buf, Bytes};
+use quorate::session::COUNTED_CHUNK_BYTES_MIN;
 use quorate_tls::Stream;
 use socket2::SockRef;
 use tokio::io::{AsyncWrite, AsyncWriteExt, WriteHalf};
@@ -19,6 +20,9 @@ const CHUNKS_MAX: usize = 16;
 pub(super) trait Writer: AsyncWrite + Unpin {
     /// Whether the writer buffers data until it is flushed. A constant, so plain sockets pay nothing for it.
     const NEEDS_FLUSH: bool;
+
+    /// Whether the connection has the state and the buffers of TLS.
+    const IS_TLS: bool = false;
 
     /// Returns whether the client is known to have closed its side, even if that has not been read yet.
     fn is_closed(&self) -> bool {
@@ -62,6 +66,7 @@ fn is_closed(socket: &SockRef<'_>) -> bool {
 /// TLS buffers a record that the socket does not accept completely.
 impl Writer for WriteHalf<Stream<TcpStream>> {
     const NEEDS_FLUSH: bool = true;
+    const IS_TLS: bool = true;
 }
 
 /// The output queue of a connection.
@@ -69,6 +74,12 @@ impl Writer for WriteHalf<Stream<TcpStream>> {
 pub(super) struct Output {
     chunks: VecDeque<Bytes>,
     bytes: usize,
+    /// The written bytes of the first chunk, which are freed only with the rest of it.
+    first_written_bytes: usize,
+    /// The full size of the chunks that count themselves in the node's total.
+    counted_bytes: usize,
+    /// An upper bound of the longest counted chunk.
+    largest_bytes: usize,
     /// The writer may have buffered data.
     needs_flush: bool,
 }
@@ -77,6 +88,10 @@ impl Output {
     pub(super) fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.bytes += chunk.len();
+            if chunk.len() >= COUNTED_CHUNK_BYTES_MIN {
+                self.counted_bytes += chunk.len();
+                self.largest_bytes = self.largest_bytes.max(chunk.len());
+            }
             self.chunks.push_back(chunk);
         }
     }
@@ -87,6 +102,26 @@ impl Output {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn counted_bytes(&self) -> usize {
+        self.counted_bytes
+    }
+
+    /// Returns the memory of the queue without the chunks that count themselves.
+    pub(super) fn uncounted_bytes(&self) -> usize {
+        self.bytes + self.first_written_bytes - self.counted_bytes
+            + self.chunks.capacity() * size_of::<Bytes>()
+    }
+
+    /// Returns an upper bound of the longest counted chunk.
+    pub(super) fn largest_bytes(&self) -> usize {
+        self.largest_bytes
+    }
+
+    /// Frees the queue's unused slots.
+    pub(super) fn release(&mut self) {
+        self.chunks.shrink_to_fit();
     }
 
     pub(super) fn chunk_count(&self) -> usize {
@@ -124,9 +159,15 @@ impl Output {
         while let Some(piece) = self.chunks.front_mut() {
             if piece.len() > written {
                 piece.advance(written);
+                self.first_written_bytes += written;
                 return;
             }
             written -= piece.len();
+            let full_bytes = piece.len() + std::mem::take(&mut self.first_written_bytes);
+            if full_bytes >= COUNTED_CHUNK_BYTES_MIN {
+                self.counted_bytes -= full_bytes;
+                self.largest_bytes = self.largest_bytes.min(self.counted_bytes);
+            }
             self.chunks.pop_front();
         }
     }

@@ -12,7 +12,7 @@
 //! - Notifications are delivered in log order: a subscriber gets exactly the messages that follow its subscription in
 //!   the log.
 //! - The apply task never waits for subscribers. It only queues notifications, and drains the queue itself once more
-//!   than [`QUEUE_MAX`] are waiting.
+//!   than [`QUEUE_MAX`] are waiting, or their size passes a part of the clients' share of memory.
 
 pub(crate) mod monitors;
 pub(crate) mod outbox;
@@ -36,6 +36,7 @@ use tokio::sync::Notify;
 use self::monitors::Monitors;
 pub(crate) use self::subscribers::Subscribers;
 pub(crate) use self::tracking::{Tracker, Tracking};
+use crate::clients::memory::{Charge, ClientMemory};
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 
@@ -76,6 +77,19 @@ pub(crate) enum Notification {
 }
 
 impl Notification {
+    /// The memory that it holds while it is queued.
+    fn bytes(&self) -> usize {
+        let content = match self {
+            Notification::Message(message) => message.channel.len() + message.payload.len(),
+            Notification::Event(event, _) => event.key.len(),
+            Notification::Changed(changes) | Notification::Evicted(changes) => {
+                changes.keys.iter().map(|key| key.len() + size_of::<Box<[u8]>>()).sum()
+            }
+            _ => 0,
+        };
+        content + size_of::<Notification>()
+    }
+
     /// Reads a node's subscription counts from the replicated state.
     pub(crate) fn logged_counts(state: &State, node: NodeId) -> Notification {
         let all = SubscriptionKind::ALL.into_iter().flat_map(|kind| {
@@ -114,6 +128,9 @@ pub(crate) struct Notifications {
     pub(crate) tracking: Tracking,
     pub(crate) monitors: Monitors,
     queue: Mutex<VecDeque<Notification>>,
+    /// The size of the undelivered notifications.
+    bytes: Mutex<Charge>,
+    memory: Arc<ClientMemory>,
     /// Notifications that are queued or being delivered.
     undelivered: AtomicUsize,
     subscribers: Mutex<Subscribers>,
@@ -134,7 +151,15 @@ impl fmt::Debug for Notifications {
 impl Notifications {
     pub(crate) fn new(clients: Arc<ClientRegistry>) -> Notifications {
         let monitors = Monitors::new(Arc::clone(&clients));
-        Notifications { tracking: Tracking::new(clients), monitors, ..Notifications::default() }
+        let memory = Arc::clone(&clients.memory);
+        let bytes = Mutex::new(memory.charge_common(0));
+        Notifications {
+            tracking: Tracking::new(clients),
+            monitors,
+            bytes,
+            memory,
+            ..Notifications::default()
+        }
     }
 
     /// Returns whether any local connection wants messages. True before its subscription enters the log.
@@ -181,13 +206,19 @@ impl Notifications {
         if notifications.is_empty() {
             return;
         }
+        let bytes = {
+            let mut charge = self.bytes.lock();
+            let bytes = charge.get() + notifications.iter().map(Notification::bytes).sum::<usize>();
+            charge.set(bytes);
+            bytes
+        };
         let waiting = {
             let mut queue = self.queue.lock();
             self.undelivered.fetch_add(notifications.len(), Ordering::AcqRel);
             queue.extend(notifications);
             queue.len()
         };
-        if waiting > QUEUE_MAX {
+        if waiting > QUEUE_MAX || bytes > self.memory.common_bytes_max() {
             let limits = limits();
             while self.deliver_batch(&limits) {}
         } else {
@@ -214,11 +245,18 @@ impl Notifications {
     /// Delivers a batch of notifications in order, on any task. Returns whether more are queued.
     pub(crate) fn deliver_batch(&self, limits: &OutputLimits) -> bool {
         let mut subscribers = self.subscribers.lock();
+        let mut delivered_bytes = 0;
         for _ in 0..DELIVERY_BATCH_MAX {
             // Pop under the subscribers' lock, to preserve the order.
             let Some(effect) = self.queue.lock().pop_front() else { break };
+            delivered_bytes += effect.bytes();
             subscribers.deliver(effect, &self.tracking, limits);
             self.undelivered.fetch_sub(1, Ordering::AcqRel);
+        }
+        if delivered_bytes > 0 {
+            let mut charge = self.bytes.lock();
+            let bytes = charge.get() - delivered_bytes;
+            charge.set(bytes);
         }
         let (owes, doubtful) = (subscribers.has_unlogged(), subscribers.take_recount());
         drop(subscribers);

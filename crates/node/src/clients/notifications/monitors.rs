@@ -86,9 +86,10 @@ impl Monitors {
     }
 
     pub(crate) fn feed_local(&self, line: &Bytes, limits: &OutputLimits) {
+        let line = self.clients.memory.share_push(line.clone());
         for client in self.watchers.lock().local.values() {
             // A client that is disconnected removes itself.
-            let _sent = client.send(line.clone(), limits);
+            let _sent = client.send_shared(line.clone(), limits);
         }
     }
 

@@ -4,8 +4,9 @@
 //! tracking, monitors ──► a node's outbox ──► RPC ──► its clients        one RPC in flight per node, in order
 //! ```
 //!
-//! `crate::node::relay` makes the RPCs. An outbox is bounded by [`OUTBOX_BYTES_MAX`], and an overflow is never silent:
-//! a tracking client gets an invalidation of all keys, and a monitor is disconnected.
+//! `crate::node::relay` makes the RPCs. An outbox is bounded by [`OUTBOX_BYTES_MAX`] and by the clients' share of
+//! memory. An overflow is never silent: a tracking client gets an invalidation of all keys, and a monitor is
+//! disconnected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::clients::memory::{Charge, ClientMemory};
 use crate::clients::registry::ConnectedClient;
 
 const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -52,23 +54,32 @@ impl Outgoing {
 pub(crate) struct Relay {
     outboxes: Mutex<BTreeMap<u32, Outbox>>,
     arrived: Notify,
+    memory: Arc<ClientMemory>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Outbox {
     messages: Vec<Outgoing>,
-    bytes: usize,
+    bytes: Charge,
     in_flight: bool,
 }
 
 impl Relay {
+    pub(crate) fn new(memory: Arc<ClientMemory>) -> Relay {
+        Relay { outboxes: Mutex::default(), arrived: Notify::new(), memory }
+    }
+
     /// Queues a message for a node's clients.
     pub(crate) fn send(&self, number: u32, message: Outgoing) {
         let mut outboxes = self.outboxes.lock();
-        let outbox = outboxes.entry(number).or_default();
-        outbox.bytes += message.bytes();
+        let outbox = outboxes.entry(number).or_insert_with(|| Outbox {
+            messages: Vec::new(),
+            bytes: self.memory.charge_common(0),
+            in_flight: false,
+        });
+        outbox.bytes.set(outbox.bytes.get() + message.bytes());
         outbox.messages.push(message);
-        if outbox.bytes > OUTBOX_BYTES_MAX {
+        if outbox.bytes.get() > OUTBOX_BYTES_MAX.min(self.memory.common_bytes_max()) {
             outbox.collapse();
         }
         if !outbox.in_flight {
@@ -114,7 +125,7 @@ impl Outbox {
         };
         let count = self.messages.iter().take_while(within).count();
         let taken: Vec<_> = self.messages.drain(..count).collect();
-        self.bytes -= taken.iter().map(Outgoing::bytes).sum::<usize>();
+        self.bytes.set(self.bytes.get() - taken.iter().map(Outgoing::bytes).sum::<usize>());
         taken
     }
 
@@ -136,7 +147,7 @@ impl Outbox {
             keys: None,
         });
         self.messages = all.chain(has_missed.then_some(Outgoing::MonitorGap)).collect();
-        self.bytes = self.messages.iter().map(Outgoing::bytes).sum();
+        self.bytes.set(self.messages.iter().map(Outgoing::bytes).sum());
     }
 }
 

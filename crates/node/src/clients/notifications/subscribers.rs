@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use quorate_commands::{Event, EventClasses, Message, SubscriptionKind, pattern_matches};
@@ -13,6 +14,7 @@ use quorate_mutations::Mutation;
 use quorate_resp::{Protocol, Reply};
 
 use super::{Notification, Tracking};
+use crate::clients::memory::SharedPush;
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::ConnectedClient;
 
@@ -35,7 +37,7 @@ pub(crate) struct Subscribers {
 /// A message, encoded lazily once per protocol.
 struct Encoded<'a> {
     parts: &'a [&'a [u8]],
-    forms: [Option<Bytes>; 2],
+    forms: [Option<SharedPush>; 2],
 }
 
 impl Subscribers {
@@ -60,11 +62,17 @@ impl Subscribers {
                     .entry(name.clone())
                     .or_default()
                     .insert(client.id, Arc::clone(client));
-                self.clients.entry(client.id).or_default()[kind.index()].insert(name);
+                let bytes = name.len();
+                if self.clients.entry(client.id).or_default()[kind.index()].insert(name) {
+                    client.memory.subscription_bytes.fetch_add(bytes, Relaxed);
+                }
             } else {
                 self.unlink(client.id, kind, &name);
                 let own = self.clients.get_mut(&client.id);
                 let was_here = own.is_some_and(|own| own[kind.index()].remove(&name));
+                if was_here {
+                    client.memory.subscription_bytes.fetch_sub(name.len(), Relaxed);
+                }
                 // The disconnect has already subtracted this subscription.
                 if is_gone && !was_here {
                     owed.push((kind, name, 1));
@@ -240,18 +248,18 @@ impl<'a> Encoded<'a> {
     fn send(&mut self, listeners: &Listeners, limits: &OutputLimits) {
         for client in listeners.values() {
             // A client that is disconnected, for example by its output limit, unsubscribes itself.
-            let _sent = client.send(self.form(client.protocol()), limits);
+            let _sent = client.send_shared(self.form(client), limits);
         }
     }
 
-    fn form(&mut self, protocol: Protocol) -> Bytes {
-        let Encoded { parts, forms } = self;
+    fn form(&mut self, client: &ConnectedClient) -> SharedPush {
+        let (Encoded { parts, forms }, protocol) = (self, client.protocol());
         let form = &mut forms[usize::from(protocol == Protocol::Resp3)];
         let form = form.get_or_insert_with(|| {
             let mut reply = Reply::new(protocol);
             reply.push(parts.len());
             parts.iter().for_each(|part| reply.bulk(part));
-            reply.take()
+            client.memory.node.share_push(reply.take())
         });
         form.clone()
     }

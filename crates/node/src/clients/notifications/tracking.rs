@@ -3,8 +3,8 @@
 //! `session::tracking` decides which reads count, and the keyspace's journal reports changes at apply. Invariants:
 //! - A key is remembered before it is read, under a lock that apply respects or on the apply task, so no change is
 //!   missed. An earlier change may cause a spurious invalidation.
-//! - A key is invalidated once per read. At most `tracking-table-max-keys` keys are remembered; a key that is evicted
-//!   from the table is invalidated.
+//! - A key is invalidated once per read. At most `tracking-table-max-keys` keys are remembered, in a part of the
+//!   clients' share of memory; a key that is evicted from the table is invalidated.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,11 +17,16 @@ use quorate_keyspace::Changes;
 use quorate_resp::{Protocol, Reply};
 
 use super::outbox::Outgoing;
+use crate::clients::memory::Charge;
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 
 /// The invalidation channel for RESP2 clients.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+/// The memory of a remembered key without its name, and of each of its readers.
+const KEY_BYTES: usize = 192;
+const READER_BYTES: usize = 16;
 
 /// This node's tracking clients.
 #[derive(Debug, Default)]
@@ -38,6 +43,8 @@ struct Table {
     keys: HashMap<Bytes, BTreeSet<u64>>,
     /// The total number of (key, client) pairs.
     items: usize,
+    /// The memory of `keys`.
+    bytes: Charge,
     prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
 }
 
@@ -64,7 +71,8 @@ pub(crate) struct TrackingStats {
 
 impl Tracking {
     pub(crate) fn new(clients: Arc<ClientRegistry>) -> Tracking {
-        Tracking { clients, ..Tracking::default() }
+        let table = Mutex::new(Table { bytes: clients.memory.charge_common(0), ..Table::default() });
+        Tracking { len: AtomicUsize::new(0), table, clients }
     }
 
     /// Returns whether any client tracks. Called at apply, with the state locked.
@@ -95,8 +103,7 @@ impl Tracking {
             !clients.is_empty()
         });
         if self.len.fetch_sub(1, Ordering::AcqRel) == 1 {
-            table.keys = HashMap::new();
-            table.items = 0;
+            table.forget_keys();
         }
     }
 
@@ -106,11 +113,18 @@ impl Tracking {
         if !table.trackers.contains_key(&id) {
             return;
         }
+        let mut bytes = table.bytes.get();
         for key in keys {
-            if table.keys.entry(key.clone()).or_default().insert(id) {
+            let readers = table.keys.entry(key.clone()).or_default();
+            if readers.is_empty() {
+                bytes += KEY_BYTES + key.len();
+            }
+            if readers.insert(id) {
+                bytes += READER_BYTES;
                 table.items += 1;
             }
         }
+        table.bytes.set(bytes);
         table.shrink(keys_max, keys, &self.clients, limits);
     }
 
@@ -145,9 +159,23 @@ impl Tracking {
 }
 
 impl Table {
-    /// Evicts keys beyond `keys_max` (0: unlimited), except for the `new` ones.
+    fn forget_keys(&mut self) {
+        self.keys = HashMap::new();
+        self.items = 0;
+        self.bytes.set(0);
+    }
+
+    /// Evicts keys beyond `keys_max` (0: unlimited) or beyond the table's memory, except for the `new` ones.
     fn shrink(&mut self, keys_max: usize, new: &[Bytes], clients: &ClientRegistry, limits: &OutputLimits) {
         let surplus = if keys_max == 0 { 0 } else { self.keys.len().saturating_sub(keys_max) };
+        // Evict a sixteenth more than needed, so that the search is rare.
+        let (bytes, bytes_max) = (self.bytes.get(), clients.memory.common_bytes_max());
+        let surplus = if bytes > bytes_max {
+            let average = bytes / self.keys.len().max(1);
+            surplus.max((bytes - bytes_max + bytes_max / 16).div_ceil(average))
+        } else {
+            surplus
+        };
         let old = self.keys.keys().filter(|key| !new.contains(key));
         for key in old.take(surplus).cloned().collect::<Vec<_>>() {
             self.invalidate(&key, None, clients, limits);
@@ -163,6 +191,7 @@ impl Table {
     ) {
         let Some(readers) = self.keys.remove(key) else { return };
         self.items -= readers.len();
+        self.bytes.set(self.bytes.get() - KEY_BYTES - key.len() - readers.len() * READER_BYTES);
         for id in readers {
             let Some(tracker) = self.trackers.get(&id).filter(|tracker| !tracker.bcast) else { continue };
             if !(tracker.noloop && author == Some(id)) {
@@ -195,8 +224,7 @@ impl Table {
     }
 
     fn invalidate_all(&mut self, clients: &ClientRegistry, limits: &OutputLimits) {
-        self.keys = HashMap::new();
-        self.items = 0;
+        self.forget_keys();
         self.trackers.values().for_each(|tracker| tracker.notify(None, clients, limits));
     }
 }

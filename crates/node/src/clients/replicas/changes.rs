@@ -1,8 +1,8 @@
 //! Tracks, for each Redis replica, the dirty keys and Pub/Sub messages that it has not yet been sent.
 //!
-//! Only key names are recorded, so a slow replica costs little memory. Beyond [`KEYS_MAX`] keys, the whole database is
-//! marked dirty. Only the newest [`MESSAGES_BYTES_MAX`] of messages are kept. Without replicas, an entry costs one
-//! atomic load.
+//! Only key names are recorded, so a slow replica costs little memory. Beyond [`KEYS_MAX`] keys, or a part of the
+//! clients' share of memory, the whole database is marked dirty. Only the newest [`MESSAGES_BYTES_MAX`] of messages are
+//! kept. Without replicas, an entry costs one atomic load.
 //!
 //! The apply task records changes under the state's write lock, and `session::replica_feed` takes them under its read
 //! lock, so the dirty keys always match the state.
@@ -17,10 +17,13 @@ use quorate_keyspace::{Changes, DbIndex};
 use tokio::sync::Notify;
 
 use super::stream_table::StreamTable;
+use crate::clients::memory::{Charge, ClientMemory};
 use crate::clients::notifications::Notification;
 
 /// The most dirty keys that are tracked individually per database.
 const KEYS_MAX: usize = 1 << 20;
+/// The overhead per dirty key.
+const KEY_BYTES: usize = 40;
 /// The most message bytes queued per replica. The oldest are dropped, as Pub/Sub permits.
 const MESSAGES_BYTES_MAX: usize = 1 << 20;
 /// The overhead per message.
@@ -33,6 +36,7 @@ pub(crate) struct RedisReplicas {
     next_id: AtomicU64,
     all: Mutex<BTreeMap<u64, Arc<Unsent>>>,
     pub(crate) streams: StreamTable,
+    memory: Arc<ClientMemory>,
 }
 
 /// The changes that one replica has not yet been sent.
@@ -47,7 +51,7 @@ struct Unsent {
 #[derive(Debug, Default)]
 struct Messages {
     waiting: VecDeque<Message>,
-    bytes: usize,
+    bytes: Charge,
 }
 
 /// The changes of one database.
@@ -57,6 +61,31 @@ pub(crate) struct Changed {
     pub(crate) all: bool,
     /// The dirty keys, unless `all` is set.
     pub(crate) keys: BTreeSet<Box<[u8]>>,
+    /// The memory of `keys`.
+    bytes: Charge,
+}
+
+impl Changed {
+    fn new(memory: &ClientMemory) -> Changed {
+        Changed { all: false, keys: BTreeSet::new(), bytes: memory.charge_common(0) }
+    }
+
+    /// Marks keys as dirty, or the whole database if `all` is set or the keys pass `bytes_max`.
+    fn add(&mut self, all: bool, keys: impl ExactSizeIterator<Item = Box<[u8]>>, bytes_max: usize) {
+        self.all |= all || self.keys.len() + keys.len() > KEYS_MAX;
+        let mut bytes = self.bytes.get();
+        if !self.all {
+            for key in keys {
+                let key_bytes = KEY_BYTES + key.len();
+                bytes += if self.keys.insert(key) { key_bytes } else { 0 };
+            }
+        }
+        self.all |= bytes > bytes_max;
+        if self.all {
+            (self.keys, bytes) = (BTreeSet::new(), 0);
+        }
+        self.bytes.set(bytes);
+    }
 }
 
 /// One replica's subscription to changes. Dropping it unsubscribes.
@@ -68,6 +97,10 @@ pub(crate) struct ChangeSubscription {
 }
 
 impl RedisReplicas {
+    pub(crate) fn new(memory: Arc<ClientMemory>) -> RedisReplicas {
+        RedisReplicas { memory, ..RedisReplicas::default() }
+    }
+
     /// Returns whether any replica subscribes to changes.
     pub(crate) fn has_subscribers(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
@@ -78,13 +111,8 @@ impl RedisReplicas {
         for unsent in self.all.lock().values() {
             let mut dbs = unsent.dbs.lock();
             for (db, changes) in changes {
-                let changed = dbs.entry(*db).or_default();
-                changed.all |= changes.all || changed.keys.len() + changes.keys.len() > KEYS_MAX;
-                if changed.all {
-                    changed.keys = BTreeSet::new();
-                } else {
-                    changed.keys.extend(changes.keys.iter().cloned());
-                }
+                let changed = dbs.entry(*db).or_insert_with(|| Changed::new(&self.memory));
+                changed.add(changes.all, changes.keys.iter().cloned(), self.memory.common_bytes_max());
             }
             drop(dbs);
             unsent.arrived.notify_one();
@@ -117,7 +145,8 @@ impl RedisReplicas {
 
     pub(crate) fn subscribe(self: &Arc<RedisReplicas>) -> ChangeSubscription {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let unsent = Arc::<Unsent>::default();
+        let messages = Mutex::new(Messages { waiting: VecDeque::new(), bytes: self.memory.charge_common(0) });
+        let unsent = Arc::new(Unsent { messages, ..Unsent::default() });
         let mut all = self.all.lock();
         all.insert(id, Arc::clone(&unsent));
         self.count.store(all.len(), Ordering::Release);
@@ -126,6 +155,10 @@ impl RedisReplicas {
 }
 
 impl ChangeSubscription {
+    pub(super) fn memory(&self) -> &ClientMemory {
+        &self.replicas.memory
+    }
+
     /// Takes the dirty keys.
     pub(crate) fn take(&self) -> BTreeMap<DbIndex, Changed> {
         std::mem::take(&mut *self.unsent.dbs.lock())
@@ -135,19 +168,17 @@ impl ChangeSubscription {
     pub(crate) fn put_back(&self, changes: BTreeMap<DbIndex, Changed>) {
         let mut dbs = self.unsent.dbs.lock();
         for (db, changes) in changes {
-            let changed = dbs.entry(db).or_default();
-            changed.all |= changes.all;
-            changed.keys.extend(changes.keys);
-            if changed.all {
-                changed.keys = BTreeSet::new();
-            }
+            let changed = dbs.entry(db).or_insert_with(|| Changed::new(self.memory()));
+            changed.add(changes.all, changes.keys.into_iter(), self.memory().common_bytes_max());
         }
         drop(dbs);
         self.unsent.arrived.notify_one();
     }
 
     pub(crate) fn take_messages(&self) -> VecDeque<Message> {
-        std::mem::take(&mut *self.unsent.messages.lock()).waiting
+        let mut messages = self.unsent.messages.lock();
+        messages.bytes.set(0);
+        std::mem::take(&mut messages.waiting)
     }
 
     /// Resolves when an entry has been applied since the previous call.
@@ -159,12 +190,13 @@ impl ChangeSubscription {
 impl Messages {
     fn push(&mut self, message: &Message) {
         let bytes = |message: &Message| MESSAGE_BYTES + message.channel.len() + message.payload.len();
-        self.bytes += bytes(message);
+        let mut total = self.bytes.get() + bytes(message);
         self.waiting.push_back(message.clone());
-        while self.bytes > MESSAGES_BYTES_MAX {
+        while total > MESSAGES_BYTES_MAX {
             let Some(oldest) = self.waiting.pop_front() else { break };
-            self.bytes -= bytes(&oldest);
+            total -= bytes(&oldest);
         }
+        self.bytes.set(total);
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The replica's connection and its feed (`session::replica_feed`) write it; any task may read it.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -24,6 +24,8 @@ pub(crate) struct Replica {
     /// The port that it announced, or 0.
     pub(crate) port: u16,
     state: AtomicU8,
+    /// Its feed keeps a capture of the keyspace for as long as the replica is slow.
+    pub(crate) holds_capture: AtomicBool,
     /// The replication offset: the bytes produced for its stream.
     produced_bytes: AtomicU64,
     acknowledged_bytes: AtomicU64,
@@ -37,6 +39,7 @@ impl Replica {
             host,
             port,
             state: AtomicU8::new(ReplicaState::WaitBgsave as u8),
+            holds_capture: AtomicBool::new(false),
             produced_bytes: AtomicU64::new(0),
             acknowledged_bytes: AtomicU64::new(0),
             acknowledged: Mutex::new(Instant::now()),

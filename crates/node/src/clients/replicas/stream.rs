@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Offsets count from the end of the RDB file. Each stream has its own id, because each replica receives different
-//! rounds of changes. The backlog holds at most `repl-backlog-size` bytes.
+//! rounds of changes. The backlog holds at most `repl-backlog-size` bytes, and at most a part of the clients' share of
+//! memory.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -15,6 +16,7 @@ use quorate_commands::Scripts;
 use quorate_keyspace::DbIndex;
 
 use super::changes::ChangeSubscription;
+use crate::clients::memory::Charge;
 
 /// The length of a replication id, and of the mark that ends an RDB transfer.
 const ID_DIGITS: usize = 40;
@@ -32,12 +34,23 @@ pub(crate) struct Stream {
     pub(crate) databases: usize,
     produced_bytes: u64,
     backlog: VecDeque<u8>,
+    backlog_bytes: Charge,
 }
 
 impl Stream {
     pub(crate) fn new(changes: ChangeSubscription, scripts: Scripts) -> Stream {
         let (databases, backlog) = (quorate_keyspace::DATABASES, VecDeque::new());
-        Stream { id: random_id(), changes, scripts, db: None, databases, produced_bytes: 0, backlog }
+        let backlog_bytes = changes.memory().charge_common(0);
+        Stream {
+            id: random_id(),
+            changes,
+            scripts,
+            db: None,
+            databases,
+            produced_bytes: 0,
+            backlog,
+            backlog_bytes,
+        }
     }
 
     /// Returns the replication offset.
@@ -48,10 +61,16 @@ impl Stream {
     /// Advances the offset and appends to the backlog.
     pub(crate) fn push(&mut self, bytes: &[u8], kept_bytes_max: usize) {
         self.produced_bytes += bytes.len() as u64;
+        let kept_bytes_max = kept_bytes_max.min(self.changes.memory().common_bytes_max());
         let bytes = &bytes[bytes.len().saturating_sub(kept_bytes_max)..];
         let excess = (self.backlog.len() + bytes.len()).saturating_sub(kept_bytes_max);
         self.backlog.drain(..excess.min(self.backlog.len()));
         self.backlog.extend(bytes);
+        // A ring buffer touches all of its capacity.
+        if self.backlog.capacity() > kept_bytes_max.saturating_add(kept_bytes_max / 8) {
+            self.backlog.shrink_to(kept_bytes_max);
+        }
+        self.backlog_bytes.set(self.backlog.capacity());
     }
 
     /// Returns the bytes from offset `next` on (the first is 1), or `None` if the backlog does not cover that offset.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -86,6 +87,27 @@ impl StreamTable {
         drop(streams);
         self.detached.notify_waiters();
         since
+    }
+
+    /// Removes all detached streams, to free their memory. Their replicas will need a full resync.
+    pub(crate) fn remove_detached(&self) {
+        self.streams.lock().retain(|_, place| matches!(place, StreamState::Attached { .. }));
+    }
+
+    /// Disconnects the replicas whose feeds hold a capture. Returns whether there were any.
+    pub(crate) fn disconnect_capture_holders(&self) -> bool {
+        let mut any = false;
+        for place in self.streams.lock().values() {
+            if let StreamState::Attached { client, replica } = place
+                && replica.holds_capture.load(Relaxed)
+                && !client.is_killed()
+            {
+                tracing::warn!(replica = %client.origin.addr, "disconnecting a replica: its sync holds old values, and the node is at its memory limit");
+                client.kill();
+                any = true;
+            }
+        }
+        any
     }
 
     /// Removes a stream if it has stayed detached since `detached_at`.

@@ -123,7 +123,8 @@ pub(super) fn stats(facts: &InfoSource<'_>, text: &mut String) {
         line(text, name, 0);
     }
     line(text, "evicted_keys", facts.node.evicted_keys);
-    for name in ["evicted_clients", "total_eviction_exceeded_time", "current_eviction_exceeded_time"] {
+    line(text, "evicted_clients", facts.context.clients.limit_disconnections.evicted.load(Relaxed));
+    for name in ["total_eviction_exceeded_time", "current_eviction_exceeded_time"] {
         line(text, name, 0);
     }
     line(text, "keyspace_hits", stats.lookups.hits.load(Relaxed));

@@ -2,6 +2,7 @@
 
 mod blocked;
 mod limits;
+mod memory;
 mod stream;
 mod tls;
 
