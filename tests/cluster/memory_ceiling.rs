@@ -1,5 +1,6 @@
 //! No command exhausts the memory of the nodes, or costs an election.
 
+mod clients;
 mod extremes;
 
 use quorate_resp::Value;

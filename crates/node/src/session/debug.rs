@@ -39,9 +39,10 @@ impl<B: Backend> Session<B> {
                 args.integer(2)?;
                 self.reply.ok();
             }
-            (b"jmap" | b"change-repl-id" | b"quicklist-packed-threshold" | b"pause-cron", _) => {
-                self.reply.ok()
-            }
+            (
+                b"jmap" | b"change-repl-id" | b"quicklist-packed-threshold" | b"pause-cron" | b"replybuffer",
+                _,
+            ) => self.reply.ok(),
             (b"panic", 2 | 3) => {
                 let task = args.get(2).map_or("leader".into(), String::from_utf8_lossy);
                 if !self.backend.end_task(&task) {

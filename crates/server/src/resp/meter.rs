@@ -56,6 +56,8 @@ pub(super) struct Meter {
     /// The size of the requests that are being executed, and of the largest one.
     request_bytes: usize,
     largest_request_bytes: usize,
+    /// The capacity that those requests will need in the session, which cannot be measured while it executes them.
+    expected_room_bytes: usize,
     is_tls: bool,
     /// [`DEADLOCK_TIMEOUT`] has passed, and the client has read nothing since.
     is_deadlocked: bool,
@@ -69,6 +71,7 @@ impl Meter {
             room_bytes: 0,
             request_bytes: 0,
             largest_request_bytes: 0,
+            expected_room_bytes: 0,
             is_tls,
             is_deadlocked: false,
         }
@@ -108,6 +111,8 @@ impl Meter {
     /// Notes the requests that are about to be executed, which may outlive their input buffer.
     pub(super) fn note_requests(&mut self, requests: &VecDeque<Request>) {
         (self.request_bytes, self.largest_request_bytes) = (0, 0);
+        self.expected_room_bytes =
+            if requests.len() > 1 { requests.len().next_power_of_two() * REQUEST_BYTES } else { 0 };
         for request in requests {
             let bytes = request.frame_bytes() + request.len() * ARGUMENT_BYTES;
             self.request_bytes += bytes;
@@ -161,7 +166,9 @@ impl Meter {
         let single_bytes =
             if largest_request_bytes > input_bytes / 2 { input_bytes } else { largest_request_bytes };
         BufferUsage {
-            held_bytes: input_bytes + self.room_bytes + output.uncounted_bytes(),
+            held_bytes: input_bytes
+                + self.room_bytes.max(self.expected_room_bytes)
+                + output.uncounted_bytes(),
             chunk_bytes: output.counted_bytes(),
             used_bytes: request_bytes + output.bytes(),
             single_bytes: single_bytes.max(output.largest_bytes()),
