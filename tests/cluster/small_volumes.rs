@@ -1,9 +1,9 @@
-//! The log never fills a volume. All size settings have their defaults.
+//! The log never fills a volume, and data that has outgrown one can be saved and deleted. All size settings have their defaults.
 //!
 //! Only root can mount small volumes; `crates/raft/tests/cluster/space.rs` has the same scenarios on simulated disks.
 
 use quorate_resp::Value;
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
 use crate::disk::SmallDisks;
 use crate::load::{Load, Reconnecting, Worker, ok};
@@ -114,4 +114,113 @@ fn a_value_that_the_volume_cannot_hold_is_rejected_and_stops_nothing() {
         "{reply:?}"
     );
     assert_eq!(client.integer(&["INCR", "small"]), 1);
+}
+
+/// Returns whether a reply is the rejection of a full disk. No reply means that the write waited for too long.
+fn is_misconf(reply: std::io::Result<Value>) -> bool {
+    matches!(reply, Ok(Value::Error(text)) if text.starts_with(b"MISCONF The disk of this node is"))
+}
+
+/// Adds pages from number `pages` on, until every node rejects them. Returns the next number.
+fn outgrow(cluster: &Cluster, mut pages: u64) -> u64 {
+    let page = "x".repeat(PAGE_BYTES as usize);
+    until("all nodes reject new data", STARTUP_TIMEOUT * 2, || {
+        let mut rejections = 0;
+        for node in 0..3 {
+            let mut client = cluster.client(node);
+            let reply = loop {
+                match client.call(&["SET", &format!("page:{pages}"), &page]) {
+                    Ok(reply) if reply == ok() => pages += 1,
+                    reply => break reply,
+                }
+            };
+            rejections += u32::from(is_misconf(reply));
+        }
+        (rejections == 3).then_some(pages)
+    })
+}
+
+/// Runs the binary, and returns its last line of JSON.
+fn run(cluster: &Cluster, args: &[&str]) -> serde_json::Value {
+    let output = cluster.binary_command().args(args).arg("--json").output().expect("the binary runs");
+    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_str(String::from_utf8_lossy(&output.stdout).lines().last().expect("a line"))
+        .expect("JSON")
+}
+
+/// Restarts all nodes, which do not become ready on full disks.
+fn restart_full(cluster: &mut Cluster) {
+    cluster.kill_all();
+    (0..3).for_each(|node| cluster.spawn(node));
+    for node in &cluster.nodes {
+        wait_until("a restarted node serves reads", || {
+            let reply = Client::connect(node.resp).and_then(|mut client| client.call(&["DBSIZE"]));
+            matches!(reply, Ok(Value::Integer(_)))
+        });
+    }
+}
+
+fn deleting_data_ends_a_full_disk(engine: &'static str) {
+    let Some((_disks, cluster)) = start(engine) else { return };
+    assert_eq!(cluster.client(0).integer(&["RPUSH", "list", "a", "b", "c"]), 3);
+    let pages = outgrow(&cluster, 0);
+    for node in 0..3 {
+        assert!(cluster.client(node).text(&["LPOP", "list"]).is_some());
+    }
+    let mut client = cluster.client(0);
+    for command in [&["MULTI"][..], &["EXPIRE", "page:0", "1000"], &["GET", "list"]] {
+        client.text(command);
+    }
+    assert!(matches!(client.call(&["EXEC"]), Ok(Value::Array(replies)) if replies[0] == Value::Integer(1)));
+    for page in 0..pages * 2 / 3 {
+        assert_eq!(cluster.client(page as usize % 3).integer(&["DEL", &format!("page:{page}")]), 1);
+    }
+    (0..3).for_each(|node| wait_writable(&cluster, node));
+    assert_eq!(client.integer(&["STRLEN", &format!("page:{}", pages - 1)]), PAGE_BYTES as i64);
+}
+
+#[test]
+fn deleting_data_ends_a_full_disk_with_the_default_engine() {
+    deleting_data_ends_a_full_disk("wal");
+}
+
+#[test]
+fn deleting_data_ends_a_full_disk_with_sled() {
+    deleting_data_ends_a_full_disk("sled");
+}
+
+/// No snapshot of the data fits, deletions that free nothing take the space, and all nodes restart.
+fn backup_and_flush_work_after_futile_deletions(engine: &'static str) {
+    let Some((_disks, mut cluster)) = start(engine) else { return };
+    let end = volume_bytes().to_string();
+    cluster.client(0).integer(&["SETRANGE", "large", &end, "x"]);
+    let pages = outgrow(&cluster, 0);
+    let missing = "k".repeat(PAGE_BYTES as usize / 4);
+    let mut clients: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
+    until("deletions are rejected", STARTUP_TIMEOUT * 2, || {
+        let delete = |client: &mut Client| (0..8).any(|_| is_misconf(client.call(&["DEL", &missing])));
+        clients.iter_mut().map(delete).fold(true, |all, one| all & one).then_some(())
+    });
+    restart_full(&mut cluster);
+
+    let (file, node) = (cluster.dir().join("saved"), &cluster.nodes[0]);
+    let file = file.to_str().expect("a path of the test is text");
+    run(&cluster, &["backup", file, "--url", &node.admin.to_string()]);
+    let keys = run(&cluster, &["verify", file])["keys"].as_u64();
+    assert!(keys > Some(pages), "{keys:?} keys, and {pages} pages");
+    run(&cluster, &["export", file, "--from", &node.resp.to_string()]);
+
+    assert_eq!(cluster.client(1).text(&["FLUSHALL"]).as_deref(), Some("OK"));
+    (0..3).for_each(|node| wait_writable(&cluster, node));
+    overwrite(&cluster, &[0], 1);
+}
+
+#[test]
+fn backup_and_flush_work_on_a_full_disk_with_the_default_engine() {
+    backup_and_flush_work_after_futile_deletions("wal");
+}
+
+#[test]
+fn backup_and_flush_work_on_a_full_disk_with_sled() {
+    backup_and_flush_work_after_futile_deletions("sled");
 }

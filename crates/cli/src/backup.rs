@@ -26,6 +26,8 @@ use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(660);
+/// How long a streamed backup may take. It cannot be resumed.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const READ_BUFFER_BYTES: usize = 1 << 18;
 
 /// Arguments of `quorate backup`.
@@ -182,33 +184,66 @@ fn identify_file(file: &Path) -> Option<&'static str> {
     KINDS.iter().find(|(begins, _)| head.starts_with(begins)).map(|(_, kind)| *kind)
 }
 
-/// Creates a backup on the first available node and downloads it.
+/// Creates a backup on the first available node and downloads it. If no node can store one, streams it from memory.
 fn fetch(
     urls: &[String],
     client: impl Fn(&String, Duration) -> AdminClient,
     part: &Path,
 ) -> Result<(), Failure> {
     let mut last_failure = Failure::new(Code::Usage, anyhow!("no node URL given; use --url HOST:PORT"));
+    let mut unavailable = Vec::new();
     for url in urls {
         let made: Result<Backup, CallError> =
             client(url, SNAPSHOT_TIMEOUT).send::<(), _>("POST", "/v1/backups", None);
         match made {
             Ok(made) => return download(&client(url, SNAPSHOT_TIMEOUT), &made, part),
             Err(error @ CallError::Unreachable(_)) => last_failure = error.into(),
-            Err(error) if error.is_busy() => last_failure = error.into(),
+            Err(error) if error.is_busy() => {
+                unavailable.push(url);
+                last_failure = error.into();
+            }
             Err(error) => return Err(error.into()),
+        }
+    }
+    for url in unavailable {
+        match client(url, STREAM_TIMEOUT).get_stream("/v1/backups/stream") {
+            Ok(body) => return save_stream(body, part),
+            Err(error) if error.is_busy() => last_failure = error.into(),
+            // Older versions lack the route.
+            Err(_) => {}
         }
     }
     Err(last_failure)
 }
 
+/// Creates the file for a download. Only its owner may read it: a backup holds all data and password hashes.
+fn create_private(part: &Path) -> io::Result<File> {
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(part)
+}
+
+/// Saves a backup of unknown length.
+fn save_stream(mut body: impl Read, part: &Path) -> Result<(), Failure> {
+    let cannot_write = || format!("cannot write {}", part.display());
+    let mut file = create_private(part).with_context(cannot_write)?;
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
+    loop {
+        match body.read(&mut buffer) {
+            Ok(0) => return Ok(file.sync_all().with_context(cannot_write)?),
+            Ok(read) => file.write_all(&buffer[..read]).with_context(cannot_write)?,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => {
+                let reason =
+                    anyhow!(error).context("the streamed backup was interrupted; run the command again");
+                return Err(Failure::new(Code::Unavailable, reason));
+            }
+        }
+    }
+}
+
 /// Downloads a backup.
 fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Failure> {
     let cannot_write = || format!("cannot write {}", part.display());
-    // A backup holds all data and password hashes.
-    let mut options = File::options();
-    let mut file =
-        options.write(true).create(true).truncate(true).mode(0o600).open(part).with_context(cannot_write)?;
+    let mut file = create_private(part).with_context(cannot_write)?;
     let mut download = Download::start(client, &backup.id, backup.bytes)?;
     let mut progress = Progress { shown: io::stderr().is_terminal(), percent: None };
     let (mut buffer, mut offset) = (vec![0; READ_BUFFER_BYTES], 0);

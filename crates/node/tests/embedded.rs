@@ -79,3 +79,25 @@ async fn a_client_waits_for_an_element_of_a_list() {
     assert!(matches!(&refused, ClientError::Reply(text) if text.starts_with("WRONGTYPE")), "{refused}");
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_streamed_backup_has_the_state_at_its_start() {
+    let options = single_node("streamed");
+    let file = options.data_dir.with_file_name("backup");
+    let node = Node::start(options, Components::real()).await.expect("a node");
+    node.serving().await.expect("it serves");
+    node.client().set("before", &vec![7_u8; 2 << 20]).await.expect("a write");
+    let mut stream = node.stream_backup().await.expect("a backup");
+    node.client().set("after", &vec![7_u8]).await.expect("a write");
+    assert!(node.stream_backup().await.is_err(), "one at a time");
+
+    let mut bytes = Vec::new();
+    while let Some(chunk) = stream.next_chunk().await.expect("a chunk") {
+        bytes.extend_from_slice(&chunk);
+    }
+    std::fs::write(&file, bytes).expect("written");
+    let contents = quorate::backup::verify(&file, false).expect("a valid file");
+    assert_eq!(contents.state.map(|counts| counts.keys), Some(1));
+    assert!(node.stream_backup().await.is_ok(), "the capture is released");
+    node.stop().await;
+}

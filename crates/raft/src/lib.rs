@@ -48,12 +48,13 @@ pub use quorate_storage::{Entry, Executor, LeaderId, Log, LogId, LogMemory, Node
 
 pub use self::{
     adapters::runtime::seed_simulation,
+    adapters::snapshot_stream::CapturedSnapshot,
     critical_tasks::{CriticalTasks, Ended, ExitReason},
     error::{Error, ErrorKind, LeaderRejection},
     instruments::{Campaign, EntryTimes, Instruments},
     machine::{Capture, Committed, Fault, Payload, StateMachine},
     members::{Members, NodeInfo},
-    metrics::{Leadership, Metrics, Role, SnapshotStats},
+    metrics::{FullDisk, Leadership, Metrics, Role, SnapshotStats},
     options::RaftOptions,
     protocol::lease::{Lease, LeaseRead},
     protocol::memory_rule::MEMORY_COMMIT_BOUND,

@@ -73,7 +73,7 @@ pub struct Metrics {
     pub since_quorum_ack: Option<Duration>,
     /// Bytes of the entries in the log.
     pub log_bytes: u64,
-    /// This node's log is out of space and no more can be freed: reject proposals until it clears.
+    /// This node's log is out of space and no more can be freed: reject proposals that add data until it clears.
     pub disk_full: bool,
     /// The largest entry that this node's volume can hold, once the volume has been measured.
     pub entry_bytes_max: Option<u64>,
@@ -81,6 +81,15 @@ pub struct Metrics {
     pub full_peers: BTreeSet<NodeId>,
     /// Why Raft has stopped on this node, if it has.
     pub error: Option<Fault>,
+}
+
+/// The space that the log of a full disk can borrow from the snapshot reserve, for entries that free data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FullDisk {
+    /// Bytes of entries that fit. A snapshot of an empty state fits after them.
+    pub spare_bytes: u64,
+    /// The log's low-water mark: a margin that suits its engine and its segment size.
+    pub low_water_bytes: u64,
 }
 
 /// Statistics of the snapshots that this node writes.

@@ -46,6 +46,7 @@ use crate::{
 };
 
 mod durability;
+mod full_disk;
 mod membership;
 pub(crate) mod read_index;
 

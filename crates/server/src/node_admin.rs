@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind};
 use quorate::cluster_log::LogRange;
@@ -97,6 +98,16 @@ impl AdminBackend for NodeAdmin {
 
     fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>> {
         self.node.backup().boxed()
+    }
+
+    fn stream_backup(&self) -> BoxFuture<'_, Result<BoxStream<'static, io::Result<Bytes>>, Refusal>> {
+        async move {
+            let chunks = stream::try_unfold(self.node.stream_backup().await?, |mut backup| async move {
+                Ok::<_, io::Error>(backup.next_chunk().await?.map(|chunk| (chunk, backup)))
+            });
+            Ok(chunks.boxed())
+        }
+        .boxed()
     }
 
     fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {

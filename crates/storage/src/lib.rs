@@ -57,8 +57,8 @@ pub use log::{
 };
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{
-    BLOCK_BYTES_MAX, Hold, Manifest, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotReceiver,
-    SnapshotStore, SnapshotStream, SnapshotWriter,
+    BLOCK_BYTES_MAX, Hold, Manifest, SnapshotEncoder, SnapshotId, SnapshotInfo, SnapshotReader,
+    SnapshotReceiver, SnapshotStore, SnapshotStream, SnapshotWriter,
 };
 pub use staging::{Staged, Staging};
 pub use stopped_dir::StoppedDir;

@@ -338,7 +338,16 @@ impl Log {
     /// # Errors
     /// If the free space cannot be measured.
     pub fn reserve(&self, bytes: u64) -> Result<LogSpace, Error> {
-        self.handle.reserve(bytes)
+        self.reserve_and_lend(bytes, bytes)
+    }
+
+    /// Like [`Log::reserve`], but appends may use all of the reserve except `kept_bytes`. They take as little of it as
+    /// they can, and [`LogSpace::writable_bytes`] does not count it.
+    ///
+    /// # Errors
+    /// If the free space cannot be measured.
+    pub fn reserve_and_lend(&self, bytes: u64, kept_bytes: u64) -> Result<LogSpace, Error> {
+        self.handle.reserve(space::Reserve { bytes, kept_bytes: kept_bytes.min(bytes) })
     }
 
     /// Returns the counters and the fsync latency histogram.

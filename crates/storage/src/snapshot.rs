@@ -28,6 +28,7 @@ use quorate_mutations::Mutation;
 
 use crate::{disk::Disk, error::Error, id::LogId};
 
+mod encoder;
 mod format;
 mod holds;
 mod reader;
@@ -36,8 +37,8 @@ mod stream;
 mod writer;
 
 pub use self::{
-    format::BLOCK_BYTES_MAX, format::FORMAT_VERSION, holds::Hold, reader::SnapshotReader,
-    receiver::SnapshotReceiver, stream::SnapshotStream, writer::SnapshotWriter,
+    encoder::SnapshotEncoder, format::BLOCK_BYTES_MAX, format::FORMAT_VERSION, holds::Hold,
+    reader::SnapshotReader, receiver::SnapshotReceiver, stream::SnapshotStream, writer::SnapshotWriter,
 };
 
 #[cfg(any(test, fuzzing))]
@@ -186,6 +187,15 @@ impl SnapshotStore {
     pub fn create(&self) -> Result<SnapshotWriter, Error> {
         let number = self.shared.next_temporary.fetch_add(1, Relaxed);
         SnapshotWriter::create(self.clone(), format!("{DIR}/{number}.tmp"))
+    }
+
+    /// Checks that the volume has space for a snapshot of this size.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`] if it has not, or an I/O error.
+    pub fn check_space(&self, needed_bytes: u64) -> Result<(), Error> {
+        let free = self.shared.disk.free_bytes().map_err(|error| Error::io("measure", DIR, error))?;
+        if free < needed_bytes { Err(Error::DiskFull { what: "a snapshot", needed_bytes }) } else { Ok(()) }
     }
 
     /// All finished snapshots, newest first.

@@ -361,6 +361,21 @@ fn entries_leave_the_reserve_free() {
 }
 
 #[test]
+fn entries_use_the_lent_part_of_the_reserve() {
+    let disk = SimDisk::new(1);
+    let (log, _) = open_sim(&disk, small()).unwrap();
+    disk.set_capacity(Some(100_000));
+    log.reserve(60_000).unwrap();
+    let end = fill(&log, 0);
+    let space = log.reserve_and_lend(60_000, 20_000).unwrap();
+    assert!(space.writable_bytes < space.low_water_bytes, "{space:?}");
+    assert!((40_000..space.free_bytes).contains(&space.borrowable_bytes), "{space:?}");
+    assert!(fill(&log, end) > end);
+    let space = log.reserve(60_000).unwrap();
+    assert!((20_000..30_000).contains(&space.free_bytes), "{space:?}");
+}
+
+#[test]
 fn corruption_before_the_last_group_is_reported_and_changes_nothing() {
     let disk = SimDisk::new(1);
     let (log, _) = open_sim(&disk, small()).unwrap();

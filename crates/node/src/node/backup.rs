@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A backup is an immutable snapshot file with a checksum per block. It includes every write that was acknowledged
-//! before it was requested.
+//! before it was requested. If the volume cannot hold that file, [`Node::stream_backup`] encodes it from memory.
 //!
 //! A restore creates the first snapshot of a new cluster: the same state and index, with term 0 and the new members.
 //! Restore every node from the same file. The cluster id includes a fingerprint of the backup and the restore options,
@@ -46,15 +46,17 @@ use crate::membership::admin::{Backup, Refusal, RefusalKind};
 use crate::membership::level;
 use crate::membership::rules;
 use crate::node::options::Components;
-use crate::node::{Node, REMOVED};
+use crate::node::{Node, REMOVED, Running};
 use crate::requests::group::Failure;
 use crate::state::machine::{self, Replicated};
 use crate::state::voter_memory::VoterMemory;
 
 mod recover;
 mod stage;
+mod stream;
 
 pub use self::recover::{RecoverError, Recovered, Recovery};
+pub use self::stream::BackupStream;
 #[doc(hidden)]
 pub use {
     self::stage::{RestoreReport, RestoreSource, Stage},
@@ -165,17 +167,10 @@ impl Node {
     /// [`Node::open_backup`] can open its file until two newer snapshots exist.
     ///
     /// # Errors
-    /// There is no leader, the disk is full, or the node is not running.
+    /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
     pub async fn backup(&self) -> Result<Backup, Refusal> {
         let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
-        let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
-        if self.inner.is_removed() {
-            return Err(unavailable(REMOVED));
-        }
-        running.read_index.wait(false).await.map_err(|failure| match failure {
-            Failure::Refused(text) => unavailable(&text),
-            Failure::Unknown => unavailable("the node is stopping"),
-        })?;
+        let running = self.apply_acknowledged().await?;
         let taken = running.cluster.take_snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
         let snapshots = self.inner.snapshots().ok_or_else(|| unavailable("the node is stopping"))?;
         let newest = snapshots.list().into_iter().next();
@@ -191,6 +186,20 @@ impl Node {
             time_ms: contents.time_ms,
             bytes: contents.bytes,
         })
+    }
+
+    /// Waits until this node has applied every write that was acknowledged before the call.
+    async fn apply_acknowledged(&self) -> Result<&Running, Refusal> {
+        let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
+        let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
+        if self.inner.is_removed() {
+            return Err(unavailable(REMOVED));
+        }
+        running.read_index.wait(false).await.map_err(|failure| match failure {
+            Failure::Refused(text) => unavailable(&text),
+            Failure::Unknown => unavailable("the node is stopping"),
+        })?;
+        Ok(running)
     }
 
     /// Opens a backup's file. It stays readable while it is open.

@@ -104,7 +104,11 @@ impl PeerService for Service {
                 }
                 REPORT => {
                     let leader_priority = node.extensions.leader_priority;
-                    Ok(json(&PeerReport { node: node.report(), leader_priority }))
+                    Ok(json(&PeerReport {
+                        node: node.report(),
+                        leader_priority,
+                        disk: node.peers.disks.own(),
+                    }))
                 }
                 SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
                 LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, from, &body).await),

@@ -12,6 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::shared::SharedState;
+use crate::replication::full_disks::Observed;
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::{BATCH_ACCEPTED, Peers};
 use crate::requests::batcher::{Batcher, LeaderLink};
@@ -39,20 +40,20 @@ impl Forwarder {
     /// Expires requests and watches the disks, independently of connection attempts.
     async fn poll(&self) {
         let mut metrics = self.raft.metrics_watch();
-        let mut full = false;
         loop {
             self.batcher.expire(Instant::now());
-            self.check_disk_space(&mut full);
+            let is_short = self.check_disk_space();
             let slept = Instant::now();
             tokio::time::sleep(POLL_INTERVAL).await;
             if self.shared.is_busy() {
                 self.batcher.note_busy(slept.elapsed());
             }
-            if !full && self.batcher.idle() {
+            if !is_short && self.batcher.idle() {
                 tokio::select! {
                     () = self.batcher.activated() => {}
                     // Other nodes' writes fill the disks too.
                     Ok(()) = metrics.changed() => {}
+                    () = self.peers.disks.reported() => {}
                 }
             }
         }
@@ -101,15 +102,23 @@ impl Forwarder {
         }
     }
 
-    /// Rejects writes while the disk is full, and accepts them again once there is space. Reads continue.
-    fn check_disk_space(&self, full: &mut bool) {
-        let metrics = self.raft.metrics();
+    /// Rejects writes that add data while disks are full, and accepts them again once there is space. Returns whether
+    /// any member is short of space.
+    fn check_disk_space(&self) -> bool {
+        let (metrics, members) = (self.raft.metrics(), self.raft.members());
         self.batcher.set_storable_bytes(metrics.entry_bytes_max.unwrap_or(u64::MAX));
-        let now = metrics.is_full(&self.raft.members());
-        if now != *full {
-            *full = now;
-            self.batcher.set_rejection(now.then_some(DISK_FULL));
-        }
+        let others = members.nodes.keys().copied().filter(|node| self.peers.is_alive(*node));
+        let decision = self.peers.disks.decide(&Observed {
+            me: metrics.node,
+            own_disk: self.raft.full_disk(),
+            is_quorum_full: metrics.is_full(&members),
+            members: &members,
+            responsive: others.chain([metrics.node]).collect(),
+        });
+        self.batcher.set_spare_bytes(decision.spare);
+        self.raft.allow_lending(decision.allows_lending);
+        self.raft.set_data_bytes(self.shared.memory_bytes());
+        decision.is_unsettled
     }
 
     async fn open_link(
@@ -160,9 +169,6 @@ impl Forwarder {
         Some(Box::new(RemoteLeader { sender }))
     }
 }
-
-/// The reply to writes while the disk is full.
-pub(crate) const DISK_FULL: &str = "MISCONF The disk of this node is full; the command was not executed";
 
 /// The link when this node is the leader.
 struct LocalLeader {

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster_clock;
 pub(crate) mod forwarding;
+pub(crate) mod full_disks;
 pub(crate) mod health;
 pub(crate) mod leader;
 pub(crate) mod leader_probe;

@@ -48,6 +48,7 @@ use crate::apply::divergence::Check;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
 use crate::membership::introductions::Introductions;
 use crate::membership::lineage::{Lineage, RestoreStatus};
+use crate::replication::full_disks::{DiskReport, FullDisks};
 use crate::replication::read_index::ReadIndex;
 
 pub(crate) const PING: u8 = USER_KIND_MIN;
@@ -218,6 +219,8 @@ pub(crate) struct PeerReport {
     pub(crate) node: NodeReport,
     #[serde(default)]
     pub(crate) leader_priority: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk: Option<DiskReport>,
 }
 
 /// Whether another node keeps up with the log.
@@ -260,6 +263,8 @@ pub(crate) struct Peers {
     created: Instant,
     /// Whether this node is under memory pressure. Nodes before 0.4.0 read that from pings instead of the log.
     pub(crate) is_under_pressure: Arc<AtomicBool>,
+    /// The full disks that nodes report.
+    pub(crate) disks: Arc<FullDisks>,
     /// This node's peer address, as advertised in pings.
     own_address: String,
 }
@@ -279,6 +284,7 @@ impl Peers {
             restore: Arc::default(),
             created: Instant::now(),
             is_under_pressure: Arc::default(),
+            disks: Arc::default(),
             own_address: own_address.to_owned(),
         }
     }
@@ -440,11 +446,12 @@ impl Peers {
         self.priorities.lock().get(&node).copied().unwrap_or(0)
     }
 
-    /// Fetches a node's status report, and records its priority.
+    /// Fetches a node's status report, and records its priority and the state of its disk.
     pub(crate) async fn report(&self, node: NodeId, within: Duration) -> Option<NodeReport> {
         let answer = self.transport.call(node, Channel::Admin, REPORT, Bytes::new(), within).await.ok()?;
         let report: PeerReport = parse(&answer).ok()?;
         self.priorities.lock().insert(node, report.leader_priority);
+        self.disks.record(node, report.disk);
         Some(report.node)
     }
 
@@ -565,7 +572,7 @@ mod tests {
         let node = NodeReport { applied: 7, leader: Some(2), ..NodeReport::default() };
         let from_older: PeerReport = parse(&json(&node)).expect("a report");
         assert_eq!((from_older.node.applied, from_older.leader_priority), (7, 0));
-        let sent = json(&PeerReport { node, leader_priority: 50 });
+        let sent = json(&PeerReport { node, leader_priority: 50, disk: None });
         assert_eq!(parse::<PeerReport>(&sent).expect("a report").leader_priority, 50);
         assert_eq!(parse::<NodeReport>(&sent).expect("a report").leader, Some(2));
     }

@@ -38,6 +38,7 @@ use tokio::time::Instant;
 use crate::clients::blocked::delivery_acks::DeliveryAcks;
 use crate::log::batch::{BatchBuilder, Origin, REQUESTS_MAX};
 use crate::requests::coalesce;
+use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::pacing::Pacing;
 
@@ -168,8 +169,9 @@ struct Inner {
     sent: usize,
     sequence: u64,
     link: Option<Box<dyn LeaderLink>>,
-    /// Set while the node is stopping or cannot take writes: new groups are rejected with this text.
-    rejection: Option<&'static str>,
+    /// The node is stopping, and rejects new groups.
+    is_closed: bool,
+    disk: DiskAdmission,
     /// A larger group does not fit on this node's disk.
     storable_bytes: u64,
 }
@@ -177,6 +179,11 @@ struct Inner {
 impl Inner {
     fn bytes_in_flight(&self) -> usize {
         self.in_flight.iter().map(|open| open.bytes).sum()
+    }
+
+    /// Returns the error reply for a group that may not be queued.
+    fn rejection(&self, pending: &PendingGroup) -> Option<&'static str> {
+        if self.is_closed { Some(STOPPING) } else { self.disk.rejection(&pending.group.slots, pending.bytes) }
     }
 
     fn groups_in_flight(&self) -> usize {
@@ -223,7 +230,8 @@ impl Batcher {
             sent: 0,
             sequence: 0,
             link: None,
-            rejection: None,
+            is_closed: false,
+            disk: DiskAdmission::default(),
             storable_bytes: u64::MAX,
         };
         Arc::new(Batcher {
@@ -279,14 +287,16 @@ impl Batcher {
             let space_freed = self.space_freed.notified();
             {
                 let mut inner = self.lock();
-                if let Some(refusal) = inner.rejection {
+                if let Some(refusal) = inner.rejection(&pending) {
                     return Err(Failure::Refused(refusal.into()));
                 }
                 if bytes as u64 > inner.storable_bytes {
                     return Err(Failure::Refused(TOO_LARGE_FOR_DISK.into()));
                 }
                 // A lone group larger than the bound still passes when nothing else waits.
-                if inner.queued.is_empty() || inner.queued_bytes + bytes <= self.limits.waiting_bytes_max {
+                let fits =
+                    inner.queued.is_empty() || inner.queued_bytes + bytes <= self.limits.waiting_bytes_max;
+                if fits && inner.disk.try_spend(&pending.group.slots, bytes) {
                     if inner.queued.is_empty() && inner.in_flight.is_empty() {
                         self.activated.notify_one();
                     }
@@ -454,17 +464,27 @@ impl Batcher {
         self.activated.notified().await;
     }
 
-    /// Rejects queued and new groups with this text, or with `None` accepts groups again.
-    pub(crate) fn set_rejection(&self, rejection: Option<&'static str>) {
+    /// Limits queued and new groups to those that may use the last disk space, or with `None` admits all again.
+    pub(crate) fn set_spare_bytes(&self, spare: Option<SpareBytes>) {
         let mut inner = self.lock();
-        inner.rejection = rejection;
-        if let Some(text) = rejection {
-            inner.queued_bytes = 0;
-            for waiting in inner.queued.drain(..) {
-                let _gone = waiting.reply.send(Err(Failure::Refused(text.into())));
-            }
-            self.space_freed.notify_waiters();
+        inner.disk.update(spare);
+        if spare.is_some() {
+            self.reject_queued(&mut inner);
         }
+    }
+
+    /// Rejects the queued groups that would no longer be admitted.
+    fn reject_queued(&self, inner: &mut Inner) {
+        for waiting in mem::take(&mut inner.queued) {
+            match inner.rejection(&waiting) {
+                None => inner.queued.push_back(waiting),
+                Some(text) => {
+                    inner.queued_bytes = inner.queued_bytes.saturating_sub(waiting.bytes);
+                    let _gone = waiting.reply.send(Err(Failure::Refused(text.into())));
+                }
+            }
+        }
+        self.space_freed.notify_waiters();
     }
 
     /// Rejects groups above this size from now on, if they are larger than an ordinary batch.
@@ -510,8 +530,9 @@ impl Batcher {
     pub(crate) fn close(&self) {
         // Waiting clients must be answered even after a failed assertion.
         self.inner.clear_poison();
-        self.set_rejection(Some(STOPPING));
         let mut inner = self.lock();
+        inner.is_closed = true;
+        self.reject_queued(&mut inner);
         inner.link = None;
         inner.sent = 0;
         for open in inner.in_flight.drain(..) {

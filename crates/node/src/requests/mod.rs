@@ -4,6 +4,7 @@
 
 pub(crate) mod batcher;
 pub(crate) mod coalesce;
+pub(crate) mod disk_admission;
 pub mod group;
 pub(crate) mod internal_requests;
 mod pacing;

@@ -3,6 +3,9 @@
 //! The state machine is not durable: at startup [`MachineStore::restore`] installs the latest snapshot and replays the
 //! committed log. A snapshot is captured on the apply path in O(1) and written by another task. It is fsynced and
 //! renamed, and its directory fsynced, before openraft learns of it, so the log is never purged too early.
+//!
+//! A snapshot that may not fit is measured first, from a second capture. Writing it would take the last free space from
+//! the log, only to fail.
 
 use std::{
     future::poll_fn,
@@ -20,11 +23,14 @@ use openraft::{
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore};
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, timeout},
+};
 
 use super::{Replication, Storage, blocking, runtime};
 use crate::{
-    Capture, Committed, Fault, Members, Payload, StateMachine,
+    Capture, CapturedSnapshot, Committed, Fault, Members, Payload, StateMachine,
     types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
     wire::membership,
 };
@@ -35,6 +41,9 @@ const CHUNK_ENTRIES_MAX: usize = 1024;
 const REPLAY_ENTRIES_MAX: u64 = 64;
 /// How often a snapshot that waits for a majority of disks checks the free space.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Upper bound of the bytes of a snapshot file per block, and for its manifest.
+const BLOCK_OVERHEAD_BYTES: u64 = 16;
+const MANIFEST_BYTES: u64 = 4096;
 
 /// A complete snapshot, open for reading. `None` is a placeholder for a snapshot that openraft will ignore.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
@@ -113,12 +122,21 @@ impl MachineStore {
         }
     }
 
+    /// Captures the applied state for a stream. `None` if nothing is applied.
+    pub(crate) fn capture_snapshot(&mut self, permit: OwnedSemaphorePermit) -> Option<CapturedSnapshot> {
+        let last = types::log_id(self.applied.as_ref()?);
+        let capture = self.machine.lock().capture();
+        Some(CapturedSnapshot::new(capture, last, encode_membership(&self.membership).into(), permit))
+    }
+
     fn builder(&mut self) -> SnapshotBuilder {
         let capture = self.applied.is_some().then(|| self.machine.lock().capture());
+        let measures = capture.is_some() && self.storage.space.lending.measures_snapshots.load(Relaxed);
         SnapshotBuilder {
             storage: Arc::clone(&self.storage),
             replication: Arc::clone(&self.replication),
             capture: Mutex::new(capture),
+            to_measure: Mutex::new(measures.then(|| self.machine.lock().capture())),
             apply_time: self.storage.replay.lock().total(),
             last: self.applied,
             membership: self.membership.clone(),
@@ -309,6 +327,8 @@ pub(crate) struct SnapshotBuilder {
     replication: Arc<Replication>,
     /// The lock only makes it `Sync`, as openraft requires.
     capture: Mutex<Option<Box<dyn Capture>>>,
+    /// A second capture of the same state, if the snapshot may not fit.
+    to_measure: Mutex<Option<Box<dyn Capture>>>,
     /// Total apply time up to this capture.
     apply_time: Duration,
     last: Option<OLogId>,
@@ -321,9 +341,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<OSnapshot, io::Error> {
         let Some(capture) = self.capture.lock().take() else { return Ok(empty_snapshot()) };
         let last = self.last.as_ref().map(types::log_id);
-        let members = types::members(self.membership.membership());
-        let membership =
-            membership::encode_stored(self.membership.log_id().as_ref().map(types::log_id), &members);
+        let (membership, to_measure) = (encode_membership(&self.membership), self.to_measure.lock().take());
         let (storage, replication) = (Arc::clone(&self.storage), Arc::clone(&self.replication));
         self.storage.snapshot_stats.lock().is_running = true;
         let durable = wait_until_durable(&storage, &replication, last.map_or(0, |last| last.index));
@@ -331,8 +349,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             return Ok(empty_snapshot());
         }
         let started = Instant::now();
-        let write = move || write(&storage, &replication, capture, last, membership);
+        let write = move || {
+            to_measure.map_or(Ok(()), |capture| claim_space(&storage, capture))?;
+            write(&storage, &replication, capture, last, membership)
+        };
         let written = blocking(self.storage.executor, write).await;
+        self.storage.space.lending.snapshot_bytes.store(0, Relaxed);
         {
             let mut stats = self.storage.snapshot_stats.lock();
             stats.is_running = false;
@@ -348,7 +370,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             }
             Err(error) if error.kind() == ErrorKind::DiskFull => {
                 // Not a fault: the log still has everything. openraft ignores a snapshot older than its current one.
-                tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir or grow its volume");
+                tracing::warn!(%error, "not enough disk space for a snapshot; delete data, free space in data-dir or grow its volume");
                 self.storage.snapshot_failed.send_modify(|(count, reason)| {
                     *count += 1;
                     *reason = error.to_string();
@@ -368,6 +390,23 @@ async fn wait_until_durable(storage: &Storage, replication: &Replication, index:
             return;
         }
     }
+}
+
+fn encode_membership(stored: &OStoredMembership) -> Vec<u8> {
+    membership::encode_stored(
+        stored.log_id().as_ref().map(types::log_id),
+        &types::members(stored.membership()),
+    )
+}
+
+/// Measures a snapshot. If it fits, the log stops borrowing the space for it.
+fn claim_space(storage: &Storage, mut capture: Box<dyn Capture>) -> Result<(), quorate_storage::Error> {
+    let blocks = std::iter::from_fn(|| capture.next_block());
+    let bytes = MANIFEST_BYTES + blocks.map(|block| block.len() as u64 + BLOCK_OVERHEAD_BYTES).sum::<u64>();
+    storage.snapshots.check_space(bytes)?;
+    storage.space.lending.snapshot_bytes.store(bytes, Relaxed);
+    storage.space.wake.notify_one();
+    Ok(())
 }
 
 fn empty_snapshot() -> OSnapshot {

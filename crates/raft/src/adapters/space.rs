@@ -13,7 +13,7 @@ use quorate_storage::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::snapshot_transfer::Inbound;
+use super::{lending::Lending, snapshot_transfer::Inbound};
 
 /// The state of this node's disk space.
 #[derive(Default)]
@@ -33,6 +33,7 @@ pub(crate) struct Space {
     /// On the leader: ends the append stream to each follower.
     streams: Mutex<BTreeMap<NodeId, CancellationToken>>,
     pub(crate) inbound: Inbound,
+    pub(crate) lending: Lending,
 }
 
 impl Space {

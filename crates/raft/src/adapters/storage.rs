@@ -8,10 +8,10 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_storage::{Executor, Log, LogId, SnapshotStore};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::{backlog::Backlog, replay::ReplayTime, space::Space};
+use super::{backlog::Backlog, replay::ReplayTime, snapshot_stream::STREAMS_MAX, space::Space};
 use crate::{Fault, Instruments, RaftOptions, SnapshotStats};
 
 pub(crate) struct Storage {
@@ -30,6 +30,8 @@ pub(crate) struct Storage {
     pub(crate) stopped: CancellationToken,
     /// The number of snapshots that found no disk space, and the last error.
     pub(crate) snapshot_failed: watch::Sender<(u64, String)>,
+    /// Limits the snapshots that are streamed from a capture.
+    pub(crate) streamed_snapshots: Arc<Semaphore>,
     /// Snapshot statistics, except `newest_ms`, which comes from the store.
     pub(super) snapshot_stats: Mutex<SnapshotStats>,
     pub(super) replay: Mutex<ReplayTime>,
@@ -53,6 +55,7 @@ impl Storage {
             written: Notify::new(),
             stopped: CancellationToken::new(),
             snapshot_failed: watch::Sender::default(),
+            streamed_snapshots: Arc::new(Semaphore::new(STREAMS_MAX)),
             snapshot_stats: Mutex::default(),
             replay: Mutex::default(),
             applied: Mutex::default(),

@@ -61,6 +61,14 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// As for [`Self::call`].
     fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>>;
 
+    /// Streams a new backup from memory. It needs no disk space, and its length is unknown.
+    ///
+    /// # Errors
+    /// As for [`Self::call`].
+    fn stream_backup(&self) -> BoxFuture<'_, Result<BoxStream<'static, io::Result<Bytes>>, Refusal>> {
+        Box::pin(async { Err(no_log()) })
+    }
+
     /// Streams a backup file from `offset`.
     ///
     /// # Errors

@@ -49,6 +49,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(super::accept_loss::accept_loss))
         .routes(routes!(archive))
         .routes(routes!(make_backup))
+        .routes(routes!(stream_backup))
         .routes(routes!(read_backup))
         .merge(super::undo::routes())
         .routes(routes!(settings, set_settings))
@@ -251,7 +252,7 @@ async fn archive(State(backend): State<SharedBackend>) -> Json<ArchiveStatus> {
 }
 
 /// Create a backup: a snapshot that includes every write acknowledged before the request. Any node serves
-/// its file.
+/// its file. If the snapshot does not fit on the volume, use `GET /v1/backups/stream`.
 #[utoipa::path(post, path = "/v1/backups", tag = "operation",
     responses((status = 201, description = "The backup was created.", body = doc::Backup,
     headers(("Location" = String, description = "The path of the backup file")))))]
@@ -259,6 +260,15 @@ async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, P
     let backup = backend.backup().await?;
     let location = format!("{BACKUPS}/{}", backup.id);
     Ok((StatusCode::CREATED, [(LOCATION, location)], Json(backup)).into_response())
+}
+
+/// Create a backup and download it from memory. It needs no disk space on the node. The response has no length and
+/// cannot be resumed, and the node aborts it if the client stalls.
+#[utoipa::path(get, path = "/v1/backups/stream", tag = "operation",
+    responses((status = 200, description = "The file.", body = Vec<u8>, content_type = "application/octet-stream")))]
+async fn stream_backup(State(backend): State<SharedBackend>) -> Result<Response, Problem> {
+    let chunks = backend.stream_backup().await?;
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response())
 }
 
 /// Download a backup or a snapshot, for use with `quorate verify` and `quorate restore`. A node that does not have the

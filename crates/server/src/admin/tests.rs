@@ -75,6 +75,12 @@ impl AdminBackend for Fake {
     fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>> {
         async { Ok(Backup { id: "00-aa".into(), index: 9, time_ms: 8, bytes: 7 }) }.boxed()
     }
+    fn stream_backup(
+        &self,
+    ) -> BoxFuture<'_, Result<futures_util::stream::BoxStream<'static, std::io::Result<bytes::Bytes>>, Refusal>>
+    {
+        async { undo::backup_part("00-aa", 0).map(|part| part.chunks) }.boxed()
+    }
     fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
         async move { undo::backup_part(&id, offset) }.boxed()
     }
@@ -450,6 +456,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /v1/cluster",
         "get /v1/doctor",
         "post /v1/backups",
+        "get /v1/backups/stream",
         "get /v1/backups/{id}",
         "get /v1/log",
         "get /v1/log/entries",

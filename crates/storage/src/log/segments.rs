@@ -211,11 +211,13 @@ struct SegmentAllocator {
 }
 
 impl Allocator for SegmentAllocator {
-    fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
-        let mut space = self.pool.reserve(bytes)?;
+    fn reserve(&self, reserve: super::space::Reserve) -> io::Result<LogSpace> {
+        let mut space = self.pool.reserve(reserve)?;
         let unused =
             self.index.read().segments.back().map_or(0, |last| last.file_bytes.saturating_sub(last.end));
-        space.writable_bytes = space.writable_bytes.saturating_add(unused.saturating_sub(self.tail_bytes));
+        let unused = unused.saturating_sub(self.tail_bytes);
+        space.writable_bytes = space.writable_bytes.saturating_add(unused);
+        space.borrowable_bytes = space.borrowable_bytes.saturating_add(unused);
         Ok(space)
     }
 }

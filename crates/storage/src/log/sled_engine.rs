@@ -179,7 +179,7 @@ impl SledEngine {
             self.rewrite(&nothing).inspect_err(|_| self.failed = Some((self.view.indexes().end, None)))?;
             free = self.space.free()?;
         }
-        if free.writable() > 0 && bytes <= free.writable() {
+        if free.admissible() > 0 && bytes <= free.admissible() {
             self.overdraft_bytes = 0;
             return Ok(());
         }
@@ -200,7 +200,7 @@ impl SledEngine {
         let live = self.view.bytes_from(index_after(update.purged)) + update.entry_bytes();
         let needed = live * AMPLIFICATION + OPEN_BYTES;
         // An empty database is small enough to come out of the reserve.
-        let available = if live == 0 { free.total } else { free.unreserved };
+        let available = if live == 0 { free.total } else { free.usable };
         Ok(needed <= available && 2 * needed <= self.file_bytes()?)
     }
 

@@ -246,8 +246,8 @@ impl Handle {
         read(&self.shared.state.lock().view)
     }
 
-    pub(super) fn reserve(&self, bytes: u64) -> Result<LogSpace, Error> {
-        self.shared.allocator.reserve(bytes).map_err(|error| Error::io("measure", "the free space", error))
+    pub(super) fn reserve(&self, reserve: super::space::Reserve) -> Result<LogSpace, Error> {
+        self.shared.allocator.reserve(reserve).map_err(|error| Error::io("measure", "the free space", error))
     }
 
     pub(super) fn metrics(&self) -> Arc<LogMetrics> {

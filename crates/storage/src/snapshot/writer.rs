@@ -4,12 +4,8 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 
-use super::{
-    Manifest, SnapshotInfo, SnapshotStore,
-    format::{self, BLOCK_BYTES_MAX, FORMAT_VERSION},
-    write_at,
-};
-use crate::{crc::Crc, disk::File, error::Error, id::LogId};
+use super::{SnapshotEncoder, SnapshotInfo, SnapshotStore, write_at};
+use crate::{disk::File, error::Error, id::LogId};
 
 /// Fsync after this many bytes: one large fsync at the end would stall the log's fsyncs.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
@@ -21,9 +17,7 @@ pub struct SnapshotWriter {
     file: Arc<dyn File>,
     offset: u64,
     unsynced_bytes: u64,
-    blocks: u64,
-    bytes: u64,
-    crc: Crc,
+    encoder: SnapshotEncoder,
     is_published: bool,
 }
 
@@ -31,37 +25,20 @@ impl SnapshotWriter {
     pub(super) fn create(store: SnapshotStore, path: String) -> Result<Self, Error> {
         let file =
             store.shared.disk.create(&path).map_err(|error| Error::io("create", path.as_str(), error))?;
-        let mut writer = Self {
-            store,
-            path,
-            file,
-            offset: 0,
-            unsynced_bytes: 0,
-            blocks: 0,
-            bytes: 0,
-            crc: Crc::new(),
-            is_published: false,
-        };
-        writer.write(&[&format::encode_header()])?;
+        let (encoder, header) = SnapshotEncoder::start();
+        let mut writer =
+            Self { store, path, file, offset: 0, unsynced_bytes: 0, encoder, is_published: false };
+        writer.write(&[&header])?;
         Ok(writer)
     }
 
-    /// Adds a block of up to [`BLOCK_BYTES_MAX`] bytes. An empty block is skipped.
+    /// Adds a block of up to [`BLOCK_BYTES_MAX`](super::BLOCK_BYTES_MAX) bytes. An empty block is skipped.
     ///
     /// # Errors
     /// [`Error::DiskFull`], [`Error::TooLarge`] or an I/O error. The writer must not be used afterwards.
     pub fn write_block(&mut self, block: &[u8]) -> Result<(), Error> {
-        if block.is_empty() {
-            return Ok(());
-        }
-        if block.len() > BLOCK_BYTES_MAX {
-            let (bytes, bytes_max) = (block.len() as u64, BLOCK_BYTES_MAX as u64);
-            return Err(Error::TooLarge { what: "snapshot block", bytes, bytes_max });
-        }
-        self.write(&[&format::encode_block_header(block), block])?;
-        self.crc.update(block);
-        self.blocks += 1;
-        self.bytes += block.len() as u64;
+        let Some(header) = self.encoder.block(block)? else { return Ok(()) };
+        self.write(&[&header, block])?;
         if self.unsynced_bytes >= SYNC_EVERY_BYTES {
             self.sync()?;
         }
@@ -75,23 +52,9 @@ impl SnapshotWriter {
         membership: Bytes,
         created_ms: u64,
     ) -> Result<SnapshotInfo, Error> {
-        self.write(&[&format::encode_block_header(&[])])?;
-        let manifest = Manifest {
-            format: FORMAT_VERSION,
-            min_reader: FORMAT_VERSION,
-            last_log_id,
-            membership,
-            blocks: self.blocks,
-            bytes: self.bytes,
-            crc: self.crc.finish(),
-            created_ms,
-        };
-        let frame = format::encode_manifest(&manifest)?;
-        let trailer = format::encode_trailer(self.offset, frame.len() as u32);
-        self.write(&[&frame, &trailer])?;
+        let (end, info) = self.encoder.end(last_log_id, membership, created_ms)?;
+        self.write(&[&end])?;
         self.sync()?;
-        let id = format::id_of(&manifest, &frame);
-        let info = SnapshotInfo { id, manifest, file_bytes: self.offset };
         let info = self.store.publish(&self.path, info)?;
         self.is_published = true;
         Ok(info)

@@ -15,16 +15,20 @@ use crate::requests::internal_requests;
 const AGE_MAX: Duration = Duration::from_millis(250);
 
 impl Cluster {
-    /// Takes a snapshot and returns its last entry. `LASTSAVE` and backups report the last entry timestamp as its time,
-    /// so an idle log first gets a new one, if there is a leader.
+    /// Takes a snapshot and returns its last entry.
     pub(crate) async fn take_snapshot(&self) -> Result<LogId, quorate_raft::Error> {
+        self.refresh_old_timestamp().await;
+        self.raft.snapshot().await
+    }
+
+    /// Gives an idle log a new timestamp, if there is a leader. `LASTSAVE` and backups report the last one as their time.
+    pub(crate) async fn refresh_old_timestamp(&self) {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
         if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= EXPIRY_BY_LOG {
             let _as_it_is =
                 tokio::time::timeout(TIMESTAMP_TIMEOUT, internal_requests::refresh_timestamp(&self.batcher))
                     .await;
         }
-        self.raft.snapshot().await
     }
 
     pub(super) async fn snapshot(&self) -> Result<Done, Refusal> {

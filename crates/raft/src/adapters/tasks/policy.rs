@@ -6,7 +6,8 @@
 //! ([`holds`]).
 //!
 //! Free space overrides these rules ([`reclaim`], [`followers`]). The task reserves space for the next snapshot, which
-//! the log cannot use. It runs on a timer, and whenever a share of the remaining space has been appended.
+//! the log cannot use. It runs on a timer, and whenever a share of the remaining space has been appended. On a full
+//! disk it lends that space to the log, for deletions ([`lender`]).
 //!
 //! A leader that is no longer a voter, or whose disk is full, transfers leadership.
 
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     followers::Followers,
+    lender::Lender,
     reclaim::{Reclaimer, Usage},
 };
 use crate::{
@@ -33,6 +35,7 @@ use crate::{
 
 mod followers;
 mod holds;
+mod lender;
 mod reclaim;
 
 /// Between two measurements while space is being freed.
@@ -53,6 +56,7 @@ pub(crate) async fn run(raft: Arc<Consensus>, ticker: AlignedTicker, stopped: Ca
         raft,
         reclaimer: Reclaimer::default(),
         followers: Followers::default(),
+        lender: Lender::default(),
         full: None,
         purge_requested: None,
     };
@@ -77,6 +81,7 @@ struct Policy {
     raft: Arc<Consensus>,
     reclaimer: Reclaimer,
     followers: Followers,
+    lender: Lender,
     /// Since when the disk is full, and the end of the log then.
     full: Option<(Instant, u64)>,
     /// The last purge that was requested, and when.
@@ -99,7 +104,7 @@ impl Policy {
             (applied, metrics.snapshot.map(|id| id.index), is_voter)
         };
         let log = storage.log.state();
-        let usage = measure(&storage, &log, applied);
+        let usage = measure(&storage, &log, applied, &self.lender);
         let is_due = is_tick && (is_snapshot_due(&storage, &usage) || self.is_purge_stranded(&log, now));
         let snapshots = self.reclaimer.update(&usage, is_due, now);
         let is_full = self.reclaimer.is_full() || Mutation::FreeSpaceIgnored.is_on() && log.disk_full;
@@ -173,13 +178,16 @@ impl Policy {
             .set_paused(usage.is_waiting && !is_full && log.unsynced_bytes > WAITING_BYTES_MAX);
         self.raft.storage.space.is_short.store(usage.is_short(), Relaxed);
         let Usage { free_bytes, reserved_bytes, log_bytes, .. } = *usage;
+        let lending = &self.raft.storage.space.lending;
+        *lending.full_disk.lock() = self.lender.update(usage, is_full, lending.is_allowed.load(Relaxed), now);
+        lending.measures_snapshots.store(is_full || free_bytes < reserved_bytes, Relaxed);
         if is_full && self.full.is_none() {
             tracing::warn!(
                 free_bytes,
                 reserved_bytes,
                 log_bytes,
-                "no disk space for the log; writes are rejected until you free space in data-dir or grow \
-                 its volume"
+                "no disk space for the log; writes that add data are rejected until you delete data, free \
+                 space in data-dir or grow its volume"
             );
             self.full = Some((now, log.last.map_or(0, |last| last.index)));
         } else if !is_full && self.full.take().is_some() {
@@ -223,7 +231,7 @@ impl Policy {
 }
 
 /// Sets the log's reserve, and measures.
-fn measure(storage: &Storage, log: &LogState, applied: Option<u64>) -> Usage {
+fn measure(storage: &Storage, log: &LogState, applied: Option<u64>, lender: &Lender) -> Usage {
     // Before the list: a snapshot that finishes in between must not be missed by both.
     let stats = *storage.snapshot_stats.lock();
     let snapshots = storage.snapshots.list();
@@ -235,6 +243,9 @@ fn measure(storage: &Storage, log: &LogState, applied: Option<u64>) -> Usage {
         uncovered_bytes: storage.log.bytes_after(newest).saturating_sub(log.unsynced_bytes),
         older_snapshot_bytes: snapshots.iter().skip(1).map(|info| info.file_bytes).sum(),
         failed_writes: storage.log.metrics().disk_full.load(Relaxed),
+        unsynced_bytes: log.unsynced_bytes,
+        is_behind: applied > log.durable.map(|id| id.index),
+        data_bytes: storage.space.lending.data_bytes.load(Relaxed),
         has_new_state: applied > newest,
         is_snapshot_running: stats.is_running,
         snapshots_written: stats.written,
@@ -250,13 +261,19 @@ fn measure(storage: &Storage, log: &LogState, applied: Option<u64>) -> Usage {
     usage.is_freeing = is_purging || newest > log.purged.map(|id| id.index) || snapshots.len() > 1;
     // The data has grown by at most the log since the last snapshot, commands such as `SETBIT` aside.
     let next_snapshot = newest_bytes(&snapshots) + usage.uncovered_bytes;
-    usage.reserved_bytes = next_snapshot
-        .saturating_sub(storage.snapshots.unfinished_bytes())
-        .max(storage.space.inbound.missing_bytes(applied));
+    let (written, inbound) =
+        (storage.snapshots.unfinished_bytes(), storage.space.inbound.missing_bytes(applied));
+    let still_needed = |snapshot_bytes: u64| snapshot_bytes.saturating_sub(written).max(inbound);
+    usage.reserved_bytes = still_needed(next_snapshot);
+    let claimed_bytes = still_needed(storage.space.lending.snapshot_bytes.load(Relaxed));
     storage.instruments.reserved_bytes.store(usage.reserved_bytes, Relaxed);
-    match storage.log.reserve(usage.reserved_bytes) {
+    match storage
+        .log
+        .reserve_and_lend(usage.reserved_bytes, lender.kept_bytes(usage.reserved_bytes, claimed_bytes))
+    {
         Ok(space) => {
-            (usage.free_bytes, usage.writable_bytes) = (space.free_bytes, space.writable_bytes);
+            (usage.free_bytes, usage.borrowable_bytes) = (space.free_bytes, space.borrowable_bytes);
+            usage.writable_bytes = space.writable_bytes.saturating_sub(lender.debt_bytes(&usage));
             usage.low_water_bytes = space.low_water_bytes;
         }
         // A log that finds no space still reports it.

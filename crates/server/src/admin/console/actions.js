@@ -150,13 +150,27 @@ async function download(backup, progress) {
   return new Blob([...blobs, ...chunks], { type: "application/octet-stream" });
 }
 
+/** Returns a new backup and its time. A node that cannot store one streams it from memory. */
+async function fetchBackup(progress) {
+  let backup;
+  try {
+    backup = await change("POST", "/v1/backups");
+  } catch (error) {
+    if (error.status !== 503) throw error;
+    const response = await send("GET", "/v1/backups/stream", { timeout: 0 }).catch(() => Promise.reject(error));
+    const interrupted = () => Promise.reject(new ApiError("The download was interrupted.", 502));
+    return [await response.blob().catch(interrupted), Date.now()];
+  }
+  return [await download(backup, progress), backup.time_ms];
+}
+
 async function saveBackup(_force, progress) {
-  const backup = await change("POST", "/v1/backups");
-  const url = URL.createObjectURL(await download(backup, progress));
-  const name = `quorate-${new Date(backup.time_ms).toISOString().replace(/[-:]|\.\d+/g, "")}.backup`;
+  const [file, timeMs] = await fetchBackup(progress);
+  const url = URL.createObjectURL(file);
+  const name = `quorate-${new Date(timeMs).toISOString().replace(/[-:]|\.\d+/g, "")}.backup`;
   el("a", { href: url, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(url), DOWNLOAD_URL_TIMEOUT_MS);
-  return { message: `Downloaded ${name} (${bytes(backup.bytes)})` };
+  return { message: `Downloaded ${name} (${bytes(file.size)})` };
 }
 
 byId("snapshot").onclick = () =>

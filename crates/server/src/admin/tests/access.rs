@@ -45,6 +45,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /v1/settings", "", Kind::Settings),
     ("PATCH /v1/settings", r#"{"timeout":1}"#, Kind::Admin),
     ("POST /v1/backups", "", Kind::Admin),
+    ("GET /v1/backups/stream", "", Kind::Admin),
     ("GET /v1/backups/{id}", "", Kind::Admin),
     ("GET /v1/log", "", Kind::Admin),
     ("GET /v1/log/entries", "", Kind::Admin),

@@ -10,15 +10,21 @@
 //! recycled:  N.log ─rename─► next.tmp ─► fsync dir ─► header, fsync ┴─► rename M.log ─► fsync dir
 //! ```
 //!
-//! Space is freed in whole segments, so a segment takes at most an eighth of the free space above the reserve. In
-//! simulation there is no thread, and the same steps run on demand.
+//! Space is freed in whole segments, so a segment takes at most an eighth of the free space above the reserve. A
+//! segment out of a lent reserve has the smallest size. In simulation there is no thread, and the same steps run on
+//! demand.
 
 use std::{collections::VecDeque, io, io::IoSlice, sync::Arc, thread};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::{DIR, format::SegmentHeader, index::Segment, segment_path};
-use crate::{disk::Disk, error::Error, log::LogSpace, panics::catch_panic};
+use crate::{
+    disk::Disk,
+    error::Error,
+    log::{LogSpace, space::Reserve},
+    panics::catch_panic,
+};
 
 const TEMPORARY: &str = "log/next.tmp";
 /// Space that a new segment must leave free for the identity, the ledger and directory entries.
@@ -65,7 +71,7 @@ struct State {
     /// Bytes of the segment that is being made or deleted, which are neither free nor in the fields above.
     transit_bytes: u64,
     /// Free space that segments for entries must leave.
-    reserved_bytes: u64,
+    reserve: Reserve,
     /// The free space is below the reserve: keep no purged segment.
     is_short: bool,
     stop: bool,
@@ -175,10 +181,10 @@ impl State {
 
 impl PoolShared {
     /// Sets the reserve. The result does not count the segment that is being written.
-    pub(super) fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
-        let free = self.disk.free_bytes()?;
+    pub(super) fn reserve(&self, reserve: Reserve) -> io::Result<LogSpace> {
+        let (free, bytes) = (self.disk.free_bytes()?, reserve.bytes);
         let mut state = self.state.lock();
-        (state.reserved_bytes, state.is_short) = (bytes, free < bytes);
+        (state.reserve, state.is_short) = (reserve, free < bytes);
         let spare = state.ready.iter().flatten().map(|segment| segment.file_bytes).sum::<u64>();
         let retired =
             state.retired.iter().map(|segment| segment.file_bytes).sum::<u64>() + state.transit_bytes;
@@ -194,7 +200,15 @@ impl PoolShared {
         } else if has_surplus {
             self.remove_surplus(false).map_err(io::Error::other)?;
         }
-        Ok(LogSpace::new(free, allocatable.saturating_add(spare), self.segment_bytes))
+        // A remainder of less than the smallest segment cannot be used.
+        let borrowable =
+            self.allocatable(free.saturating_add(retired), self.segment_bytes.min(SMALL_SEGMENT_BYTES));
+        Ok(LogSpace::new(
+            free,
+            allocatable.saturating_add(spare),
+            borrowable.saturating_add(spare),
+            self.segment_bytes,
+        ))
     }
 
     /// Returns the part of `free_bytes` that segments may use; 0 if the smallest segment does not fit.
@@ -263,15 +277,15 @@ impl PoolShared {
         loop {
             let free = self.disk.free_bytes().map_err(|error| Error::io("measure", DIR, error))?;
             let mut state = self.state.lock();
-            let allocatable = self.allocatable(free, state.reserved_bytes);
-            let share = (allocatable / SEGMENTS_MIN).max(SMALL_SEGMENT_BYTES);
+            let allocatable = self.allocatable(free, state.reserve.kept_bytes);
+            let share = (self.allocatable(free, state.reserve.bytes) / SEGMENTS_MIN).max(SMALL_SEGMENT_BYTES);
             let size = if share >= self.segment_bytes { self.segment_bytes } else { 1 << share.ilog2() };
             let file_bytes = size.max(needed_bytes);
             // On a short volume the size changes with the free space; a segment of a similar size will do.
             let spread = if size == self.segment_bytes { 1 } else { 2 };
             let sizes = needed_bytes.max(file_bytes / spread)..=file_bytes * spread;
             let fits = state.retired.iter().position(|segment| sizes.contains(&segment.file_bytes));
-            let fits = fits.filter(|_| free >= state.reserved_bytes);
+            let fits = fits.filter(|_| free >= state.reserve.bytes);
             if let Some(segment) = fits.and_then(|position| state.retired.remove(position)) {
                 return Ok(Source::Recycled(segment));
             }

@@ -4,18 +4,17 @@
 //! the free space first. A ballast file stands in for preallocated space: it is deleted when a vote, a purge or a reopen
 //! finds the volume full.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-};
+use std::{io, sync::Arc};
+
+use parking_lot::Mutex;
 
 use crate::{
     disk::Disk,
     error::Error,
-    log::{LogSpace, space::Allocator},
+    log::{
+        LogSpace,
+        space::{Allocator, Reserve},
+    },
     sled_store::OPEN_BYTES,
 };
 
@@ -32,7 +31,7 @@ const NOMINAL_SEGMENT_BYTES: u64 = 2 << 20;
 
 pub(super) struct SledSpace {
     disk: Arc<dyn Disk>,
-    reserved_bytes: AtomicU64,
+    reserve: Mutex<Reserve>,
 }
 
 /// The free space at one moment.
@@ -41,18 +40,30 @@ pub(super) struct FreeSpace {
     pub(super) total: u64,
     /// Without the reserve.
     pub(super) unreserved: u64,
+    /// Without the part of the reserve that is not lent.
+    pub(super) usable: u64,
 }
 
 impl FreeSpace {
-    /// Bytes of entries that fit.
+    /// Bytes of entries that fit above the reserve.
     pub(super) fn writable(self) -> u64 {
-        self.unreserved.saturating_sub(SLACK_BYTES) / AMPLIFICATION
+        entry_bytes(self.unreserved)
     }
+
+    /// The same with the lent part of the reserve.
+    pub(super) fn admissible(self) -> u64 {
+        entry_bytes(self.usable)
+    }
+}
+
+/// Bytes of entries that fit into this much space.
+fn entry_bytes(space: u64) -> u64 {
+    space.saturating_sub(SLACK_BYTES) / AMPLIFICATION
 }
 
 impl SledSpace {
     pub(super) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, reserved_bytes: AtomicU64::new(0) }
+        Self { disk, reserve: Mutex::default() }
     }
 
     pub(super) fn free(&self) -> Result<FreeSpace, Error> {
@@ -61,7 +72,12 @@ impl SledSpace {
 
     fn measure(&self) -> io::Result<FreeSpace> {
         let total = self.disk.free_bytes()?;
-        Ok(FreeSpace { total, unreserved: total.saturating_sub(self.reserved_bytes.load(Relaxed)) })
+        let Reserve { bytes, kept_bytes } = *self.reserve.lock();
+        Ok(FreeSpace {
+            total,
+            unreserved: total.saturating_sub(bytes),
+            usable: total.saturating_sub(kept_bytes),
+        })
     }
 
     /// Creates the ballast file, and returns whether that succeeded.
@@ -85,9 +101,9 @@ impl SledSpace {
 }
 
 impl Allocator for SledSpace {
-    fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
-        self.reserved_bytes.store(bytes, Relaxed);
+    fn reserve(&self, reserve: Reserve) -> io::Result<LogSpace> {
+        *self.reserve.lock() = reserve;
         let free = self.measure()?;
-        Ok(LogSpace::new(free.total, free.writable(), NOMINAL_SEGMENT_BYTES))
+        Ok(LogSpace::new(free.total, free.writable(), entry_bytes(free.total), NOMINAL_SEGMENT_BYTES))
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | short | the log could not triple | older snapshots and the log that no follower needs are deleted |
 //! | exhausted | the log is below its low-water mark, or waits for space | a snapshot is taken; writes wait |
-//! | full | exhausted, and nothing is left to try | writes are rejected until the log is no longer exhausted |
+//! | full | exhausted, and nothing is left to try | writes that add data are rejected until the log is no longer exhausted |
 
 use std::time::Duration;
 
@@ -14,7 +14,9 @@ use tokio::time::Instant;
 /// doubles with each failure in a row. More free space ends it at once.
 const SNAPSHOT_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const SNAPSHOT_BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Between snapshots on a full disk: the data may have shrunk through expiry.
+/// An exhausted log gets another snapshot once the data has shrunk by this fraction since the last attempt.
+const SHRINK_DIVISOR: u64 = 64;
+/// Between snapshots on a full disk while the data shrinks by less.
 const FULL_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 /// The disk counts as full when the log has waited this long and no snapshot is being written.
 const RECLAIM_TIMEOUT: Duration = Duration::from_secs(8);
@@ -28,12 +30,20 @@ pub(super) struct Usage {
     pub(super) reserved_bytes: u64,
     /// Bytes of entries that still fit.
     pub(super) writable_bytes: u64,
+    /// The same without the reserve.
+    pub(super) borrowable_bytes: u64,
     pub(super) low_water_bytes: u64,
     pub(super) log_bytes: u64,
     /// Bytes of the durable entries after the newest snapshot.
     pub(super) uncovered_bytes: u64,
     /// Bytes of all snapshots but the newest.
     pub(super) older_snapshot_bytes: u64,
+    /// Bytes of the entries that are not written yet.
+    pub(super) unsynced_bytes: u64,
+    /// Entries were applied that are not written yet.
+    pub(super) is_behind: bool,
+    /// The size of the data in memory.
+    pub(super) data_bytes: u64,
     /// The log waits for space.
     pub(super) is_waiting: bool,
     /// Log writes that found no space, since the start.
@@ -73,6 +83,8 @@ pub(super) struct Reclaimer {
     waiting_since: Option<Instant>,
     /// When the last snapshot was requested, and the free space then.
     requested: Option<(Instant, u64)>,
+    /// When the last snapshot was requested, and the size of the data then.
+    attempted: Option<(Instant, u64)>,
     /// After a failed snapshot: no attempt before this time, unless more than this space is free.
     backoff: Option<(Instant, u64)>,
     /// The length of the last backoff, and [`Usage::snapshots_written`] then.
@@ -104,14 +116,16 @@ impl Reclaimer {
     /// Takes a measurement and returns whether to request a snapshot. `is_due` says that one is due for other reasons.
     pub(super) fn update(&mut self, usage: &Usage, is_due: bool, now: Instant) -> bool {
         self.waiting_since = usage.is_waiting.then(|| self.waiting_since.unwrap_or(now));
-        let may_snapshot = self.update_backoff(usage, now);
-        let is_untried = self.update_shortage(usage, now);
+        let has_shrunk = usage.is_exhausted() && self.has_shrunk(usage, now);
+        let may_snapshot = self.update_backoff(usage, now) || has_shrunk;
+        let is_untried = self.update_shortage(usage, now) || has_shrunk;
         // The reserve grows with the log, so each byte takes two of the writable ones: this is half of the way.
         let is_half_used = usage.is_exhausted() || usage.writable_bytes < 2 * usage.uncovered_bytes;
         let is_wanted = is_due || is_untried || is_half_used && usage.is_log_worth_purging();
         let snapshots = is_wanted && may_snapshot && usage.has_new_state && !usage.is_snapshot_running;
         if snapshots {
             self.requested = Some((now, usage.free_bytes));
+            self.attempted = Some((now, usage.data_bytes));
         }
         // Entries that are not applied yet can be purged once they are.
         let has_hope = snapshots || usage.is_freeing || may_snapshot && usage.is_log_worth_purging();
@@ -128,6 +142,13 @@ impl Reclaimer {
             }
         };
         snapshots
+    }
+
+    /// Whether the data has shrunk since the last attempt, so that a snapshot may fit now, or lower the reserve.
+    fn has_shrunk(&self, usage: &Usage, now: Instant) -> bool {
+        self.attempted.is_some_and(|(at, bytes)| {
+            usage.data_bytes < bytes - bytes / SHRINK_DIVISOR && now - at >= SNAPSHOT_BACKOFF_MIN
+        })
     }
 
     /// Whether a snapshot may be attempted.
@@ -227,6 +248,19 @@ mod tests {
         assert!(reclaimer.is_full(), "until the log has space");
         reclaimer.update(&Usage { snapshots_failed: 1, ..usage(0, 100 * MIB) }, false, now);
         assert!(!reclaimer.is_full());
+    }
+
+    #[test]
+    fn deleting_data_ends_the_backoff() {
+        let (mut reclaimer, now) = (Reclaimer::default(), Instant::now());
+        let low = Usage { data_bytes: 100 * MIB, ..usage(100, MIB) };
+        assert!(reclaimer.update(&low, false, now));
+        let (failed, later) = (Usage { snapshots_failed: 1, ..low }, now + Duration::from_secs(5));
+        assert!(!reclaimer.update(&failed, false, later));
+        assert!(!reclaimer.update(&Usage { data_bytes: 99 * MIB, ..failed }, false, later));
+        let shrunk = Usage { data_bytes: 98 * MIB, ..failed };
+        assert!(reclaimer.update(&shrunk, false, later));
+        assert!(!reclaimer.update(&shrunk, false, later + SNAPSHOT_BACKOFF_MIN), "once");
     }
 
     #[test]

@@ -1,0 +1,96 @@
+//! A backup that is encoded from memory while it is read, for a node whose volume cannot hold a snapshot.
+//!
+//! Its capture keeps replaced values in memory. So a task owns the capture, and drops it when the reader stalls.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+
+use super::reject;
+use crate::membership::admin::{Refusal, RefusalKind};
+use crate::node::Node;
+
+/// How long the reader may take for one chunk.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Chunks that are encoded ahead of the reader.
+const CHUNKS_MAX: usize = 2;
+
+/// The bytes of a backup file, to be read once and in order.
+pub struct BackupStream {
+    /// `Ok(None)` marks the end of a complete file.
+    chunks: mpsc::Receiver<io::Result<Option<Bytes>>>,
+    is_complete: bool,
+}
+
+impl BackupStream {
+    /// Returns the next bytes, or `None` once the file is complete.
+    ///
+    /// # Errors
+    /// The node is stopping, or the caller has not read for 15 s. The bytes so far are useless.
+    pub async fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
+        if self.is_complete {
+            return Ok(None);
+        }
+        let aborted =
+            || Err(io::Error::other("the backup was aborted: its reader stalled, or the node is stopping"));
+        let chunk = self.chunks.recv().await.unwrap_or_else(aborted)?;
+        self.is_complete = chunk.is_none();
+        Ok(chunk)
+    }
+}
+
+impl Node {
+    /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
+    /// resumed. A node streams one backup at a time.
+    ///
+    /// # Errors
+    /// There is no leader, another backup is being streamed, or the node is not running.
+    pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
+        let running = self.apply_acknowledged().await?;
+        running.cluster.refresh_old_timestamp().await;
+        let captured = running.raft.capture_snapshot().await;
+        let captured = captured.map_err(|error| reject(RefusalKind::Unavailable, error.to_string()))?;
+        let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
+        self.inner.spawn(encode(captured, sender));
+        Ok(BackupStream { chunks, is_complete: false })
+    }
+}
+
+async fn encode(
+    mut captured: impl Iterator<Item = Result<Bytes, quorate_storage::Error>> + Send + 'static,
+    chunks: mpsc::Sender<io::Result<Option<Bytes>>>,
+) {
+    loop {
+        let Ok((chunk, rest)) = spawn_blocking(move || (captured.next(), captured)).await else { return };
+        captured = rest;
+        let is_last = !matches!(chunk, Some(Ok(_)));
+        let sent = chunks.send_timeout(chunk.transpose().map_err(io::Error::other), STALL_TIMEOUT).await;
+        if matches!(sent, Err(mpsc::error::SendTimeoutError::Timeout(_))) {
+            tracing::warn!("a streamed backup was aborted, because its download stalled");
+        }
+        if is_last || sent.is_err() {
+            // Freeing the replaced values must not stall the consensus thread.
+            spawn_blocking(move || drop(captured));
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_reader_gets_an_error_instead_of_a_short_file() {
+        let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
+        encode(std::iter::repeat_with(|| Ok(Bytes::from_static(b"chunk"))), sender).await;
+        let mut stream = BackupStream { chunks, is_complete: false };
+        for _ in 0..CHUNKS_MAX {
+            assert!(stream.next_chunk().await.expect("it was queued").is_some());
+        }
+        assert!(stream.next_chunk().await.is_err());
+    }
+}
