@@ -39,7 +39,9 @@ pub(crate) struct Compactor(Mutex<Progress>);
 #[derive(Debug, Default)]
 struct Progress {
     pass: Option<Compaction>,
-    /// The fragmentation that the last pass has left. It is not in the keyspace, so another pass would not remove it.
+    /// The fragmentation at the start of `pass`.
+    initial_bytes: u64,
+    /// The fragmentation that a pass could not lower. It is not in the keyspace, so another pass would not remove it.
     remaining_bytes: u64,
 }
 
@@ -58,8 +60,11 @@ impl Compactor {
         };
         let tolerated =
             progress.remaining_bytes + (stats.allocated_bytes / divisor).max(FRAGMENTED_BYTES_MIN);
-        if progress.pass.is_none() && stats.fragmented_bytes() <= tolerated {
-            return false;
+        if progress.pass.is_none() {
+            if stats.fragmented_bytes() <= tolerated {
+                return false;
+            }
+            progress.initial_bytes = stats.fragmented_bytes();
         }
         (allocator.use_data_arena)();
         (allocator.set_thread_cache)(false);
@@ -69,7 +74,11 @@ impl Compactor {
             let (pass, step_began) = (progress.pass.get_or_insert_default(), Instant::now());
             if shared.try_change_layout(|keyspace| keyspace.compact(pass)) == Some(true) {
                 progress.pass = None;
-                progress.remaining_bytes = memory.allocator_stats().unwrap_or_default().fragmented_bytes();
+                // Concurrent writes leave holes behind a pass, so one that has gained much is followed by another.
+                let left = memory.allocator_stats().unwrap_or_default().fragmented_bytes();
+                if left > progress.initial_bytes / 4 * 3 {
+                    progress.remaining_bytes = left;
+                }
                 (allocator.release)();
                 break;
             }

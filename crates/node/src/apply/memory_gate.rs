@@ -31,6 +31,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// How long apply waits for memory to be freed. It has to outlast a large snapshot, because the alternative is the OOM
 /// killer.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long apply waits for the capture of a Redis replica, which can sync again.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A longer pause is logged.
 const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -136,6 +138,9 @@ impl MemoryGate {
         while context.memory.captures.get() > 0 {
             if self.checks.lock().has_given_up || fits(context, needed) || !helps() {
                 return;
+            }
+            if began.elapsed() >= REPLICA_TIMEOUT {
+                context.abort_full_syncs();
             }
             self.checks.lock().has_given_up = began.elapsed() >= PAUSE_TIMEOUT;
             std::thread::sleep(POLL_INTERVAL);

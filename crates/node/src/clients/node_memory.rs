@@ -48,6 +48,8 @@ pub(crate) struct NodeMemory {
     pub(crate) garbage: Counter,
     /// Captures of the state, which keep every value alive that has changed since.
     pub(crate) captures: Counter,
+    /// Bytes that the archiver's uploads hold.
+    pub(crate) archiver: Counter,
     /// The memory limit of this process; 0 if it is unknown.
     limit_bytes: AtomicU64,
     /// The memory monitor's last measurements.
@@ -123,6 +125,7 @@ impl Default for NodeMemory {
             replies: Counter::default(),
             garbage: Counter::default(),
             captures: Counter::default(),
+            archiver: Counter::default(),
             limit_bytes: AtomicU64::new(0),
             measured: Measured::default(),
             last_purge: Mutex::default(),
@@ -217,7 +220,8 @@ impl ServerContext {
         let mut parts = MemoryParts {
             data: memory.data_bytes.load(Relaxed) as u64,
             scripts: memory.scripts_bytes.load(Relaxed) as u64,
-            clients: self.output_bytes() as u64,
+            clients: self.client_bytes() as u64,
+            archiver: memory.archiver.get() as u64,
             log_backlog: measured.log_backlog_bytes.load(Relaxed),
             log_cache: measured.log_cache_bytes.load(Relaxed),
             ..MemoryParts::default()

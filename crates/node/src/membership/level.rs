@@ -23,7 +23,7 @@
 //!       the settings databases, blocking-pop-delivery and undo-until
 //!       the setting acknowledge, and the entry that reports a loss
 //!       ACL checks in scripts cover the keys of repeated options (GEORADIUS, SORT, XREADGROUP)
-//!    6  the memory ceiling evicts, follows the voters that are up, and falls under memory pressure
+//!    6  the memory ceiling evicts, follows the voters that are up, and falls under memory pressure; keyspace version 4
 //!       expired keys go before a write is rejected, and a tick removes more of them
 //!       changing a string in place counts only its growth
 //! ```

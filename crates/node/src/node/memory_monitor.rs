@@ -80,6 +80,7 @@ impl Monitor {
             usage = memory::tightest_usage(setting);
         }
         let (resident, had_captures) = (process::resident_bytes(), memory.captures.get() > 0);
+        inner.measure_log();
         let parts = context.memory_parts(resident);
         measured.used_bytes.store(usage.used, Relaxed);
         measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);

@@ -15,6 +15,7 @@ mod error;
 pub(crate) mod formats;
 mod handle;
 mod health;
+mod inner;
 mod log_memory;
 pub(crate) mod managed;
 mod memory_limit;
@@ -38,5 +39,6 @@ mod tls_ports;
 pub mod undo;
 
 pub use self::error::Error;
-pub(crate) use self::handle::{Inner, REMOVED, Running};
+pub(crate) use self::handle::REMOVED;
 pub use self::handle::{LogStats, Node, Phase};
+pub(crate) use self::inner::{Inner, Running};

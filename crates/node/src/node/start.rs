@@ -407,7 +407,6 @@ impl Startup {
             contact,
             cluster,
             directory: Mutex::new(Some(directory)),
-            archiver_memory: Default::default(),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
         inner.tasks.spawn(durability::log_warnings(inner.clone()));

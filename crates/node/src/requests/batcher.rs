@@ -258,11 +258,6 @@ impl Batcher {
         Gauges { waiting: inner.queued.len(), waiting_bytes: inner.queued_bytes, open: inner.in_flight.len() }
     }
 
-    /// Returns the bytes of the requests that are queued or in flight.
-    pub(crate) fn held_bytes(&self) -> usize {
-        self.inner.lock().map_or(0, |inner| inner.queued_bytes + inner.bytes_in_flight())
-    }
-
     /// Limits the bytes in flight, which every node holds a copy of. One batch of any size still passes.
     pub(crate) fn set_in_flight_bytes_max(&self, bytes: usize) {
         self.lock().in_flight_bytes_max = bytes.max(1);

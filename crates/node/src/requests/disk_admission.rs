@@ -15,8 +15,7 @@ use quorate_raft::FullDisk;
 use crate::requests::group::Slot;
 
 /// The reply to a write that may add data.
-pub(crate) const DISK_FULL: &str =
-    "MISCONF The disk of this node is full: delete data, or free disk space; the command was not executed";
+pub(crate) const DISK_FULL: &str = "MISCONF The disk of this node is full; the command was not executed";
 /// The reply to a deletion, when the log has no space left for it.
 pub(crate) const NO_SPACE_TO_DELETE: &str = "MISCONF The disk of this node is too full to log this command: free \
      disk space, delete in smaller steps, or flush the data; the command was not executed";

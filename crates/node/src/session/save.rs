@@ -123,7 +123,8 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
         let read_index = backend.barrier(ReadMode::Index).await;
         read_index.map_err(|failure| io::Error::other(failure.to_string()))?;
         let source = backend.with_state(RdbSource::of);
-        let written = tokio::task::spawn_blocking(move || write(source, &file)).await;
+        let counted = backend.front().memory.captures.count(1, ());
+        let written = tokio::task::spawn_blocking(move || (write(source, &file), counted).0).await;
         written.map_err(io::Error::other)?
     }
     .await;

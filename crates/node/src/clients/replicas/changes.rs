@@ -235,7 +235,10 @@ mod tests {
         replicas.record_changes(&[(DbIndex::ZERO, keys(&["z"]))]);
         assert!(a.take()[&DbIndex::ZERO].all);
         replicas.record_changes(&[(DbIndex::ZERO, keys(&["z"]))]);
-        a.put_back(BTreeMap::from([(DbIndex::ZERO, Changed { all: false, keys: [(*b"y").into()].into() })]));
+        a.put_back(BTreeMap::from([(
+            DbIndex::ZERO,
+            Changed { keys: [(*b"y").into()].into(), ..Changed::default() },
+        )]));
         assert_eq!(a.take()[&DbIndex::ZERO].keys.len(), 2);
         drop((a, b));
         assert!(!replicas.has_subscribers());

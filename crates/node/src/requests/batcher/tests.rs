@@ -386,11 +386,9 @@ async fn groups_wait_while_the_bytes_in_flight_are_at_their_limit() {
         tasks.push(write(&batcher, bytes).await);
     }
     assert_eq!(leader.sequences(), [1, 2]);
-    assert_eq!(batcher.held_bytes() / 100_000, 11);
     apply(&batcher, 1);
     assert_eq!(leader.sequences(), [1, 2, 3], "a batch above the limit passes");
     apply(&batcher, 2);
     apply(&batcher, 3);
     all_answered(tasks).await;
-    assert_eq!(batcher.held_bytes(), 0);
 }
