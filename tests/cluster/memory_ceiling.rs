@@ -115,9 +115,6 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
         "BITFIELD new SET u8 #400000000 1",
         "BITOP NOT new large",
         "COPY large new",
-        // A snapshot may share the string, which is copied then.
-        "APPEND large x",
-        "SETBIT large 0 1",
         "GETDEL large",
         "DUMP large",
         "LCS short short",
@@ -141,6 +138,13 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
         let mut client = cluster.client(node);
         assert_eq!((client.integer(&["DBSIZE"]), client.integer(&["STRLEN", "large"])), (keys, 70 << 20));
     }
+    // A small change needs no second copy.
+    assert_eq!(after_pressure(|| call_line(&mut client, "SETBIT large 0 0")).as_integer(), Some(1));
+    assert_eq!(
+        after_pressure(|| call_line(&mut client, "APPEND large x")).as_integer(),
+        Some((70 << 20) + 1)
+    );
+    assert_within_cap(&cluster, "small changes");
 }
 
 #[test]
