@@ -216,17 +216,12 @@ fn commands_add_up_in_a_transaction() {
 
 #[test]
 fn memory_can_be_freed_at_the_ceiling() {
-    // A debug build is so large that a node at the ceiling also reports memory pressure, which rejects scripts. The
-    // limit of a voter that is down counts for the ceiling, but its pressure does not: so only the ceiling decides.
-    let mut cluster = prepare_cluster(3, &[]);
-    (0..2).for_each(|node| cluster.add_args(node, &["--process-memory-max", CAP.0]));
-    cluster.start_all();
+    let cluster = capped(3);
     let mut client = cluster.client(0);
     wait_until("the ceiling", || {
         let ceiling = format!("quorate_memory_ceiling:{}", 168 * MIB);
         call_line(&mut client, "INFO quorate").as_str().is_some_and(|text| text.contains(&ceiling))
     });
-    cluster.kill(1);
     call_line(&mut client, "MULTI");
     (0..400).for_each(|key| drop(call_line(&mut client, &format!("SETRANGE k{key} {} x", MIB - 1))));
     assert!(matches!(call_line(&mut client, "EXEC"), Value::Array(_)));
