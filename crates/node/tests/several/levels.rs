@@ -10,6 +10,8 @@ use crate::site::{Site, in_memory};
 /// How many entries are written while the level must not change, slowly enough for the leader to check its members
 /// several times. An idle cluster writes only one per minute.
 const ENTRIES: u64 = 16;
+/// The last level that reports Redis 7.2.
+const OLD_LEVEL: u32 = 4;
 
 async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
     let mut options = site.options(number);
@@ -67,7 +69,7 @@ async fn a_new_cluster_has_its_level_before_it_serves() {
 async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     let site = Site::new("levels");
     let (one, two) = (start(&site, 1, level::LEVEL).await, start(&site, 2, level::LEVEL).await);
-    let old = start(&site, 3, level::LEVEL - 1).await;
+    let old = start(&site, 3, OLD_LEVEL).await;
     for node in [&one, &two, &old] {
         node.serving().await.expect("it serves");
     }
@@ -75,7 +77,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     while [&one, &two, &old].iter().any(|node| node.report().applied < from + ENTRIES) {
         write_slowly(&one).await;
     }
-    assert_eq!(levels(&[&one, &two, &old]).await, [level::LEVEL - 1; 3]);
+    assert_eq!(levels(&[&one, &two, &old]).await, [OLD_LEVEL; 3]);
     check_redis_version(&one, false).await;
 
     // A member that does not answer holds it back as well.
@@ -84,7 +86,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     while one.report().applied < from + ENTRIES {
         write_slowly(&one).await;
     }
-    assert_eq!(levels(&[&one, &two]).await, [level::LEVEL - 1; 2]);
+    assert_eq!(levels(&[&one, &two]).await, [OLD_LEVEL; 2]);
 
     let new = start(&site, 3, level::LEVEL).await;
     while levels(&[&one, &two, &new]).await != [level::LEVEL; 3] {
@@ -100,7 +102,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     again.stop().await;
 
     // The older version refuses to start on data that it cannot apply.
-    let older = start(&site, 3, level::LEVEL - 1).await;
+    let older = start(&site, 3, OLD_LEVEL).await;
     let mut phase = older.phase();
     let failed =
         phase.wait_for(|phase| matches!(phase, Phase::Failed(_))).await.expect("the node tells").clone();
