@@ -68,10 +68,14 @@ impl Machine {
     }
 
     fn apply(&mut self, time: i64, mut data: BytesMut) -> Vec<String> {
+        batch::set_timestamp(&mut data, Timestamp { time: Millis(time), seed: self.index + 1 }).unwrap();
+        self.apply_stamped(&data)
+    }
+
+    fn apply_stamped(&mut self, data: &[u8]) -> Vec<String> {
         self.index += 1;
-        batch::set_timestamp(&mut data, Timestamp { time: Millis(time), seed: self.index }).unwrap();
         let mut recorder = Recorder(self.audience, Vec::new());
-        self.replicated.apply(self.index, EntryData::decode(&data).unwrap(), &mut recorder).unwrap();
+        self.replicated.apply(self.index, EntryData::decode(data).unwrap(), &mut recorder).unwrap();
         recorder.1
     }
 }

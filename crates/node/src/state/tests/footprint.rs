@@ -126,7 +126,8 @@ fn a_key_that_can_be_evicted_conflicts_with_every_entry() {
         let limit = format!("CONFIG SET maxmemory 100000000 maxmemory-policy {policy}");
         assert_eq!(conflicts(&[limit.as_str(), setup], write("SET other v")), expected, "{policy}: {setup}");
     }
-    assert!(!conflicts(&["CONFIG SET maxmemory-policy allkeys-lru", "SET k v"], write("SET other v")));
+    // Without `maxmemory`, the policy evicts at the memory ceiling.
+    assert!(conflicts(&["CONFIG SET maxmemory-policy allkeys-lru", "SET k v"], write("SET other v")));
 }
 
 #[test]

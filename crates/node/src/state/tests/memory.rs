@@ -98,7 +98,7 @@ impl Voters {
     }
 
     fn tick(&mut self) {
-        self.machine.apply(self.time, batch::tick(Timestamp { time: Millis(self.time), seed: 0 }).into());
+        self.machine.apply_stamped(&batch::tick(Timestamp { time: Millis(self.time), seed: 0 }));
     }
 }
 
