@@ -380,7 +380,9 @@ impl Node {
             let deadline = Instant::now() + inner.options.drain_max;
             // Disconnect blocked clients, so that no more elements are popped for them.
             inner.blocked_clients.dismiss();
-            while !(inner.blocked_clients.is_empty() && running.batcher.idle()) && Instant::now() < deadline {
+            while !(inner.blocked_clients.is_empty() && running.batcher.is_drained())
+                && Instant::now() < deadline
+            {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
             running.batcher.close();

@@ -41,6 +41,7 @@ use crate::requests::coalesce;
 use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::pacing::Pacing;
+use crate::state::internal;
 
 /// The limits of a node's write queues.
 #[derive(Debug, Clone)]
@@ -121,6 +122,10 @@ impl PendingGroup {
         let since = Instant::now();
         (PendingGroup { group, reply, bytes, since, sealed: since }, replies)
     }
+
+    fn is_report(&self) -> bool {
+        matches!(&self.group.slots[..], [Slot::Internal(request)] if internal::is_report(request))
+    }
 }
 
 /// A batch from sealing until it is applied here. It keeps its slots, and serialises them each time it is sent.
@@ -132,6 +137,8 @@ struct InFlightBatch {
     bytes: usize,
     /// Delivery acks that piggyback on the batch. They have no slot.
     acks: Option<Request>,
+    /// It holds nothing but reports on nodes.
+    has_only_reports: bool,
     /// The serialised batch, once its clients have stopped waiting.
     orphaned: Option<Bytes>,
     sealed: Instant,
@@ -382,6 +389,7 @@ impl Batcher {
         let (sequence, acks) = (inner.sequence, self.acks.take());
         inner.in_flight.push_back(InFlightBatch {
             sequence,
+            has_only_reports: acks.is_none() && groups.iter().all(PendingGroup::is_report),
             groups,
             bytes,
             acks,
@@ -515,7 +523,15 @@ impl Batcher {
         self.space_freed.notify_waiters();
     }
 
-    /// Returns whether nothing is queued or in flight, so that a drained node may stop.
+    /// Returns whether the node may stop. Reports do not count: the last node of a cluster could never commit them.
+    pub(crate) fn is_drained(&self) -> bool {
+        let inner = self.lock();
+        inner.queued.iter().all(PendingGroup::is_report)
+            && inner.in_flight.iter().all(|open| open.has_only_reports)
+            && self.acks.is_empty()
+    }
+
+    /// Returns whether nothing is queued or in flight.
     pub(crate) fn idle(&self) -> bool {
         let inner = self.lock();
         inner.queued.is_empty() && inner.in_flight.is_empty() && self.acks.is_empty()

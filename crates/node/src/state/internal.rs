@@ -72,6 +72,11 @@ pub(crate) fn voter_down(node: NodeId) -> Request {
     Request::from_args([VOTER_DOWN, node.0.to_string().as_bytes()])
 }
 
+/// Returns whether a request only reports on a node. A report that is lost is made again, by whichever node is up.
+pub(crate) fn is_report(request: &Request) -> bool {
+    matches!(request.args().next(), Some(MEMORY_LIMIT | VOTER_DOWN | FORGET))
+}
+
 /// Applies an internal request of `sender`. Returns what it reports on a node's memory, if anything.
 pub(super) fn apply<F: Frontend>(
     unblocker: &mut Unblocker<'_, WaiterEffects<'_, F>>,

@@ -132,6 +132,26 @@ async fn the_next_batch_fills_while_one_is_in_flight() {
 }
 
 #[tokio::test]
+async fn a_shutdown_waits_for_writes_but_not_for_reports() {
+    let batcher = batcher(Limits::default());
+    let reporter = batcher.clone();
+    tokio::spawn(async move { reporter.write_internal(internal::voter_down(NodeId(2))).await });
+    while batcher.idle() || batcher.lock().is_coalescing {
+        tokio::task::yield_now().await;
+    }
+    assert!(batcher.is_drained(), "a queued report");
+    batcher.connect(Some(Box::new(RecordingLeader::default())));
+    assert!(batcher.is_drained() && batcher.gauges().open == 1, "a report in flight");
+    let task = write(&batcher, 8).await;
+    assert!(!batcher.is_drained());
+    apply(&batcher, 1);
+    assert!(!batcher.is_drained());
+    apply(&batcher, 2);
+    all_answered([task]).await;
+    assert!(batcher.is_drained());
+}
+
+#[tokio::test]
 async fn connections_that_are_ready_together_share_a_batch() {
     let batcher = batcher(Limits::default());
     let leader = RecordingLeader::default();
