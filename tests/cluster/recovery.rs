@@ -49,9 +49,13 @@ fn written_to_two(value: &str) -> (Cluster, [usize; 3]) {
     let leader = cluster.leader();
     let (follower, behind) = ((leader + 1) % 3, (leader + 2) % 3);
     set(&cluster, behind, "before", "v");
+    // The leader writes an entry about each voter that goes down. None may follow the last write.
+    let last_log = reported(&cluster, leader, "last_log");
     cluster.kill(behind);
+    wait_until("the leader reports the voter as down", || reported(&cluster, leader, "applied") > last_log);
     set(&cluster, leader, "last", value);
-    cluster.kill_all();
+    cluster.kill(leader);
+    cluster.kill(follower);
     (cluster, [leader, follower, behind])
 }
 
