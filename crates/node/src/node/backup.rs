@@ -46,8 +46,7 @@ use crate::membership::admin::{Backup, Refusal, RefusalKind};
 use crate::membership::level;
 use crate::membership::rules;
 use crate::node::options::Components;
-use crate::node::{Node, REMOVED, Running};
-use crate::requests::group::Failure;
+use crate::node::Node;
 use crate::state::machine::{self, Replicated};
 use crate::state::voter_memory::VoterMemory;
 
@@ -186,20 +185,6 @@ impl Node {
             time_ms: contents.time_ms,
             bytes: contents.bytes,
         })
-    }
-
-    /// Waits until this node has applied every write that was acknowledged before the call.
-    async fn apply_acknowledged(&self) -> Result<&Running, Refusal> {
-        let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
-        let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
-        if self.inner.is_removed() {
-            return Err(unavailable(REMOVED));
-        }
-        running.read_index.wait(false).await.map_err(|failure| match failure {
-            Failure::Refused(text) => unavailable(&text),
-            Failure::Unknown => unavailable("the node is stopping"),
-        })?;
-        Ok(running)
     }
 
     /// Opens a backup's file. It stays readable while it is open.

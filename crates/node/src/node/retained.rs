@@ -104,6 +104,16 @@ impl Node {
     /// # Errors
     /// There is no leader, or the node is not running.
     pub async fn sync_applied(&self) -> Result<(), Refusal> {
+        let running = self.apply_acknowledged().await?;
+        if running.wait_on_disks(running.shared.applied(), self.inner.options.limits.hold).await {
+            Ok(())
+        } else {
+            Err(unavailable("a majority of voters has not fsynced the latest writes in time"))
+        }
+    }
+
+    /// Waits until this node has applied every write that was acknowledged before the call.
+    pub(super) async fn apply_acknowledged(&self) -> Result<&Running, Refusal> {
         let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
         if self.inner.is_removed() {
             return Err(unavailable(REMOVED));
@@ -112,11 +122,7 @@ impl Node {
             Failure::Refused(text) => unavailable(&text),
             Failure::Unknown => unavailable("the node is stopping"),
         })?;
-        if running.wait_on_disks(running.shared.applied(), self.inner.options.limits.hold).await {
-            Ok(())
-        } else {
-            Err(unavailable("a majority of voters has not fsynced the latest writes in time"))
-        }
+        Ok(running)
     }
 
     /// Reads the applied entries of `range`, from its start on. Stops at `bytes_max`, but not before the first entry.
