@@ -257,10 +257,10 @@ impl ServerContext {
         self.clients.memory.total_bytes()
     }
 
-    /// Returns whether the clients' share of memory has space for a connection that costs `fixed_bytes`.
+    /// Returns whether there is memory for a connection that costs `fixed_bytes`.
     pub fn fits_connection(&self, fixed_bytes: usize) -> bool {
         self.clients.memory.set_share(self.memory.clients_bytes_max());
-        self.clients.memory.fits_connection(fixed_bytes)
+        self.clients.memory.fits_connection(fixed_bytes, self.memory.budget().connections_bytes())
     }
 
     /// Adopts the current share of the clients, and evicts some if a limit is exceeded. Cheap if none is.

@@ -9,7 +9,7 @@
 //! | part | share | reaction at the share |
 //! |---|---|---|
 //! | data | the replicated ceiling | evict or reject |
-//! | process and fragmentation | up to 90 %, with the data | compact, then lower the ceiling ([`Pressure`]) |
+//! | process, connections, fragmentation | up to 90 %, with the data | compact, then lower the ceiling ([`Pressure`]) |
 //! | unwritten entries, log cache, archiver | fixed | pause, or drop from the cache |
 //! | client buffers | half of the headroom | pause, then disconnect the largest |
 //! | snapshot copies | what the others leave | pause apply |
@@ -68,6 +68,12 @@ impl Budget {
     /// The share of client buffers.
     pub(crate) fn clients_bytes(self, used_bytes: usize) -> usize {
         (self.headroom_bytes(used_bytes) / 2).max(CLIENTS_BYTES_MIN)
+    }
+
+    /// What connections without buffers may take even on a full node. It is less than the limit leaves above
+    /// [`Budget::pressure_bytes`], because they arrive before the data has made room.
+    pub(crate) fn connections_bytes(self) -> usize {
+        self.limit_bytes / 16
     }
 
     /// A smaller amount is not worth a report, a pause or an eviction.

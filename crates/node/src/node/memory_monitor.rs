@@ -91,8 +91,8 @@ impl Monitor {
         if !had_captures && memory.captures.get() == 0 {
             measured.process_bytes.store(parts.process, Relaxed);
         }
-        let (stored, passing) =
-            (memory.stored_bytes(), parts.clients + parts.log_backlog + parts.snapshot_copies);
+        let buffers = parts.clients.saturating_sub(context.clients.memory.connections_bytes() as u64);
+        let (stored, passing) = (memory.stored_bytes(), buffers + parts.log_backlog + parts.snapshot_copies);
         if self.overheads.len() == LASTING_SAMPLES {
             self.overheads.pop_front();
         }

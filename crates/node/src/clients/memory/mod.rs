@@ -2,7 +2,7 @@
 //!
 //! | part | holds | reaction |
 //! |---|---|---|
-//! | connections | a fixed cost each | new connections are refused once this part fills the share |
+//! | connections | a fixed cost each | new ones are refused once this part fills both the share and its own reserve |
 //! | common | queues and tables of no single client | each is bounded by [`ClientMemory::common_bytes_max`] |
 //! | buffers | requests, replies, pushes, transactions, subscriptions | see below |
 //!
@@ -135,9 +135,15 @@ impl ClientMemory {
         self.setting_bytes.store(bytes, Relaxed);
     }
 
-    /// Whether the share has space for the fixed cost of another connection.
-    pub(super) fn fits_connection(&self, fixed_bytes: usize) -> bool {
-        self.connections.get() + fixed_bytes <= self.share()
+    /// The fixed cost of all connections. Unlike buffers, it lasts, so the data makes room for it.
+    pub(crate) fn connections_bytes(&self) -> usize {
+        self.connections.get()
+    }
+
+    /// Whether the fixed cost of another connection fits into the share, or into what is reserved for connections.
+    pub(super) fn fits_connection(&self, fixed_bytes: usize, reserved_bytes: usize) -> bool {
+        let bytes_max = self.share().max(reserved_bytes).min(self.share_bytes_max.load(Relaxed));
+        self.connections.get() + fixed_bytes <= bytes_max
     }
 
     /// The bound of each queue or table in the common part.
