@@ -348,7 +348,7 @@ tests:
     input_series:
       - *a1
       - { series: 'quorate_memory_limit_bytes{job="q",instance="a1"}', values: 100x20 }
-      - { series: 'quorate_memory_used_bytes{job="q",instance="a1"}', values: 89x3 90x3 95x3 50x3 }
+      - { series: 'quorate_memory_used_bytes{job="q",instance="a1"}', values: 79x3 80x3 90x3 50x3 }
     promql_expr_test:
       - { expr: *firing, eval_time: 45s, exp_samples: [] }
       - expr: *firing
@@ -367,8 +367,27 @@ tests:
         exp_alerts:
           - exp_labels: { job: q, instance: a1, cluster_id: a, node_id: "1", severity: warning, finding: memory-high }
             exp_annotations:
-              summary: Node 1 (a1) uses 90% of its memory limit.
+              summary: Node 1 (a1) uses 80% of its memory limit.
               runbook_url: file:///usr/share/doc/quorate/runbook.md#memory-high
+
+  - name: the memory of a node that evicts
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_evicted_keys_total{job="q",instance="a1"}', values: 7x20 }
+      - { series: 'quorate_memory_limit_bytes{job="q",instance="a1"}', values: 100x20 }
+      - { series: 'quorate_memory_used_bytes{job="q",instance="a1"}', values: 89x3 90x3 95x3 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: *firing
+        eval_time: 2m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateMemoryHigh",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
 
   - name: the data reaches the ceiling of a and the maxmemory of b, and c is a full cache
     interval: 15s

@@ -123,6 +123,8 @@ pub(super) struct Memory {
     pub(super) ceiling: u64,
     /// `maxmemory`, unless keys are evicted to stay below it.
     pub(super) maxmemory: u64,
+    /// Whether there is an eviction policy.
+    pub(super) evicts: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -122,6 +122,7 @@ impl Observer {
                 data: metrics.report.memory_bytes,
                 ceiling: if evicts { 0 } else { metrics.memory.ceiling_bytes },
                 maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
+                evicts,
             },
             certificates,
             durability: node.durability(),

@@ -237,7 +237,9 @@ groups:
           runbook_url: file:///usr/share/doc/quorate/runbook.md#disk-space-low
 
       - alert: QuorateMemoryHigh
-        expr: quorate:node_memory:ratio >= 0.9 or quorate:cluster_data:ratio >= 0.9
+        expr: |
+          (quorate:node_memory:ratio >= 0.8 unless on (job, instance) quorate_evicted_keys_total > 0)
+          or quorate:node_memory:ratio >= 0.9 or quorate:cluster_data:ratio >= 0.9
         for: 15s
         labels: { severity: warning, finding: memory-high }
         annotations:
@@ -246,7 +248,9 @@ groups:
             cluster {{ $labels.cluster_id }}{{ end }} uses {{ $value | humanizePercentage }} of its memory limit.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#memory-high
       - alert: QuorateMemoryHigh
-        expr: quorate:node_memory:ratio >= 0.95 or quorate:cluster_data:ratio >= 1
+        expr: |
+          (quorate:node_memory:ratio >= 0.9 unless on (job, instance) quorate_evicted_keys_total > 0)
+          or quorate:node_memory:ratio >= 0.95 or quorate:cluster_data:ratio >= 1
         for: 15s
         labels: { severity: critical, finding: memory-high }
         annotations:

@@ -10,8 +10,10 @@ const FSYNC_PENDING_MS_MAX: u64 = 5000;
 /// Free space is low below this share of the volume, unless it is at least [`FREE_BYTES_ENOUGH`].
 const FREE_PERCENT_MIN: u64 = 10;
 const FREE_BYTES_ENOUGH: u64 = 10 << 30;
-/// The shares of the memory limit at which a node lowers the memory ceiling, and at which it is about to pause writes.
-const MEMORY_PERCENTS: (u64, u64) = (90, 95);
+/// The shares of the memory limit for a warning, and at which a node lowers the memory ceiling.
+const MEMORY_PERCENTS: (u64, u64) = (80, 90);
+/// A cache is meant to fill its memory, and evicts at the lowered ceiling. Near the second share, writes are paused.
+const CACHE_MEMORY_PERCENTS: (u64, u64) = (90, 95);
 /// The same for the size of the data and its limit.
 const DATA_PERCENTS: (u64, u64) = (90, 100);
 /// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
@@ -92,15 +94,15 @@ fn fill_level(used: u64, limit: u64, (warning, critical): (u64, u64)) -> Option<
     })
 }
 
-fn process_memory(node: Option<u64>, Memory { used, limit, .. }: Memory) -> Option<Finding> {
-    let severity = fill_level(used, limit, MEMORY_PERCENTS)?;
+fn process_memory(node: Option<u64>, Memory { used, limit, evicts, .. }: Memory) -> Option<Finding> {
+    let severity = fill_level(used, limit, if evicts { CACHE_MEMORY_PERCENTS } else { MEMORY_PERCENTS })?;
     let summary = format!("The memory usage of {} is close to its limit.", subject(node));
     let evidence = format!(
         "{} of {} are in use ({}%). Unless a quorum of the voters is below {}%, data is evicted or writes get -OOM",
         bytes(used),
         bytes(limit),
         percent(used, limit),
-        MEMORY_PERCENTS.0
+        MEMORY_PERCENTS.1
     );
     let remedy =
         "`INFO memory` shows what uses it. Delete data, lower `maxmemory`, or give the node more memory.";

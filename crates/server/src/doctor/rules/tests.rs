@@ -267,12 +267,20 @@ fn links() {
 
 #[test]
 fn memory_clocks_and_certificates() {
+    fn cache(facts: &mut Facts, id: u64) -> &mut Memory {
+        let memory = &mut node(facts, id).memory;
+        memory.evicts = true;
+        memory
+    }
     check(
         3,
         &[
-            (|f| node(f, 2).memory.used = 89 * GIB, ""),
-            (|f| node(f, 2).memory.used = 90 * GIB, "warning memory-high 2"),
-            (|f| node(f, 2).memory.used = 95 * GIB, "critical memory-high 2"),
+            (|f| node(f, 2).memory.used = 79 * GIB, ""),
+            (|f| node(f, 2).memory.used = 80 * GIB, "warning memory-high 2"),
+            (|f| node(f, 2).memory.used = 90 * GIB, "critical memory-high 2"),
+            (|f| cache(f, 2).used = 89 * GIB, ""),
+            (|f| cache(f, 2).used = 90 * GIB, "warning memory-high 2"),
+            (|f| cache(f, 2).used = 95 * GIB, "critical memory-high 2"),
             (|f| node(f, 2).memory.data = 72 * GIB, "warning memory-high"),
             (|f| (1..=3).for_each(|id| node(f, id).memory.maxmemory = GIB), "critical memory-high"),
             (|f| member(f, 2).clock_ahead_ms = Some(1000), ""),
