@@ -45,8 +45,8 @@ use crate::log::origins::Origins;
 use crate::membership::admin::{Backup, Refusal, RefusalKind};
 use crate::membership::level;
 use crate::membership::rules;
-use crate::node::options::Components;
 use crate::node::Node;
+use crate::node::options::Components;
 use crate::state::machine::{self, Replicated};
 use crate::state::voter_memory::VoterMemory;
 

@@ -26,7 +26,13 @@ fn cluster(voters: u64) -> Facts {
             election_ms: 500,
             fsync: millis(2, 2),
             disk: Disk { size: 50 * GIB, free: 40 * GIB, reserved: GIB, is_full: false },
-            memory: Memory { used: 2 * GIB, limit: 100 * GIB, data: GIB, ceiling: 80 * GIB, maxmemory: 0 },
+            memory: Memory {
+                used: 2 * GIB,
+                limit: 100 * GIB,
+                data: GIB,
+                ceiling: 80 * GIB,
+                ..Memory::default()
+            },
             settings: compared_settings(&ServeOptions::default()),
             round_trips: (1..=voters).filter(|peer| *peer != id).map(|peer| (peer, millis(1, 1))).collect(),
             ..NodeFacts::default()
