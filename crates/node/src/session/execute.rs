@@ -435,6 +435,10 @@ impl<B: Backend> Session<B> {
                     self.reading_at = Some(now);
                     return Flow::More;
                 }
+                // Other connections run next, and their allowance depends on these replies being counted.
+                if self.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
+                    self.finish_chunk();
+                }
                 tokio::task::yield_now().await;
             },
             Err(Failure::Refused(text)) => {
@@ -450,7 +454,8 @@ impl<B: Backend> Session<B> {
     /// Their latency counts from `since`.
     fn read_slice(&mut self, now: Millis, since: Instant) -> usize {
         let mut done = 0;
-        let Session { backend, pending, reply, seed, client, reply_allowance_bytes: bytes_max, .. } = self;
+        let bytes_max = self.reply_allowance_bytes.saturating_sub(self.output_bytes() - self.reply.len());
+        let Session { backend, pending, reply, seed, client, .. } = self;
         let shown = backend.time();
         let (started, ended) = backend.with_state(|state| {
             // Created under the lock, so that the wait for it is not execution time.
@@ -460,7 +465,7 @@ impl<B: Backend> Session<B> {
             while let Some(slot) = pending.get_mut(done) {
                 reading.run_slot(slot, reply);
                 done += 1;
-                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= *bytes_max {
+                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= bytes_max {
                     break;
                 }
             }
@@ -487,6 +492,10 @@ impl<B: Backend> Session<B> {
         let (classes, started) = (count_classes(&self.pending), Instant::now());
         let group = RequestGroup::of(self.client.handle(), std::mem::take(&mut self.pending));
         let settings = std::mem::take(&mut self.pending_settings);
+        let expected =
+            self.pending_reads.saturating_mul(self.read_reply_bytes).min(self.reply_allowance_bytes);
+        let _expected =
+            (expected >= COUNTED_CHUNK_BYTES_MIN).then(|| self.client.memory.node.expect_replies(expected));
         let flow = match self.backend.write(group).await {
             Ok(bytes) => {
                 self.read_reply_bytes =

@@ -319,7 +319,7 @@ impl<B: Backend> Session<B> {
         std::mem::take(&mut self.output)
     }
 
-    /// Frees spare buffer capacity. For idle connections.
+    /// Frees spare buffer capacity. For idle and paused connections.
     pub fn release(&mut self) {
         if self.reply.is_empty() {
             self.reply = Reply::new(self.reply.protocol());

@@ -410,9 +410,9 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     fn release_buffers(&mut self) {
         if !self.unfinished {
             self.input.compact();
-            self.session.release();
-            self.requests.shrink_to_fit();
         }
+        self.session.release();
+        self.requests.shrink_to_fit();
         if self.output.is_empty() {
             self.output.release();
         }

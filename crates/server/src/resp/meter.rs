@@ -139,6 +139,7 @@ impl Meter {
 
     /// Records the buffers of a connection that is about to wait for its socket.
     pub(super) fn record_waiting(&mut self, input: &Input, output: &Output, has_requests: bool) {
+        self.expected_room_bytes = 0;
         // Unless the connection is paused, its input is the beginning of one request.
         let partial_bytes = if self.has_output_space(output) { input.bytes.len() } else { 0 };
         let mut usage = self.usage(input, output, self.largest_request_bytes.max(partial_bytes));

@@ -132,10 +132,11 @@ impl ClientAccount {
     }
 
     /// The memory for the requests that the connection decodes at a time. They stay while it is paused, so those of all
-    /// connections leave a quarter of the limit to replies.
+    /// connections leave three eighths of the limit to replies.
     pub fn request_allowance_bytes(&self) -> usize {
         let node = &self.client.memory.node;
-        (node.buffer_bytes_max() / 4 * 3).saturating_sub(node.buffers.get()) / 32
+        let taken = node.buffers.get() + node.expected_replies.get();
+        (node.buffer_bytes_max() / 8 * 5).saturating_sub(taken) / 32
     }
 
     /// Ready once after an eviction pass has asked the idle connection to free its buffers. The pass wakes the task that

@@ -47,6 +47,8 @@ pub(crate) struct ClientMemory {
     common: Gauge,
     buffers: Gauge,
     connection_count: Gauge,
+    /// An estimate of the replies to groups in flight. It lowers the allowances, but evicts nobody.
+    expected_replies: Gauge,
     /// A copy of the share, which changes only in steps so that its cache line stays shared.
     share_bytes: AtomicUsize,
     /// An upper bound of the share.
@@ -95,6 +97,7 @@ impl Default for ClientMemory {
             common: Gauge::default(),
             buffers: Gauge::default(),
             connection_count: Gauge::default(),
+            expected_replies: Gauge::default(),
             share_bytes: AtomicUsize::new(usize::MAX),
             share_bytes_max: AtomicUsize::new(usize::MAX),
             setting_bytes: AtomicUsize::new(usize::MAX),
@@ -173,7 +176,13 @@ impl ClientMemory {
 
     /// The replies that one connection may gather before it reports them. All connections can do so at once.
     pub(crate) fn reply_allowance_bytes(&self) -> usize {
-        (self.free_bytes() / 2 / self.connection_count.get().max(1)).max(REPLY_ALLOWANCE_BYTES_MIN)
+        let free = self.free_bytes().saturating_sub(self.expected_replies.get());
+        (free / 2 / self.connection_count.get().max(1)).max(REPLY_ALLOWANCE_BYTES_MIN)
+    }
+
+    /// Keeps this much out of the allowances, for replies that apply is going to produce.
+    pub(crate) fn expect_replies(&self, bytes: usize) -> Charge {
+        self.expected_replies.charge(bytes)
     }
 
     fn count_chunk(&self, chunk: Bytes) -> Bytes {
