@@ -110,7 +110,7 @@ fn query(args: &DoctorArgs) -> Result<Report, Failure> {
 fn check_host(config: &Path) -> Result<Report, Failure> {
     let args = ServeArgs { config: Some(config.to_owned()), ..ServeArgs::default() };
     let options = match load(&args, &environment()) {
-        Ok(loaded) => loaded.settings.options,
+        Ok(loaded) => loaded.options,
         Err(error) => return Ok(doctor::invalid_config(&error.to_string())),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

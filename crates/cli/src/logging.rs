@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use quorate_server::{LOG_LINES_DROPPED, Log};
+use quorate_server::{LOG_LINES_DROPPED, Log, ServeOptions};
 use quorate_settings::{LogFormat, printable};
 use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 use tracing_subscriber::EnvFilter;
@@ -25,7 +25,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::reload::Handle;
 
 use crate::exit::Failure;
-use crate::settings::{ServeSettings, effective_log_filter};
+use crate::settings::effective_log_filter;
 use crate::usage;
 
 const QUEUE_BYTES_MAX: usize = 1 << 20;
@@ -43,12 +43,12 @@ fn parse_filter(directives: &str) -> Result<EnvFilter, ParseError> {
 }
 
 /// Installs the subscriber of the process. Called once, before the first line.
-pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), Failure> {
-    let log_level = effective_log_filter(&settings.log_level);
+pub(crate) fn start(options: &ServeOptions) -> Result<(LogWriter, Level), Failure> {
+    let log_level = effective_log_filter(&options.log_level);
     let filter = parse_filter(&log_level).map_err(|e| usage(format!("log-level: {e}")))?;
     let writer = LogWriter::spawn(io::stderr()).map_err(|e| usage(format!("logging: {e}")))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer.clone());
-    let (installed, level) = match settings.log_format {
+    let (installed, level) = match options.log_format {
         LogFormat::Text => {
             let lines = lines.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
             let level = Level::new(&log_level, lines.reload_handle());

@@ -29,12 +29,12 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     if args.print_config {
         output::text(&loaded.to_toml());
     }
-    let options = &loaded.settings.options;
+    let options = &loaded.options;
     if args.print_config {
         return options.check().map_err(usage);
     }
     options.check_cluster().and_then(|()| options.check()).map_err(usage)?;
-    let (log_writer, level) = logging::start(&loaded.settings)?;
+    let (log_writer, level) = logging::start(options)?;
     for name in &loaded.unknown_env {
         tracing::warn!(name, "ignoring an environment variable that is not a known setting");
     }
@@ -76,8 +76,8 @@ fn connection_threads(setting: u64) -> usize {
 }
 
 fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<Ending, Failure> {
-    let restore = crate::restore::at_start(&loaded.settings)?;
-    let options = loaded.settings.options;
+    let restore = crate::restore::at_start(&loaded.options)?;
+    let options = loaded.options;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(connection_threads(options.threads))
         .thread_stack_size(STACK_BYTES)

@@ -38,8 +38,6 @@ pub struct RaftOptions {
     pub keep_log_bytes: u64,
     /// Whether entries are kept until [`crate::Raft::set_unarchived`] releases them.
     pub is_archived: bool,
-    /// The most bytes of unarchived entries, and of entries after a flush, for which a hold lasts.
-    pub log_hold_bytes_max: u64,
     /// How often to check whether a snapshot or purge is due.
     pub policy_interval: Duration,
     /// Snapshots kept on disk.
@@ -56,6 +54,8 @@ pub struct RaftOptions {
     pub operation_timeout: Duration,
     /// Entries by which the target of a leadership transfer may lag.
     pub transfer_lag_max: u64,
+    /// Further node settings, as the user gave them.
+    pub settings: settings::EngineSettings,
 }
 
 impl Default for RaftOptions {
@@ -74,7 +74,6 @@ impl Default for RaftOptions {
             snapshot_replay_max: Duration::from_secs(2),
             keep_log_bytes: settings::LOG_KEPT_BYTES_MAX.default,
             is_archived: false,
-            log_hold_bytes_max: settings::LOG_HOLD_BYTES_MAX.default,
             policy_interval: Duration::from_secs(1),
             snapshots_kept: 2,
             snapshot_chunk_bytes: 1 << 20,
@@ -83,6 +82,7 @@ impl Default for RaftOptions {
             snapshot_install_timeout: Duration::from_secs(600),
             operation_timeout: Duration::from_secs(10),
             transfer_lag_max: 4096,
+            settings: settings::EngineSettings::default(),
         }
     }
 }

@@ -178,7 +178,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let components = Components { tls: tls.peers.clone(), ..Components::real() };
     let mut extensions = Extensions::default();
     extensions.holds = options.holds();
-    extensions.leader_priority = options.leader_priority;
+    extensions.settings = quorate_settings::engine_settings_of!(options);
     extensions.allocator = hooks.allocator;
     extensions.restore = hooks.restore.clone();
     if let Some(file) = &voters_file {

@@ -1,7 +1,8 @@
 //! The table of node settings: name, type, unit, default, bounds and description.
 //!
-//! Flags, environment variables, the configuration file, help, `docs/configuration.md` and the defaults of the
-//! embedding API all derive from this table. The crate also has the `HOST:PORT` parser and terminal escaping.
+//! Flags, environment variables, the configuration file, help, `docs/configuration.md`, the server's options and the
+//! defaults of the embedding API all derive from this table. The crate also has the `HOST:PORT` parser and terminal
+//! escaping.
 //!
 //! List syntax and checks across settings are in `quorate-server` and `quorate-cli`. Cluster settings (`CONFIG SET`)
 //! are in `quorate-commands`.
@@ -10,16 +11,17 @@
 
 mod address;
 mod choices;
+mod generate;
 mod number;
 mod printable;
+mod row;
 mod table;
 
 pub use self::address::{AddressError, HostPort};
-pub use self::choices::{
-    Choice, DebugAccess, LogEngine, LogFormat, PeerTls, ReadMode, Roles, TlsAuthClients,
-};
+pub use self::choices::*;
 pub use self::number::{Bounds, InvalidNumber, Number, OutOfBounds, Unit};
 pub use self::printable::printable;
+pub use self::row::Row;
 pub use self::table::*;
 
 /// One setting. `D` is the type of its default, and `A` its constraints.

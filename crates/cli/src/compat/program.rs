@@ -5,7 +5,7 @@ use quorate_testkit::compat::{keep_all, lines};
 
 use crate::Cli;
 use crate::exit::Code;
-use crate::settings::{Field, SETTINGS, ServeSettings};
+use crate::settings::{Field, SETTINGS};
 
 #[test]
 fn released_subcommands_and_flags_still_exist() {
@@ -120,7 +120,7 @@ fn released_node_settings_still_exist() {
         lines.push(format!("{name}: default {default}"));
         lines.push(format!("{name}: in the environment {}", setting.env()));
         let shown = |text: &str| {
-            let mut settings = ServeSettings::default();
+            let mut settings = quorate_server::ServeOptions::default();
             (setting.set)(&mut settings, text).ok()?;
             Some((setting.show)(&settings).map_or_else(|| "unset".to_owned(), |shown| format!("{shown:?}")))
         };

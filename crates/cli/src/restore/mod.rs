@@ -19,7 +19,7 @@ use crate::backup::{backup_failure, print_contents};
 use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::replay::{Moment, format_time, is_archive};
-use crate::settings::{ServeArgs, ServeSettings, environment, load};
+use crate::settings::{ServeArgs, environment, load};
 use crate::{output, usage};
 
 /// Arguments of `quorate restore`.
@@ -62,17 +62,17 @@ pub(crate) fn cluster_id(text: &str) -> Result<u128, String> {
 
 /// Prepares a node's data directory from an archive or a backup file.
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), Failure> {
-    let settings = load(&args.node, &environment()).map_err(usage)?.settings;
+    let options = load(&args.node, &environment()).map_err(usage)?.options;
     // With a moment, a missing path was meant to be an archive.
     let names_archive = |source: &&str| is_archive(source) || args.to.is_some() && !args.file.exists();
     match args.file.to_str().filter(names_archive) {
-        Some(location) => from_archive(args, location, &settings),
+        Some(location) => from_archive(args, location, &options),
         None if args.to.is_some() => Err(usage(format!(
             "--to applies only to an archive, and {} is a file, which holds a single moment",
             args.file.display()
         ))),
-        None if args.stage => stage_file(args, &settings.options),
-        None => write_node(args, &settings.options),
+        None if args.stage => stage_file(args, &options),
+        None => write_node(args, &options),
     }
 }
 
@@ -82,17 +82,17 @@ fn open_stage(args: &RestoreArgs, options: &ServeOptions) -> Result<Stage, Failu
     Ok(stage)
 }
 
-fn from_archive(args: &RestoreArgs, location: &str, settings: &ServeSettings) -> Result<(), Failure> {
-    let moment = args.to.clone().map_or_else(|| configured_moment(settings), Ok)?;
+fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> Result<(), Failure> {
+    let moment = args.to.clone().map_or_else(|| configured_moment(options), Ok)?;
     moment.announce();
-    let stage = open_stage(args, &settings.options)?;
-    let source = archive::open(location, &settings.options, args.cluster.or(settings.restore_cluster))?;
+    let stage = open_stage(args, options)?;
+    let source = archive::open(location, options, args.cluster.or(options.restore_cluster))?;
     if source.is_empty() {
         return Err(anyhow!("the archive holds no backup; expected the value of the setting archive").into());
     }
     let restored = archive::stage(&source, &moment, &stage, &mut Progress::new())?;
     let more = json!({ "moment": restored.exact.to_string(), "resumed": restored.is_resumed });
-    print_staged(args, &settings.options, restored.lineage, &restored.contents, more);
+    print_staged(args, options, restored.lineage, &restored.contents, more);
     if !args.json {
         output::line(&format!("to restore exactly this state on another node, use --to {}", restored.exact));
     }
@@ -178,30 +178,29 @@ fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure>
     Ok(())
 }
 
-fn configured_moment(settings: &ServeSettings) -> Result<Moment, Failure> {
-    Ok(settings.restore_to.as_deref().map_or(Ok(Moment::Latest), str::parse).context("restore-to")?)
+fn configured_moment(options: &ServeOptions) -> Result<Moment, Failure> {
+    Ok(options.restore_to.as_deref().map_or(Ok(Moment::Latest), str::parse).context("restore-to")?)
 }
 
 /// Returns the source that a starting node restores from if its whole cluster is blank.
-pub(crate) fn at_start(settings: &ServeSettings) -> Result<Option<RestoreSource>, Failure> {
-    let Some(from) = settings.restore_from.clone() else { return Ok(None) };
+pub(crate) fn at_start(options: &ServeOptions) -> Result<Option<RestoreSource>, Failure> {
+    let Some(from) = options.restore_from.clone() else { return Ok(None) };
     // A relative time is fixed now, so that a retry restores the same moment.
-    let (moment, settings) = (configured_moment(settings)?, settings.clone());
+    let (moment, options) = (configured_moment(options)?, options.clone());
     Ok(Some(Arc::new(move |stage, report| {
-        stage_at_start(&from, &moment, &settings, stage, &report)
-            .map_err(|failure| failure.to_string().into())
+        stage_at_start(&from, &moment, &options, stage, &report).map_err(|failure| failure.to_string().into())
     })))
 }
 
 fn stage_at_start(
     from: &str,
     moment: &Moment,
-    settings: &ServeSettings,
+    options: &ServeOptions,
     stage: &Stage,
     report: &RestoreReport,
 ) -> Result<Option<Lineage>, Failure> {
     let file = Path::new(from);
-    let is_whole = *moment == Moment::Latest && settings.restore_cluster.is_none();
+    let is_whole = *moment == Moment::Latest && options.restore_cluster.is_none();
     let (lineage, contents) = if file.is_file() {
         if !is_whole {
             return Err(usage(format!(
@@ -211,7 +210,7 @@ fn stage_at_start(
         report(format!("all nodes are empty; restoring the backup file {from}"));
         stage.stage_backup(file).map_err(|error| backup_failure(file, error))?
     } else {
-        let source = archive::open(from, &settings.options, settings.restore_cluster)?;
+        let source = archive::open(from, options, options.restore_cluster)?;
         if source.is_empty() {
             // An operator who names a moment or a cluster expects data.
             return match is_whole {

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use quorate_server::ServeOptions;
+
 use super::error::{Cause, LoadError};
-use super::{Field, SETTINGS, ServeArgs, ServeSettings, redis, service_links};
+use super::{Field, SETTINGS, ServeArgs, redis, service_links};
 
 /// The settings and where each comes from.
 #[derive(Debug)]
 pub(crate) struct Loaded {
-    pub(crate) settings: ServeSettings,
+    pub(crate) options: ServeOptions,
     origins: BTreeMap<&'static str, String>,
     /// `QUORATE_*` variables that name no setting, for a warning.
     pub(crate) unknown_env: Vec<String>,
@@ -25,11 +27,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Applies the file, the environment and the flags to the defaults.
 pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<Loaded, LoadError> {
-    let mut loaded = Loaded {
-        settings: ServeSettings::default(),
-        origins: BTreeMap::new(),
-        unknown_env: unknown_env(env),
-    };
+    let mut loaded =
+        Loaded { options: ServeOptions::default(), origins: BTreeMap::new(), unknown_env: unknown_env(env) };
     let from_env = env.get("QUORATE_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
     if let Some(path) = args.config.clone().or(from_env) {
         loaded.apply_file(&path)?;
@@ -45,11 +44,10 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
         }
     }
     if !loaded.origins.contains_key("roles") {
-        let options = &mut loaded.settings.options;
-        options.roles = options.default_roles();
+        loaded.options.roles = loaded.options.default_roles();
     }
-    if loaded.settings.options.node.is_none() {
-        loaded.settings.options.derive_node();
+    if loaded.options.node.is_none() {
+        loaded.options.derive_node();
         loaded.origins.insert("node", "the host name".to_owned());
     }
     Ok(loaded)
@@ -65,7 +63,7 @@ fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
 
 impl Loaded {
     fn apply(&mut self, setting: &'static Field, text: &str, origin: &str) -> Result<(), LoadError> {
-        (setting.set)(&mut self.settings, text).map_err(|error| Cause::Value(error).at(origin))?;
+        (setting.set)(&mut self.options, text).map_err(|error| Cause::Value(error).at(origin))?;
         self.origins.insert(setting.name, origin.to_owned());
         Ok(())
     }
@@ -99,7 +97,7 @@ impl Loaded {
         let mut text = String::new();
         for setting in SETTINGS {
             let origin = self.origins.get(setting.name).map_or("default", String::as_str);
-            let _ = match (setting.show)(&self.settings) {
+            let _ = match (setting.show)(&self.options) {
                 Some(value) => writeln!(text, "{} = {} # {origin}", setting.name, toml::Value::String(value)),
                 None => writeln!(text, "# {} is not set", setting.name),
             };
@@ -192,7 +190,7 @@ mod tests {
         let file = Some("resp-bind = \"file:1\"");
         let env = [("QUORATE_RESP_BIND", "env:2")];
         let flag = ["--resp-bind", "flag:3"];
-        let resp = |loaded: Result<Loaded, String>| loaded.expect("loads").settings.options.resp_bind;
+        let resp = |loaded: Result<Loaded, String>| loaded.expect("loads").options.resp_bind;
         assert_eq!(resp(check(None, &[], &[])), "0.0.0.0:6379");
         assert_eq!(resp(check(file, &[], &[])), "file:1");
         assert_eq!(resp(check(file, &env, &[])), "env:2");
@@ -221,7 +219,7 @@ mod tests {
     fn socket_permissions_are_octal_in_every_notation() {
         let mode = |value: &str| {
             let loaded = check(Some(&format!("unixsocketperm = {value}")), &[], &[]);
-            loaded.map(|loaded| loaded.settings.options.unixsocketperm).ok()
+            loaded.map(|loaded| loaded.options.unixsocketperm).ok()
         };
         assert_eq!(["660", "\"660\"", "\"0660\"", "0o660"].map(mode), [Some(0o660); 4]);
         assert_eq!(["800", "1777", "-1", "\"rw\""].map(mode), [None; 4]);
@@ -231,9 +229,9 @@ mod tests {
     fn every_setting_is_read_back_as_it_is_shown() {
         for setting in SETTINGS {
             let Some(shown) = setting.default() else { continue };
-            let mut settings = ServeSettings::default();
-            (setting.set)(&mut settings, &shown).expect(setting.name);
-            assert_eq!(settings, ServeSettings::default(), "{}", setting.name);
+            let mut options = ServeOptions::default();
+            (setting.set)(&mut options, &shown).expect(setting.name);
+            assert_eq!(options, ServeOptions::default(), "{}", setting.name);
         }
         let names: std::collections::BTreeSet<_> = SETTINGS.iter().map(|s| s.name).collect();
         assert_eq!(names.len(), SETTINGS.len(), "each name once");
@@ -243,9 +241,9 @@ mod tests {
     fn out_of_range_error_names_the_setting_and_its_range() {
         let loopback = ["--node", "1", "--peers", "1=127.0.0.1:1", "--peer-bind", "127.0.0.1:1"];
         let range_error = |setting: &Field, text: &str| {
-            let mut settings = check(None, &[], &loopback).expect("loads").settings;
-            (setting.set)(&mut settings, text).expect(setting.name);
-            settings.options.check().err().map(|error| error.to_string())
+            let mut options = check(None, &[], &loopback).expect("loads").options;
+            (setting.set)(&mut options, text).expect(setting.name);
+            options.check().err().map(|error| error.to_string())
         };
         for setting in SETTINGS {
             let Some(allowed) = (setting.allowed)() else { continue };
@@ -262,67 +260,16 @@ mod tests {
     }
 
     #[test]
-    fn every_option_has_a_row() {
-        // A field without a row could not be configured by users of the binary.
-        let options = toml::Value::try_from(quorate_server::ServeOptions {
-            node: Some(1),
-            bind_outgoing: Some(std::net::Ipv4Addr::LOCALHOST.into()),
-            announce_host: Some("h".into()),
-            announce_resp: Some("h:1".into()),
-            announce_admin: Some("h:1".into()),
-            announce_peer: Some("h:1".into()),
-            announce_peer_ip: Some(std::net::Ipv4Addr::LOCALHOST.into()),
-            peer_pattern: Some("h{0}:1".into()),
-            peer_seed: Some("h:1".into()),
-            voters_file: Some("f".into()),
-            announce_sentinel: Some("h:1".into()),
-            secret_file: Some("f".into()),
-            rdb_file: Some("f".into()),
-            archive: Some("f".into()),
-            archive_endpoint: Some("http://h".into()),
-            archive_region: Some("r".into()),
-            archive_credentials_file: Some("f".into()),
-            archive_ca_cert_file: Some("f".into()),
-            unixsocket: Some("f".into()),
-            requirepass_file: Some("f".into()),
-            default_password_file: Some("f".into()),
-            users_file: Some("f".into()),
-            cluster_settings_file: Some("f".into()),
-            admin_token_file: Some("f".into()),
-            admin_read_token_file: Some("f".into()),
-            tls_cert_file: Some("f".into()),
-            tls_key_file: Some("f".into()),
-            tls_ca_cert_file: Some("f".into()),
-            peer_tls_cert_file: Some("f".into()),
-            peer_tls_key_file: Some("f".into()),
-            peer_tls_ca_cert_file: Some("f".into()),
-            ..Default::default()
-        })
-        .expect("serialises");
-        let plain = |name: &str| name.replace("-ms", "");
-        let rows: std::collections::BTreeSet<String> = SETTINGS
-            .iter()
-            .map(|s| s.name.to_owned())
-            // The binary handles these itself.
-            .filter(|name| {
-                !matches!(name.as_str(), "log-level" | "log-format") && !name.starts_with("restore-")
-            })
-            .collect();
-        let fields = options.as_table().expect("a table").keys().map(|name| plain(name)).collect();
-        assert_eq!(rows, fields);
-    }
-
-    #[test]
     fn the_file_takes_toml_s_own_types() {
         let file = "node = 2\nthreads = 4\nmetrics-open = true\njoin = [\"a:1\", \"b:2\"]\nelection = \"1s\"\n[peers]\n1 = \"a:1\"\n2 = \"b:1\"\n";
-        let options = check(Some(file), &[], &[]).expect("loads").settings.options;
+        let options = check(Some(file), &[], &[]).expect("loads").options;
         assert_eq!(
             (options.node, options.threads, options.metrics_open, options.election_ms),
             (Some(2), 4, true, 1000)
         );
         assert_eq!(options.join, ["a:1", "b:2"]);
         let several = check(Some("resp-bind = [\"a:1\", \"-[::1]:1\"]"), &[], &[]).expect("loads");
-        assert_eq!(several.settings.options.resp_bind, "a:1,-[::1]:1");
+        assert_eq!(several.options.resp_bind, "a:1,-[::1]:1");
         assert_eq!(options.peers, [(1, "a:1".to_owned()), (2, "b:1".to_owned())].into());
     }
 
@@ -390,7 +337,7 @@ mod tests {
             ("QUORATE_RESP_PORT", "6379"),
         ];
         let loaded = check(Some("tls-port = 7000"), &env, &[]).expect("loads");
-        assert_eq!(loaded.settings, check(Some("tls-port = 7000"), &[], &[]).expect("loads").settings);
+        assert_eq!(loaded.options, check(Some("tls-port = 7000"), &[], &[]).expect("loads").options);
         assert_eq!(loaded.unknown_env, ["QUORATE_RESP_PORT"]);
     }
 
@@ -402,24 +349,21 @@ mod tests {
             ("QUORATE_ANNOUNCE_HOST", ""),
             ("QUORATE_CONFIG", ""),
         ];
-        let options = check(Some("node = 2\njoin = \"a:1\""), &env, &[]).expect("loads").settings.options;
+        let options = check(Some("node = 2\njoin = \"a:1\""), &env, &[]).expect("loads").options;
         assert_eq!((options.node, options.join.len(), options.announce_host), (None, 0, None));
     }
 
     /// Fuzz target: a file that is accepted is printed as an equivalent file.
     fn round_trips(file: &[u8]) -> bool {
-        let blank = || Loaded {
-            settings: ServeSettings::default(),
-            origins: BTreeMap::new(),
-            unknown_env: Vec::new(),
-        };
+        let blank =
+            || Loaded { options: ServeOptions::default(), origins: BTreeMap::new(), unknown_env: Vec::new() };
         let (mut loaded, mut again) = (blank(), blank());
         let text = std::str::from_utf8(file);
         if !text.is_ok_and(|text| loaded.apply_text("any", text).is_ok()) {
             return false;
         }
         again.apply_text("printed", &loaded.to_toml()).expect("what is printed can be read");
-        assert_eq!(again.settings, loaded.settings);
+        assert_eq!(again.options, loaded.options);
         true
     }
 
@@ -454,7 +398,7 @@ mod tests {
 
     #[test]
     fn switches_may_stand_alone() {
-        let metrics = |flags: &[&str]| check(None, &[], flags).expect("loads").settings.options.metrics_open;
+        let metrics = |flags: &[&str]| check(None, &[], flags).expect("loads").options.metrics_open;
         assert!(metrics(&["--metrics-open"]));
         assert!(metrics(&["--metrics-open", "yes"]));
         assert!(metrics(&["--metrics-open", "--threads", "2"]));
@@ -472,6 +416,6 @@ mod tests {
         assert!(printed.contains("hold-max = \"90s\" # --hold-max\n"), "{printed}");
         assert!(printed.contains("threads = \"3\" # QUORATE_THREADS\n"), "{printed}");
         assert!(printed.contains("# announce-host is not set\n"), "{printed}");
-        assert_eq!(check(Some(&printed), &[], &[]).expect("loads").settings, loaded.settings);
+        assert_eq!(check(Some(&printed), &[], &[]).expect("loads").options, loaded.options);
     }
 }

@@ -19,39 +19,12 @@ mod service_links;
 mod table;
 
 use quorate_server::ServeOptions;
-use quorate_settings::{Bounds, LogFormat, Unit};
+use quorate_settings::{Bounds, Unit};
 
 pub(crate) use self::flags::ServeArgs;
 pub(crate) use self::load::{Loaded, load};
 pub(crate) use self::log_filter::effective as effective_log_filter;
 pub(crate) use self::table::SETTINGS;
-
-/// The server's options, and the settings that the binary itself uses.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ServeSettings {
-    pub(crate) options: ServeOptions,
-    /// A level, or `tracing` directives.
-    pub(crate) log_level: String,
-    pub(crate) log_format: LogFormat,
-    /// An archive's location, or a backup file.
-    pub(crate) restore_from: Option<String>,
-    /// A moment, as it was given.
-    pub(crate) restore_to: Option<String>,
-    pub(crate) restore_cluster: Option<u128>,
-}
-
-impl Default for ServeSettings {
-    fn default() -> Self {
-        Self {
-            options: ServeOptions::default(),
-            log_level: quorate_settings::LOG_LEVEL.default.into(),
-            log_format: quorate_settings::LOG_FORMAT.default,
-            restore_from: None,
-            restore_to: None,
-            restore_cluster: None,
-        }
-    }
-}
 
 /// A setting, and the field that holds its value.
 pub(crate) struct Field {
@@ -66,9 +39,9 @@ pub(crate) struct Field {
     /// One or two sentences.
     pub(crate) doc: &'static str,
     /// Reads the value from text.
-    pub(crate) set: fn(&mut ServeSettings, &str) -> Result<(), error::ValueError>,
+    pub(crate) set: fn(&mut ServeOptions, &str) -> Result<(), error::ValueError>,
     /// The value as text; `None` if it is not set.
-    pub(crate) show: fn(&ServeSettings) -> Option<String>,
+    pub(crate) show: fn(&ServeOptions) -> Option<String>,
 }
 
 impl Field {
@@ -84,7 +57,7 @@ impl Field {
 
     /// The default as text.
     pub(crate) fn default(&self) -> Option<String> {
-        (self.show)(&ServeSettings::default())
+        (self.show)(&ServeOptions::default())
     }
 }
 

@@ -164,8 +164,8 @@ pub struct Extensions {
     pub declared: DeclaredFiles,
     /// The source of the state with which a cluster starts if all of its nodes are blank.
     pub restore: Option<crate::node::backup::RestoreSource>,
-    /// The node's `leader-priority`: leadership moves to the healthy voter with the highest.
-    pub leader_priority: u64,
+    /// The settings for which [`NodeOptions`] has no field.
+    pub settings: settings::EngineSettings,
     /// The process's allocator.
     pub allocator: Option<crate::host::allocator::Allocator>,
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 pub use quorate_raft::{Entry, LeaderId, LogId};
 use quorate_raft::{Leadership, Log, SnapshotStore};
-use quorate_settings as settings;
 use quorate_storage::{EntryKind, SnapshotInfo};
 use tokio::sync::watch;
 
@@ -19,25 +18,13 @@ use crate::replication::leader::Proposal;
 use crate::requests::group::Failure;
 
 /// Why a node keeps entries and snapshots that it could delete. By default it keeps none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holds {
     /// Whether to keep entries until [`Node::set_unarchived`] releases them.
     pub is_archived: bool,
     /// How long to keep the state before a flush that removed keys restorable.
     pub flush: Duration,
-    /// The most bytes of unarchived entries, and of entries after a flush, for which a hold lasts.
-    pub log_bytes_max: u64,
-}
-
-impl Default for Holds {
-    fn default() -> Self {
-        Holds {
-            is_archived: false,
-            flush: Duration::ZERO,
-            log_bytes_max: settings::LOG_HOLD_BYTES_MAX.default,
-        }
-    }
 }
 
 /// The history that a node has on its disk.

@@ -103,7 +103,7 @@ impl PeerService for Service {
                     Ok(json(&done))
                 }
                 REPORT => {
-                    let leader_priority = node.extensions.leader_priority;
+                    let leader_priority = node.extensions.settings.leader_priority;
                     Ok(json(&PeerReport {
                         node: node.report(),
                         leader_priority,

@@ -341,7 +341,7 @@ impl Startup {
             leader: leader.clone(),
             batcher: batcher.clone(),
             change_lock: tokio::sync::Mutex::new(()),
-            priority: inner.extensions.leader_priority,
+            priority: inner.extensions.settings.leader_priority,
         });
         let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.critical_tasks);
         let driver = Forwarder {
@@ -514,8 +514,8 @@ fn raft_options(Inner { options, extensions, .. }: &Inner) -> RaftOptions {
         snapshot_log_bytes: options.snapshot_log_bytes,
         keep_log_bytes: options.log_kept_bytes_max,
         is_archived: extensions.holds.is_archived,
-        log_hold_bytes_max: extensions.holds.log_bytes_max,
         snapshot_bytes_per_second: options.snapshot_send_bytes_per_second,
+        settings: extensions.settings.clone(),
         ..RaftOptions::default()
     }
 }

@@ -19,12 +19,8 @@ async fn write_and_snapshot(node: &Node, count: u64) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_is_purged_only_as_far_as_it_is_archived_until_the_hold_exceeds_its_limit() {
     const LIMIT_BYTES: u64 = 64 << 10;
-    let options = RaftOptions {
-        is_archived: true,
-        log_hold_bytes_max: LIMIT_BYTES,
-        keep_log_bytes: 0,
-        ..test_options()
-    };
+    let mut options = RaftOptions { is_archived: true, keep_log_bytes: 0, ..test_options() };
+    options.settings.log_hold_bytes_max = LIMIT_BYTES;
     let cluster = Cluster::formed(1, options).await;
     let node = cluster.leader().await;
     write_and_snapshot(node, 100).await;
@@ -41,7 +37,8 @@ async fn the_log_is_purged_only_as_far_as_it_is_archived_until_the_hold_exceeds_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_held_entry_keeps_its_snapshot_and_the_log_since_until_that_exceeds_the_limit() {
-    let options = RaftOptions { log_hold_bytes_max: 64 << 10, keep_log_bytes: 0, ..test_options() };
+    let mut options = RaftOptions { keep_log_bytes: 0, ..test_options() };
+    options.settings.log_hold_bytes_max = 64 << 10;
     let cluster = Cluster::formed(1, options).await;
     let node = cluster.leader().await;
     let base = write_and_snapshot(node, 10).await;

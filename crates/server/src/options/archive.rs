@@ -36,7 +36,6 @@ impl ServeOptions {
         let mut holds = Holds::default();
         holds.is_archived = self.archive.is_some();
         holds.flush = Duration::from_millis(self.flush_hold_ms);
-        holds.log_bytes_max = self.log_hold_bytes_max;
         holds
     }
 

@@ -1,5 +1,7 @@
 //! Tests of option validation and of advertised addresses.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 fn good() -> ServeOptions {

@@ -121,7 +121,7 @@ impl Host {
                 let node = loop {
                     let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
                     let mut extensions = Extensions::default();
-                    extensions.leader_priority = leader_priority;
+                    extensions.settings.leader_priority = leader_priority;
                     match Node::start_with(options.clone(), components, extensions).await {
                         Ok(node) => break node,
                         Err(error) => {

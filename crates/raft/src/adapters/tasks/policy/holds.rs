@@ -38,7 +38,8 @@ impl Stored<'_> {
         if !options.is_archived {
             return None;
         }
-        let first_within_limit = log.index_before(options.log_hold_bytes_max).map_or(0, |index| index + 1);
+        let first_within_limit =
+            log.index_before(options.settings.log_hold_bytes_max).map_or(0, |index| index + 1);
         let from = unarchived.load(Relaxed).max(first_within_limit).max(self.first);
         can_spare(self.usage, self.covered_bytes(from)).then_some(from)
     }
@@ -50,7 +51,7 @@ impl Stored<'_> {
             let from = hold.base(&self.snapshots).map_or(0, end);
             let reason = if from < self.first {
                 "the log no longer reaches back to it"
-            } else if log.bytes_after(Some(hold.index)) > options.log_hold_bytes_max {
+            } else if log.bytes_after(Some(hold.index)) > options.settings.log_hold_bytes_max {
                 "the log since exceeds log-hold-bytes-max"
             } else if !can_spare(
                 self.usage,

@@ -1,0 +1,61 @@
+//! The macros that expand the table: a constant for each row, `EngineSettings`, and `with_settings!` for other crates.
+
+/// Expands the table. `table.rs` describes the syntax of a row.
+macro_rules! settings {
+    ($($group:literal {$(
+        $(#[doc = $doc:literal])+
+        $id:ident: $type:ty = $name:literal, $default:expr $(, $allowed:expr)?
+            => $field:ident: $value:ty $(as $kind:ident)? $(, $reader:ident)?;
+    )+})+) => {
+        $($(
+            #[doc = concat!("`", $name, "`")]
+            pub const $id: $type = Setting {
+                name: $name,
+                group: $group,
+                doc: concat!($($doc),+).trim_ascii_start(),
+                default: $default,
+                allowed: ($($allowed)?),
+            };
+        )+)+
+
+        engine_settings! { $($($($reader $id => $field: $value;)?)+)+ }
+
+        /// Calls a macro with every setting, as `CONSTANT => field: Type[ as Kind];`. The caller imports the types
+        /// if it uses them.
+        #[macro_export]
+        macro_rules! with_settings {
+            ($callback:ident) => {
+                $callback! { $($($id => $field: $value $(as $kind)?;)+)+ }
+            };
+        }
+    };
+}
+
+/// Expands the rows that are marked `engine`.
+macro_rules! engine_settings {
+    ($(engine $id:ident => $field:ident: $value:ty;)+) => {
+        /// The settings that the node and Raft read, and for which `quorate::NodeOptions` has no field. That struct
+        /// is exhaustive, so it can get none. An embedded node has their defaults.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub struct EngineSettings {$(
+            #[doc = concat!("The value of [`", stringify!($id), "`].")]
+            pub $field: $value,
+        )+}
+
+        impl Default for EngineSettings {
+            fn default() -> Self {
+                Self { $($field: $id.default_value(),)+ }
+            }
+        }
+
+        /// Copies the [`EngineSettings`] from a struct that has a field for each setting.
+        #[macro_export]
+        macro_rules! engine_settings_of {
+            ($options:expr) => {
+                $crate::EngineSettings { $($field: Clone::clone(&$options.$field),)+ }
+            };
+        }
+    };
+}
+
+pub(crate) use {engine_settings, settings};
