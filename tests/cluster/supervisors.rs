@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
 use quorate_testkit::process::free_ports;
-use quorate_testkit::{STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
 use crate::{QUORATE, call_ok, prepare_cluster, start_cluster};
 
@@ -40,6 +40,25 @@ fn the_probe_port_needs_no_token_and_serves_nothing_else() {
     assert_eq!(["/livez", "/readyz"].map(status), [200; 2]);
     assert!(get(probes, "/metrics").is_some_and(|(_, text)| text.contains("\nquorate_ready 1\n")));
     assert_eq!(["/", "/v1/cluster", "/v1/settings", "/v1/keys", "/openapi.json"].map(status), [404; 5]);
+}
+
+#[test]
+fn info_reports_the_absolute_path_of_the_configuration_file() {
+    let mut cluster = start_cluster(1, &[]);
+    let config_file = |cluster: &Cluster| {
+        let info = Client::connect(cluster.nodes[0].resp).ok()?.text(&["INFO", "server"])?;
+        info.lines().find_map(|line| line.strip_prefix("config_file:")).map(str::to_owned)
+    };
+    assert_eq!(config_file(&cluster).as_deref(), Some(""));
+    cluster.stop(0);
+
+    let dir = cluster.dir().canonicalize().expect("the cluster's directory");
+    std::fs::write(dir.join("quorate.toml"), "threads = 1").expect("a writable directory");
+    let mut command = cluster.command(0);
+    command.args(["--config", "./quorate.toml"]).current_dir(&dir).stderr(Stdio::null());
+    let _node = Process(command.spawn().expect("it starts"));
+    let reported = until("the node replies to INFO", STARTUP_TIMEOUT, || config_file(&cluster));
+    assert_eq!(reported, dir.join("quorate.toml").display().to_string());
 }
 
 #[test]

@@ -97,6 +97,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
             allocator: Some(memory::ALLOCATOR),
             log: Some(Arc::new(level)),
             restore,
+            config_file: loaded.file,
             ..Hooks::default()
         };
         systemd::connect(&mut hooks, &shutdown).context("cannot start a thread")?;

@@ -95,7 +95,7 @@ pub enum ServeError {
     Restart(Restart),
 }
 
-/// Callbacks and signals from the surrounding process.
+/// Callbacks, signals and facts from the surrounding process.
 #[derive(Clone)]
 pub struct Hooks {
     /// The process's allocator, for statistics, purging and compaction.
@@ -110,6 +110,8 @@ pub struct Hooks {
     pub status: Option<StatusHook>,
     /// The source of the state with which the cluster starts if all of its nodes are blank.
     pub restore: Option<quorate::backup::RestoreSource>,
+    /// The absolute path of the file from which the options were read, for `INFO`.
+    pub config_file: Option<PathBuf>,
 }
 
 /// See [`Hooks::status`].
@@ -124,6 +126,7 @@ impl Default for Hooks {
             reload: Arc::default(),
             status: None,
             restore: None,
+            config_file: None,
         }
     }
 }
@@ -175,6 +178,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         options.requirepass_file.as_deref().map(|path| password("requirepass-file", path)).transpose()?;
     let mut node_options = node_options(&options, announce, shared, &ports);
     node_options.first_password = first_password.map(FirstPassword::new);
+    node_options.config_file = path_text(hooks.config_file.as_deref());
     let components = Components { tls: tls.peers.clone(), ..Components::real() };
     let mut extensions = Extensions::default();
     extensions.holds = options.holds();
@@ -484,8 +488,6 @@ fn node_options(
 /// This node's own settings in Redis' names, for `CONFIG GET`.
 fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
     let mut settings = Settings::default();
-    let file =
-        |path: &Option<PathBuf>| path.as_ref().map_or_else(String::new, |path| path.display().to_string());
     let peers = if options.peer_tls == PeerTls::No { "no" } else { "yes" };
     let clients = options.tls_bind().filter(|_| options.resp_bind.is_empty());
     let hosts = Binds::parse(clients.as_ref().unwrap_or(&options.resp_bind)).map(|binds| binds.hosts());
@@ -499,16 +501,16 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
         ("port", ports.resp_port().to_string()),
         ("tls-port", ports.tls_port().to_string()),
         ("bind", hosts),
-        ("unixsocket", file(&options.unixsocket)),
+        ("unixsocket", path_text(options.unixsocket.as_deref())),
         ("unixsocketperm", format!("{:o}", options.unixsocketperm)),
         ("cluster-enabled", options.cluster_enabled.name().to_owned()),
         ("cluster-announce-tls-port", options.cluster_announce_tls_port.to_string()),
         ("dir", dir.display().to_string()),
         ("dbfilename", dump.display().to_string()),
         ("enable-debug-command", options.enable_debug_command.name().to_owned()),
-        ("tls-cert-file", file(&options.tls_cert_file)),
-        ("tls-key-file", file(&options.tls_key_file)),
-        ("tls-ca-cert-file", file(&options.tls_ca_cert_file)),
+        ("tls-cert-file", path_text(options.tls_cert_file.as_deref())),
+        ("tls-key-file", path_text(options.tls_key_file.as_deref())),
+        ("tls-ca-cert-file", path_text(options.tls_ca_cert_file.as_deref())),
         ("tls-auth-clients", options.tls_auth_clients.name().to_owned()),
         ("tls-protocols", options.tls_protocols.clone()),
         ("tls-replication", peers.to_owned()),
@@ -518,6 +520,11 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
         tracing::warn!(%error, "cannot register this node's settings; CONFIG GET will show their defaults");
     }
     settings
+}
+
+/// A path as Redis reports it: empty if it is not set.
+fn path_text(path: Option<&Path>) -> String {
+    path.map_or_else(String::new, |path| path.display().to_string())
 }
 
 /// Prefixes a storage error, whose paths are relative, with the data directory.

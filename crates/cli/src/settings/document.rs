@@ -31,6 +31,7 @@ Flags override environment variables, which override the file.
 For example, `data-dir` is `data-dir = \"...\"` in the file, `QUORATE_DATA_DIR` in the environment and `--data-dir` as a flag.
 An empty environment variable unsets a setting that has no default.
 `quorate serve --print-config` prints every setting and its source, as a valid configuration file.
+`INFO` reports the file's absolute path as `config_file`.
 
 Durations are written as `250ms`, `10s`, `5m` or `1h`. Sizes are in bytes, or written as `64kb`, `64mb` or `1gb` (powers of 1024).
 In the file, `peers` may be a table and lists may be arrays.

@@ -10,9 +10,11 @@ use super::error::{Cause, LoadError};
 use super::{Field, SETTINGS, ServeArgs, redis, service_links};
 
 /// The settings and where each comes from.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Loaded {
     pub(crate) options: ServeOptions,
+    /// The absolute path of the configuration file, if there is one.
+    pub(crate) file: Option<PathBuf>,
     origins: BTreeMap<&'static str, String>,
     /// `QUORATE_*` variables that name no setting, for a warning.
     pub(crate) unknown_env: Vec<String>,
@@ -27,8 +29,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Applies the file, the environment and the flags to the defaults.
 pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<Loaded, LoadError> {
-    let mut loaded =
-        Loaded { options: ServeOptions::default(), origins: BTreeMap::new(), unknown_env: unknown_env(env) };
+    let mut loaded = Loaded { unknown_env: unknown_env(env), ..Loaded::default() };
     let from_env = env.get("QUORATE_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
     if let Some(path) = args.config.clone().or(from_env) {
         loaded.apply_file(&path)?;
@@ -73,6 +74,8 @@ impl Loaded {
         let bytes =
             quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| Cause::Read(error).at(&at))?;
         let file = String::from_utf8(bytes).map_err(|_| Cause::NotUtf8.at(&at))?;
+        // As in Redis, symbolic links stay: the target of a mounted file changes with each update.
+        self.file = Some(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
         self.apply_text(&at, &file)
     }
 
@@ -355,9 +358,7 @@ mod tests {
 
     /// Fuzz target: a file that is accepted is printed as an equivalent file.
     fn round_trips(file: &[u8]) -> bool {
-        let blank =
-            || Loaded { options: ServeOptions::default(), origins: BTreeMap::new(), unknown_env: Vec::new() };
-        let (mut loaded, mut again) = (blank(), blank());
+        let (mut loaded, mut again) = (Loaded::default(), Loaded::default());
         let text = std::str::from_utf8(file);
         if !text.is_ok_and(|text| loaded.apply_text("any", text).is_ok()) {
             return false;
