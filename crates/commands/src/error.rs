@@ -4,10 +4,7 @@
 
 use std::borrow::Cow;
 
-use crate::Args;
-
-/// The feature level from which [`Error::reworded`] uses the new text.
-const REWORDED_ERRORS: u32 = 5;
+use crate::{Args, State};
 
 /// Why a command failed. Its text begins with the RESP error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -92,6 +89,6 @@ impl Error {
     /// A script can store an error text through `redis.pcall`, so the text is part of the replicated state. It must
     /// stay the same on replay and in a mixed-version cluster.
     pub(crate) fn reworded(feature_level: u32, old: impl Into<String>, new: impl Into<String>) -> Error {
-        Error::text(if feature_level < REWORDED_ERRORS { old.into() } else { new.into() })
+        Error::text(if feature_level < State::REWORDED_ERRORS { old.into() } else { new.into() })
     }
 }

@@ -1,11 +1,12 @@
-//! Checks `docs/commands.md` and `docs/settings.md` against the tables. `QUORATE_BLESS=1` regenerates them.
+//! Checks the documentation of commands, settings and feature levels against their tables. `QUORATE_BLESS=1`
+//! regenerates it.
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_commands::settings::{Scope, settings};
-use quorate_commands::{Command, Route, commands, syntax};
+use quorate_commands::{Command, FEATURE_LEVEL_MAX, FEATURES, Route, commands, syntax};
 
 const GROUPS: [(&str, &str); 16] = [
     ("connection", "Connection"),
@@ -39,9 +40,30 @@ fn settings_are_documented() {
     });
 }
 
+#[test]
+fn feature_levels_are_documented() {
+    assert!(FEATURES.is_sorted_by_key(|feature| feature.level), "the last row has the highest level");
+    let mut table = String::from("| level | enables |\n|---:|---|\n");
+    for feature in FEATURES {
+        let _ = writeln!(table, "| {} | {} |", feature.level, feature.doc);
+    }
+    check("formats.md", |page| replace_between(page, "feature levels", &table));
+}
+
+#[test]
+fn the_feature_level_of_this_version_is_documented() {
+    let row = format!("| {} | {FEATURE_LEVEL_MAX} |", env!("CARGO_PKG_VERSION"));
+    let page = fs::read_to_string(page_path("upgrading.md")).expect("a readable page");
+    assert!(page.contains(&row), "docs/upgrading.md lacks the row {row}");
+}
+
+fn page_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name)
+}
+
 /// Compares a page with what it should be, or writes it.
 fn check(name: &str, generate: impl FnOnce(&str) -> String) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+    let path = page_path(name);
     let page = fs::read_to_string(&path).unwrap_or_default();
     let fresh = generate(&page);
     if std::env::var_os("QUORATE_BLESS").is_some() {

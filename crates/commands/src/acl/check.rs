@@ -10,11 +10,6 @@ use crate::glob;
 use crate::key_search::{KeyPositions, all_keys};
 use crate::{Args, Command, Flag, KeyFlag, KeyFlags, Route, SessionCommand, State, SubscriptionKind};
 
-impl State {
-    /// The feature level from which ACL checks at apply also cover [`Command::parsed_keys`].
-    pub const PARSED_KEYS: u32 = 5;
-}
-
 /// The reason for an ACL denial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DenialReason {

@@ -241,9 +241,6 @@ fn put_back(
 }
 
 impl State {
-    /// The feature level from which `blocking-pop-delivery` can be changed.
-    pub const DELIVERY_CHOICE: u32 = 5;
-
     /// Ends all pending deliveries, as [`Unblocker::end_unconfirmed`] does.
     pub(crate) fn put_back_all(&mut self) {
         let lost = self.hand_overs.remove_where(|_| true);

@@ -2,12 +2,7 @@
 
 use quorate_resp::Reply;
 
-use crate::{Args, Error, EventClass, Read, State, Write};
-
-impl State {
-    /// The feature level for the setting `undo-until`.
-    pub const UNDO_GUARD: u32 = 5;
-}
+use crate::{Args, Error, EventClass, Read, Write};
 
 impl Write<'_> {
     /// Handles the deletion of a key that does not exist. While an undo runs, it changes the key's `WATCH` version, so

@@ -4,11 +4,6 @@ use quorate_script::Runtime;
 
 use crate::{State, redis_version};
 
-impl State {
-    /// The feature level from which scripts run on runtime V2, and can call `INFO` and `LASTSAVE`.
-    pub const SCRIPT_RUNTIME_V2: u32 = 5;
-}
-
 /// The runtime that scripts use at a feature level.
 pub(crate) fn runtime(feature_level: u32) -> Runtime {
     if feature_level >= State::SCRIPT_RUNTIME_V2 {

@@ -5,7 +5,6 @@
 use quorate_keyspace::Millis;
 
 use super::{SettingId, Settings};
-use crate::State;
 
 const ACKNOWLEDGE: SettingId = SettingId::of("acknowledge");
 const LOSS_AFTER: SettingId = SettingId::of("loss-after-ms");
@@ -14,11 +13,6 @@ const LOSS_REPORTED: SettingId = SettingId::of("loss-reported-ms");
 /// A report is a repetition if the log ends this soon after the previous one. A leader repeats its report until it is
 /// applied, and so does its successor while the voters are still in doubt.
 const REPETITION_MS_MAX: i64 = 1000;
-
-impl State {
-    /// The feature level for the setting `acknowledge` and for loss reports.
-    pub const MEMORY_COMMITS: u32 = 5;
-}
 
 impl Settings {
     /// Whether a write may be acknowledged once all voters hold it in memory.
@@ -59,6 +53,7 @@ mod tests {
     use quorate_keyspace::Seed;
 
     use super::*;
+    use crate::State;
 
     #[test]
     fn a_repeated_report_keeps_its_time_and_survives_a_snapshot() {

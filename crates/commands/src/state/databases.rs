@@ -19,9 +19,6 @@ impl Settings {
 }
 
 impl State {
-    /// The feature level from which `databases` can be changed.
-    pub const MORE_DATABASES: u32 = 5;
-
     /// Checks that `databases` may be set to `count`.
     pub(super) fn check_databases(&self, count: usize) -> Result<(), Error> {
         if count > DATABASES_MAX {

@@ -52,26 +52,6 @@ pub struct State {
 }
 
 impl State {
-    /// The feature level from which pending deliveries are recorded.
-    pub const HAND_OVERS: u32 = 2;
-    /// The feature level from which `SCAN` cursors fit in 32 bits.
-    pub const SHORT_CURSORS: u32 = 2;
-    /// The feature level from which scripts have higher limits.
-    pub const LONGER_SCRIPTS: u32 = 2;
-    /// The feature level for the commands and options added since Redis 7.4 and Valkey 9.
-    pub const NEWER_COMMANDS: u32 = 3;
-    /// The feature level from which `RESTORE` accepts payloads newer than Redis 7.2.
-    pub const NEWER_PAYLOADS: u32 = 3;
-    /// The feature level from which a script cannot write after a reply that differs between versions.
-    pub const SAME_IN_ALL_VERSIONS: u32 = 3;
-    /// The feature level from which an aborted script is rolled back, its commands are charged for the work that they do,
-    /// and its budget is a setting.
-    pub const SCRIPT_ROLLBACK: u32 = 5;
-    /// The feature level from which the cluster records which settings a file has declared.
-    pub const DECLARED_SETTINGS: u32 = 5;
-    /// The feature level from which the memory ceiling evicts, and follows the voters that are up.
-    pub const MEMORY_BUDGET: u32 = 6;
-
     /// The accounted size of an empty state, about that of an empty Redis. It is the same on every node, and counts
     /// towards `used_memory` and the memory limit.
     pub const BASE_BYTES: usize = 1 << 20;

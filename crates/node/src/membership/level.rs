@@ -5,50 +5,15 @@
 //! a log entry, to the lowest level that the members have just reported; an unreachable member holds it back. An older
 //! binary stops with an error at that entry, or at a later snapshot.
 //!
-//! ```text
-//! level  adds
-//!    0  (a cluster that has just formed)
-//!    1  the entry that raises the level
-//!    2  pending deliveries: an element popped by a blocking command is put back unless its client receives it
-//!       more script features; SCAN cursors that fit into 32 bits
-//!    3  commands and options of Redis since 7.4 and Valkey since 9; DUMP payloads newer than Redis 7.2
-//!       read leases, with their messages and promises
-//!       expiry follows the log's timestamps alone
-//!       scripts do not write after COMMAND, HELP or LOLWUT
-//!    4  the replicated memory ceiling
-//!    5  script runtime V2, with garbage collection; INFO and LASTSAVE in scripts
-//!       rollback of aborted scripts, charges for the work of their commands, the setting script-max-steps
-//!       reworded errors that scripts can see (SORT, ZUNION and related commands)
-//!       Redis 7.4: the reported version, CLIENT KILL MAXAGE, blocking commands in scripts
-//!       the settings databases, blocking-pop-delivery and undo-until
-//!       the setting acknowledge, and the entry that reports a loss
-//!       ACL checks in scripts cover the keys of repeated options (GEORADIUS, SORT, XREADGROUP)
-//!    6  the memory ceiling evicts, follows the voters that are up, and falls under memory pressure; keyspace version 4
-//!       expired keys go before a write is rejected, and a tick removes more of them
-//!       changing a string in place counts only its growth
-//! ```
-//!
-//! To add a feature that older binaries cannot apply: add a row here, increment [`LEVEL`], and check the replicated
-//! level where the feature is first used. Commands find it in [`quorate_commands::State`], and a new command's table
-//! row states its level.
+//! The features and their levels are in [`quorate_commands::FEATURES`].
 //!
 //! Invariants: the level is a function of the log and never falls. No member is sent an entry above its reported level.
 
 /// The highest feature level that this binary supports.
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = quorate_commands::FEATURE_LEVEL_MAX;
 
 /// The level of a cluster whose members have not all reported theirs yet.
 pub(crate) const NEW: u32 = 0;
-
-/// From this level on, every member honours lease promises.
-pub(crate) const LEASES: u32 = 3;
-
-/// From this level on, a key exists until a timestamp at or after its expiry has been applied. Below it, a read uses
-/// the time that comes with its read index, as older nodes do.
-pub(crate) const EXPIRY_BY_LOG: u32 = 3;
-
-/// From this level on nodes report their memory limits, and commands are checked against the ceiling.
-pub(crate) const MEMORY_CEILING: u32 = 4;
 
 /// Returns the level to raise the cluster to, if any: the lowest of the leader's own and the members'. A member that
 /// has not replied is `None`.

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use quorate_commands::Args;
 use quorate_commands::declared::{Configuration, Declaration, FileKind, Words};
+use quorate_commands::{Args, State};
 use quorate_keyspace::DbIndex;
 use quorate_resp::{Protocol, Request, Value};
 use tokio::time::Instant;
@@ -26,8 +26,6 @@ use crate::requests::group::{Queued, Slot, Style, Transaction};
 
 /// The report section with a node's [`Fingerprints`].
 pub(super) const SECTION: &str = "declared";
-/// The feature level from which every member knows that section.
-const SECTION_LEVEL: u32 = 5;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -178,7 +176,7 @@ impl Reconciler {
         let reports: Reports<Fingerprints> =
             self.node.collect_reports(SECTION, serde_json::Value::Null, REPORT_TIMEOUT).await;
         let voters = rules::voters(&running.raft.members()).into_iter().map(|voter| voter.0).collect();
-        let tally = Tally::of(&reports, &voters, file, inner.shared.level() < SECTION_LEVEL);
+        let tally = Tally::of(&reports, &voters, file, inner.shared.level() < State::DECLARED_REPORTS);
         if !tally.is_majority() {
             if self.pending(file).warn_at.take_if(|at| *at <= now).is_some() {
                 tracing::warn!(

@@ -12,7 +12,6 @@ use quorate_commands::{MemoryCeiling, MemoryReport, State};
 
 use crate::host::budget::Budget;
 use crate::host::memory;
-use crate::membership::level::MEMORY_CEILING;
 use crate::node::Inner;
 use crate::requests::batcher::Batcher;
 use crate::state::internal;
@@ -72,7 +71,7 @@ pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
 /// Reports the limit and the pressure if they differ from the replicated ones. Returns whether a report was applied.
 async fn report(inner: &Inner, pipeline: &Batcher) -> bool {
     let (level, memory) = (inner.shared.level(), &inner.context.memory);
-    if level < MEMORY_CEILING {
+    if level < State::MEMORY_CEILING {
         return false;
     }
     let pressure = inner.data_bytes_max.borrow().filter(|_| level >= State::MEMORY_BUDGET);

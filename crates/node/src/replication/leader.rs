@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::apply::shared::SharedState;
 use crate::log::batch::{self, Timestamp};
-use crate::membership::level;
 use crate::replication::cluster_clock::{ClusterClock, Takeover};
 use crate::replication::peers::Peers;
 
@@ -93,7 +92,7 @@ impl Leader {
     /// time, or below feature level 3 the earliest time to read at.
     pub(crate) fn read_index_time(&self, term: u64, shared: &SharedState) -> Option<Millis> {
         // A node that applies up to the read index has this level too.
-        let expiry_by_log = shared.level() >= level::EXPIRY_BY_LOG;
+        let expiry_by_log = shared.level() >= State::EXPIRY_BY_LOG;
         let least = self.time.read_time(term, || shared.clock())?;
         if expiry_by_log { self.time.next_timestamp(term) } else { Some(least) }
     }
@@ -176,7 +175,7 @@ impl Leader {
 
     /// Returns the time until the next tick, unless a batch brings a timestamp first.
     fn until_tick(&self, times: &TickSchedule, shared: &SharedState) -> Duration {
-        let idle = if shared.level() < level::EXPIRY_BY_LOG {
+        let idle = if shared.level() < State::EXPIRY_BY_LOG {
             LEGACY_IDLE_TICK_INTERVAL
         } else if shared.clock() < times.time {
             POLL_INTERVAL
@@ -225,7 +224,7 @@ impl Leader {
         times: &mut TickSchedule,
     ) {
         let Proposal { mut data, on_rejected: refused } = proposal;
-        if batch::raises_to(&data).is_some_and(|level| level >= level::EXPIRY_BY_LOG) {
+        if batch::raises_to(&data).is_some_and(|level| level >= State::EXPIRY_BY_LOG) {
             self.time.end_legacy_reads();
         }
         let ready = leading.filter(|term| !owes_loss_report(raft, shared, *term));
@@ -274,7 +273,7 @@ impl Leader {
         let index = raft.read_index().await.ok()?;
         shared.wait_applied(index).await;
         let leader = LeaderId { term, node: self.peers.transport().identity().node.0 };
-        let expiry_by_log = shared.level() >= level::EXPIRY_BY_LOG;
+        let expiry_by_log = shared.level() >= State::EXPIRY_BY_LOG;
         let last = shared.proposers().before;
         let is_transfer = raft.last_vote_of(NodeId(last.node)) == Some(leader);
         let takeover = Takeover { applied: shared.clock(), last, is_transfer, expiry_by_log };

@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use quorate_keyspace::Millis;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::membership::level::EXPIRY_BY_LOG;
 use crate::replication::health::{Health, NotReady, Position};
 use crate::replication::read_index::{ReadIndex, ReadIndexSource};
 use crate::requests::batcher::Batcher;
@@ -135,7 +134,7 @@ impl LeaderProbe {
         };
         let read_index = timeout(PROBE_TIMEOUT, request).await.ok()??;
         // Below that level the time is not the leader's clock, and the leader proposes ticks instead.
-        if self.source.shared.level() >= EXPIRY_BY_LOG {
+        if self.source.shared.level() >= quorate_commands::State::EXPIRY_BY_LOG {
             self.source.leader.time.observe_probe(read_index.time);
         }
         let applied = self.source.shared.applied();

@@ -36,6 +36,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_commands::State;
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_raft::{LeaderRejection, LeadershipAck, Lease, LeaseRead, NodeId, Raft};
@@ -46,7 +47,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::apply::shared::SharedState;
 use crate::host::clock::{self, SharedClock};
-use crate::membership::level::{EXPIRY_BY_LOG, LEASES};
 use crate::replication::leader::Leader;
 use crate::replication::lease_reads::LeaseReads;
 use crate::replication::peers::Peers;
@@ -274,7 +274,7 @@ impl ReadIndexSource {
             self.shared.wait_applied(read_index.index).await;
         }
         let mut least = read_index.time;
-        if self.shared.level() >= EXPIRY_BY_LOG {
+        if self.shared.level() >= State::EXPIRY_BY_LOG {
             self.leader.time.record_leader_reading(read_index.time, requested);
             least = self.shared.clock();
         }
@@ -292,7 +292,7 @@ impl ReadIndexSource {
 
     /// Requests a read index from the leader, and a lease if wanted and available.
     pub(crate) async fn request(&self, wants_lease: bool) -> Option<ReadIndex> {
-        let wants_lease = wants_lease && self.shared.level() >= LEASES;
+        let wants_lease = wants_lease && self.shared.level() >= State::LEASES;
         let leadership = *self.raft.leadership().borrow();
         let (requested, wall) = (Instant::now(), self.wall.wall());
         let (read_index, lease) = if leadership.leader_is_me {

@@ -3,8 +3,8 @@
 //! Each node reports its own limit and memory pressure through the log, and the leader reports voters that are down
 //! ([`crate::node::memory_limit`]). Only the reports of voters count.
 //!
-//! Invariant: the reports are a function of the log. There are none below [`MEMORY_CEILING`], and they hold only limits
-//! below [`State::MEMORY_BUDGET`].
+//! Invariant: the reports are a function of the log. There are none below [`State::MEMORY_CEILING`], and they hold only
+//! limits below [`State::MEMORY_BUDGET`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,6 @@ use quorate_commands::{MemoryCeiling, MemoryReport, State};
 use quorate_mutations::Mutation;
 use quorate_raft::{Members, NodeId};
 
-use crate::membership::level::MEMORY_CEILING;
 use crate::membership::rules;
 
 /// The version of the reports in a snapshot.
@@ -53,7 +52,7 @@ impl VoterMemory {
     /// Applies a report, unless it is unknown at this feature level.
     pub(crate) fn apply(&mut self, level: u32, node: NodeId, report: Report) {
         let is_limit = matches!(report, Report::Memory(MemoryReport { data_bytes_max: None, .. }));
-        if level < if is_limit { MEMORY_CEILING } else { State::MEMORY_BUDGET } {
+        if level < if is_limit { State::MEMORY_CEILING } else { State::MEMORY_BUDGET } {
             return;
         }
         match report {
@@ -140,7 +139,7 @@ impl VoterMemory {
 fn format_of(level: u32) -> Option<u8> {
     match level {
         State::MEMORY_BUDGET.. => Some(FORMAT),
-        MEMORY_CEILING.. => Some(FORMAT_OF_LIMITS),
+        State::MEMORY_CEILING.. => Some(FORMAT_OF_LIMITS),
         _ => None,
     }
 }
@@ -173,7 +172,7 @@ mod tests {
 
     #[test]
     fn only_voters_count_and_a_snapshot_keeps_all_reports() {
-        for (level, expected) in [(MEMORY_CEILING, 644), (State::MEMORY_BUDGET, 100)] {
+        for (level, expected) in [(State::MEMORY_CEILING, 644), (State::MEMORY_BUDGET, 100)] {
             let mut memory = VoterMemory::default();
             memory.set_members(&members(&[1, 2], &[3]));
             memory.apply(level, NodeId(1), report(800, None));

@@ -1,0 +1,98 @@
+//! The table of feature levels: every feature that older binaries cannot apply, and the level that enables it.
+//!
+//! Each row is a constant of [`State`], and its description is a row of the list in `docs/formats.md`, to which its links
+//! are relative. `quorate-node` raises the cluster's level.
+//!
+//! Invariant: a released level never changes. A new feature belongs to a level that no release has.
+
+use crate::State;
+
+/// A row of the table of feature levels.
+#[derive(Debug, Clone, Copy)]
+pub struct Feature {
+    /// The level from which the cluster uses it.
+    pub level: u32,
+    /// What it is, in Markdown.
+    pub doc: &'static str,
+}
+
+macro_rules! levels {
+    ($($level:literal { $($(#[doc = $doc:literal])+ $name:ident;)+ })+) => {
+        /// The feature levels from which features apply.
+        impl State {
+            $($($(#[doc = $doc])+ pub const $name: u32 = $level;)+)+
+        }
+
+        /// All features, by ascending level.
+        pub const FEATURES: &[Feature] =
+            &[$($(Feature { level: $level, doc: concat!($($doc),+).trim_ascii_start() },)+)+];
+    };
+}
+
+/// The highest feature level that this binary supports.
+pub const FEATURE_LEVEL_MAX: u32 = FEATURES[FEATURES.len() - 1].level;
+
+levels! {
+    2 {
+        /// [Pending deliveries](decisions/0024-hand-overs.md): an element that a blocking command has popped is put
+        /// back unless its client receives it.
+        HAND_OVERS;
+        /// Larger [script limits](decisions/0011-scripts.md).
+        LONGER_SCRIPTS;
+        /// [`SCAN` cursors](decisions/0004-determinism-of-maps.md) that fit in 32 bits.
+        SHORT_CURSORS;
+    }
+    3 {
+        /// Commands and options from Redis 7.4, Valkey 9 and later.
+        NEWER_COMMANDS;
+        /// `RESTORE` of payloads from servers newer than Redis 7.2.
+        NEWER_PAYLOADS;
+        /// [Expiry by log timestamps](decisions/0027-stamps-decide-what-exists.md): a key exists until a timestamp at
+        /// or after its expiry is applied. Below this level, a read uses the time that comes with its read index.
+        EXPIRY_BY_LOG;
+        /// [Lease reads](decisions/0028-reads-by-lease.md): every member honours lease promises.
+        LEASES;
+        /// [Scripts](decisions/0011-scripts.md) cannot write after `COMMAND`, `HELP` or `LOLWUT`, whose replies differ
+        /// between versions.
+        SAME_IN_ALL_VERSIONS;
+    }
+    4 {
+        /// The [memory ceiling](decisions/0030-memory-ceiling.md): nodes report their memory limits, and commands are
+        /// checked against it.
+        MEMORY_CEILING;
+    }
+    5 {
+        /// [Script runtime V2](decisions/0035-script-runtime.md), and `INFO` and `LASTSAVE` in scripts.
+        SCRIPT_RUNTIME_V2;
+        /// [Rollback of aborted scripts](decisions/0036-script-rollback.md), charges for the work that their commands
+        /// do, and the setting `script-max-steps`.
+        SCRIPT_ROLLBACK;
+        /// Reworded errors that scripts can see, of `SORT`, `ZUNION` and related commands.
+        REWORDED_ERRORS;
+        /// [ACL checks in scripts](decisions/0040-hash-passwords-before-the-log.md) that cover the keys of repeated
+        /// options, as in `GEORADIUS`, `SORT` and `XREADGROUP`.
+        PARSED_KEYS;
+        /// Redis 7.4: the reported version, `CLIENT KILL MAXAGE`, its new settings, and `WAIT`, `WAITAOF` and `BLOCK` in
+        /// scripts.
+        REDIS_7_4;
+        /// The setting `databases`.
+        MORE_DATABASES;
+        /// The setting `blocking-pop-delivery`.
+        DELIVERY_CHOICE;
+        /// The setting `declared-settings`, which records the settings that a file has declared.
+        DECLARED_SETTINGS;
+        /// Every member reports the fingerprints of its [declared files](declarative.md).
+        DECLARED_REPORTS;
+        /// The setting [`undo-until`](decisions/0043-undo.md).
+        UNDO_GUARD;
+        /// The setting [`acknowledge`](durability.md), and loss reports.
+        MEMORY_COMMITS;
+    }
+    6 {
+        /// Eviction at the [memory ceiling](decisions/0030-memory-ceiling.md), which follows memory pressure and the
+        /// voters that are up. Expired keys are removed before a write is rejected, and a tick has eight rounds of
+        /// expiry and eviction. A change to a string counts only its growth, also in a script's journal. The
+        /// snapshot's keyspace has version 4.
+        MEMORY_BUDGET;
+    }
+}
