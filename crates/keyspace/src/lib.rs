@@ -44,6 +44,7 @@ mod sorted_set;
 mod stream;
 mod string;
 mod value;
+mod value_type;
 
 pub use access::AccessClock;
 pub use blob::Blob;
@@ -73,3 +74,4 @@ pub use stream::{
 };
 pub use string::{StringEncoding, StringValue};
 pub use value::{Entry, Value};
+pub use value_type::ValueType;

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use crate::{HashEncoding, ListEncoding, SetEncoding, SortedSetEncoding};
-use crate::{HashValue, ListValue, Millis, SetValue, SortedSetValue, StreamValue, StringValue, Version};
+use crate::{
+    HashValue, ListValue, Millis, SetValue, SortedSetValue, StreamValue, StringValue, ValueType, Version,
+};
 
 /// A value of any type. Every variant clones in constant time: large data is shared, and small data is copied.
+///
+/// Code that must handle every type matches without a wildcard, so that a forgotten type does not compile.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Value {
     /// A string.
     String(StringValue),
@@ -63,16 +66,21 @@ impl Value {
         Value::Stream(Arc::new(stream))
     }
 
+    /// The value's type.
+    pub fn value_type(&self) -> ValueType {
+        match self {
+            Value::String(_) => ValueType::String,
+            Value::Hash(_) => ValueType::Hash,
+            Value::Set(_) => ValueType::Set,
+            Value::List(_) => ValueType::List,
+            Value::SortedSet(_) => ValueType::SortedSet,
+            Value::Stream(_) => ValueType::Stream,
+        }
+    }
+
     /// Redis' name of the type (TYPE, SCAN TYPE).
     pub fn type_name(&self) -> &'static str {
-        match self {
-            Value::String(_) => "string",
-            Value::Hash(_) => "hash",
-            Value::Set(_) => "set",
-            Value::List(_) => "list",
-            Value::SortedSet(_) => "zset",
-            Value::Stream(_) => "stream",
-        }
+        self.value_type().name()
     }
 
     /// Redis' name of the encoding (OBJECT ENCODING).
@@ -205,7 +213,7 @@ impl Value {
             Value::List(list) if list.encoding() == ListEncoding::Quicklist => list.len(),
             Value::SortedSet(set) if set.encoding() == SortedSetEncoding::Skiplist => set.len(),
             Value::Stream(stream) => stream.entries().len() + stream.allocation_count(),
-            _ => 0,
+            Value::String(_) | Value::Hash(_) | Value::Set(_) | Value::List(_) | Value::SortedSet(_) => 0,
         };
         self.heap_bytes().saturating_sub(separate_elements.saturating_mul(ORDINARY_ELEMENT_BYTES))
     }

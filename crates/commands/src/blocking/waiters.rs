@@ -99,8 +99,10 @@ impl Waiters {
     /// since `BLMOVE` writes a key that it does not wait for. If they are too many, the answer is yes.
     #[doc(hidden)]
     pub fn may_change(&self, key: &[u8], entry: Option<&Entry>) -> bool {
-        let has_blocking_type =
-            |entry: &Entry| matches!(entry.value(), Value::List(_) | Value::SortedSet(_) | Value::Stream(_));
+        let has_blocking_type = |entry: &Entry| match entry.value() {
+            Value::List(_) | Value::SortedSet(_) | Value::Stream(_) => true,
+            Value::String(_) | Value::Hash(_) | Value::Set(_) => false,
+        };
         if self.is_empty() || !entry.is_none_or(has_blocking_type) {
             return false;
         }

@@ -38,7 +38,6 @@ pub(super) fn kind(value: &Value, expiries: FieldExpiries) -> u8 {
         Value::Set(_) => SET,
         Value::SortedSet(_) => SORTED_SET_2,
         Value::Stream(_) => STREAM_2,
-        other => unreachable!("unknown value type {}", other.type_name()),
     }
 }
 
@@ -71,7 +70,6 @@ pub(super) fn body(value: &Value, expiries: FieldExpiries, out: &mut Vec<u8>) {
             }
         }
         Value::Stream(stream) => streams::save(stream, STREAM_2, out),
-        other => unreachable!("unknown value type {}", other.type_name()),
     }
 }
 

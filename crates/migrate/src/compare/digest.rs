@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_commands::Settings;
 use quorate_commands::rdb::{self, LoadOptions, crc64_update};
-use quorate_keyspace::{Group, Seed, StreamId, StreamValue, Value};
+use quorate_keyspace::{Group, Item, Seed, StreamId, StreamValue, Value};
 
 use crate::rdb::{Part, Type, repair_stream};
 
@@ -64,6 +64,12 @@ pub(crate) struct Digest {
 impl Digest {
     pub(crate) fn new(kind: Type) -> Digest {
         Digest { kind, len: 0, sum: 0, expiring: 0, first_expiry: i64::MAX, last_expiry: 0 }
+    }
+
+    fn of(kind: Type, add: impl FnOnce(&mut Digest)) -> Fingerprint {
+        let mut digest = Digest::new(kind);
+        add(&mut digest);
+        digest.finish()
     }
 
     pub(crate) fn add(&mut self, part: &Part) {
@@ -149,40 +155,29 @@ pub(crate) fn of_payload_with(
 }
 
 fn of_value(value: &Value, field_expiry: &dyn Fn(i64) -> Option<i64>) -> Fingerprint {
-    let mut text = Vec::new();
-    let mut digest = Digest::new(match value {
-        Value::String(_) => Type::String,
-        Value::List(_) => Type::List,
-        Value::Set(_) => Type::Set,
-        Value::Hash(_) => Type::Hash,
-        _ => Type::SortedSet,
-    });
+    let item = |digest: &mut Digest, item: Item<'_>| item.with_text(|text| digest.element(text));
     match value {
-        Value::String(string) => string.with_bytes(|bytes| digest.element(bytes)),
-        Value::List(list) => list.iter_from(0).for_each(|item| {
-            text.clear();
-            item.with_text(|element| text.extend_from_slice(element));
-            digest.element(&text);
-        }),
-        Value::Set(set) => set.iter().for_each(|item| {
-            text.clear();
-            item.with_text(|element| text.extend_from_slice(element));
-            digest.element(&text);
-        }),
-        Value::Hash(hash) => hash.iter_with_expiries().for_each(|(field, value, expires)| {
-            let expires = expires.map(|at| field_expiry(at.0));
-            if expires != Some(None) {
-                digest.pair(field, value);
-                expires.flatten().into_iter().for_each(|at| digest.expiry(field, at));
+        Value::String(string) => {
+            Digest::of(Type::String, |digest| string.with_bytes(|bytes| digest.element(bytes)))
+        }
+        Value::List(list) => {
+            Digest::of(Type::List, |digest| list.iter_from(0).for_each(|element| item(digest, element)))
+        }
+        Value::Set(set) => Digest::of(Type::Set, |digest| set.iter().for_each(|member| item(digest, member))),
+        Value::Hash(hash) => Digest::of(Type::Hash, |digest| {
+            for (field, value, expires) in hash.iter_with_expiries() {
+                let expires = expires.map(|at| field_expiry(at.0));
+                if expires != Some(None) {
+                    digest.pair(field, value);
+                    expires.flatten().into_iter().for_each(|at| digest.expiry(field, at));
+                }
             }
         }),
-        Value::SortedSet(set) => set.iter().for_each(|(member, score)| digest.score(member, score)),
-        Value::Stream(stream) => {
-            return Fingerprint { digest: of_stream(stream), first_expiry: None, end: None };
-        }
-        other => unreachable!("there is no type {}", other.type_name()),
+        Value::SortedSet(set) => Digest::of(Type::SortedSet, |digest| {
+            set.iter().for_each(|(member, score)| digest.score(member, score))
+        }),
+        Value::Stream(stream) => Fingerprint::from_digest(of_stream(stream)),
     }
-    digest.finish()
 }
 
 fn of_stream(stream: &StreamValue) -> u64 {

@@ -23,6 +23,7 @@ use quorate_resp::Request;
 
 use super::LiveOptions;
 use super::apply::{Batch, PROGRESS_KEY, is_removal};
+use super::types::is_unsupported;
 use crate::connection::request_name;
 use crate::error::quoted;
 use crate::rejection::Rejection;
@@ -32,8 +33,6 @@ use crate::{Address, Connection, Databases, Error, Event, Observer};
 /// The set in which the target stores them. Its name starts with [`PROGRESS_KEY`], so comparisons skip it.
 pub(super) const EXCLUDED_SET_KEY: &[u8] = b"quorate:import:progress:aside";
 const EXCLUDED_KEYS_MAX: usize = 1_000_000;
-/// The types whose values can be copied.
-const TYPES: [&str; 7] = ["none", "string", "list", "set", "hash", "zset", "stream"];
 
 /// A key with its database in the source.
 type Key = (u32, Vec<u8>);
@@ -207,7 +206,7 @@ impl ExcludedKeys {
     fn unsupported_type(&mut self, db: u32, key: &[u8]) -> Result<Option<String>, Error> {
         self.call(&[b"SELECT", db.to_string().as_bytes()])?;
         let kind = self.call(&[b"TYPE", key])?.as_str().unwrap_or_default().to_owned();
-        Ok(Some(kind).filter(|kind| !TYPES.contains(&kind.as_str())))
+        Ok(Some(kind).filter(|kind| is_unsupported(kind.as_bytes())))
     }
 
     /// Sends a request to the source, reconnecting if the idle connection was closed.

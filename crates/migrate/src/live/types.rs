@@ -4,14 +4,14 @@
 //! modules (as Redis 8 always does), or is newer than the types that Quorate knows. An unsupported key that is created
 //! after the scan stops the import when it is reached.
 
+use quorate_keyspace::ValueType;
+
 use crate::compare::parse_scan_page;
 use crate::connection::major_version;
 use crate::rdb::{Key, describe_type};
 use crate::{Connection, Databases, Error, Event, Observer, Progress, Stage, Unsupported};
 
 const KEYS_PER_PAGE: &[u8] = b"1000";
-/// The replies of `TYPE` for supported and for missing values.
-const KNOWN: [&[u8]; 7] = [b"string", b"list", b"set", b"zset", b"hash", b"stream", b"none"];
 /// The last major versions of Redis and Valkey without further built-in types.
 const PLAIN_REDIS: u32 = 7;
 const PLAIN_VALKEY: u32 = 8;
@@ -39,6 +39,11 @@ pub(super) fn check(
         }
         found => found?.ensure_none(),
     }
+}
+
+/// Whether a reply of `TYPE` names a type that Quorate does not have. A missing key has none.
+pub(super) fn is_unsupported(kind: &[u8]) -> bool {
+    kind != b"none" && ValueType::named(kind).is_none()
 }
 
 fn may_have_others(source: &mut Connection) -> Result<bool, Error> {
@@ -73,7 +78,7 @@ fn walk(
             for key in &keys {
                 let reply = source.receive_checked(|| "TYPE".into())?;
                 let kind = reply.as_bytes().unwrap_or_default();
-                if !KNOWN.contains(&kind) {
+                if is_unsupported(kind) {
                     let key = Key { db, name: key.to_vec(), ..Key::default() };
                     found.add(&key, &describe_type(&String::from_utf8_lossy(kind)));
                 }

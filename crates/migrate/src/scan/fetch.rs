@@ -4,6 +4,7 @@
 //! Invariant: memory holds [`GROUP_BYTES`] and one value. A value above [`LARGE_BYTES`] is left to be read in parts.
 
 use bytes::Bytes;
+use quorate_keyspace::ValueType;
 use quorate_resp::Value;
 
 use super::pieces::{Details, Piece, PiecesDigest, ValueReader, bytes_of};
@@ -177,17 +178,18 @@ fn memory(server: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<usize>, Error
 /// Estimates the sizes of the values from their lengths.
 fn lengths(server: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<usize>, Error> {
     let kinds = query_each(server, keys, |_| &[b"TYPE"])?;
-    let lengths = query_each(server, keys, |i| match kinds[i].as_bytes().unwrap_or_default() {
-        b"string" => &[b"STRLEN"],
-        b"list" => &[b"LLEN"],
-        b"set" => &[b"SCARD"],
-        b"hash" => &[b"HLEN"],
-        b"zset" => &[b"ZCARD"],
-        b"stream" => &[b"XLEN"],
-        _ => &[b"EXISTS"],
+    let kinds: Vec<_> = kinds.iter().map(|kind| kind.as_bytes().and_then(ValueType::named)).collect();
+    let lengths = query_each(server, keys, |i| match kinds[i] {
+        Some(ValueType::String) => &[b"STRLEN"],
+        Some(ValueType::List) => &[b"LLEN"],
+        Some(ValueType::Set) => &[b"SCARD"],
+        Some(ValueType::Hash) => &[b"HLEN"],
+        Some(ValueType::SortedSet) => &[b"ZCARD"],
+        Some(ValueType::Stream) => &[b"XLEN"],
+        None => &[b"EXISTS"],
     })?;
-    let bytes = |(kind, length): (&Value, &Value)| match kind.as_bytes() {
-        Some(b"string") => size(length),
+    let bytes = |(kind, length): (&Option<ValueType>, &Value)| match kind {
+        Some(ValueType::String) => size(length),
         _ => size(length).saturating_mul(ELEMENT_BYTES),
     };
     Ok(kinds.iter().zip(&lengths).map(bytes).collect())

@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
+use quorate_keyspace::ValueType;
 use quorate_resp::Value;
 
 use crate::{Connection, Error};
@@ -163,14 +164,13 @@ impl ValueReader {
     /// Starts reading a value. Returns `None` for an unsupported type.
     pub(super) fn new(key: &[u8], kind: &[u8], details: Details) -> Option<ValueReader> {
         let scan = |scan| Phase::Scan(scan, Bytes::from_static(START));
-        let phase = match kind {
-            b"string" => Phase::Text(0),
-            b"list" => Phase::List(0),
-            b"set" => scan(Scan::Set),
-            b"hash" => scan(Scan::Hash),
-            b"zset" => scan(Scan::SortedSet),
-            b"stream" => Phase::Entries(Bytes::from_static(b"-")),
-            _ => return None,
+        let phase = match ValueType::named(kind)? {
+            ValueType::String => Phase::Text(0),
+            ValueType::List => Phase::List(0),
+            ValueType::Set => scan(Scan::Set),
+            ValueType::Hash => scan(Scan::Hash),
+            ValueType::SortedSet => scan(Scan::SortedSet),
+            ValueType::Stream => Phase::Entries(Bytes::from_static(b"-")),
         };
         Some(ValueReader { key: key.to_vec(), details, phase, step: STEP })
     }

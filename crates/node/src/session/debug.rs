@@ -90,14 +90,14 @@ impl<B: Backend> Session<B> {
 
     async fn debug_digest_value(&mut self, args: Args<'_>) -> Result<(), Error> {
         let db = self.db;
-        let digests = self.read_state(|state, now| -> Result<Vec<String>, Error> {
+        let digests = self.read_state(|state, now| -> Vec<String> {
             let entry = |key: &&[u8]| state.keyspace.db(db).get(key, now);
             args.from(2)
                 .iter()
-                .map(|key| entry(key).map_or(Ok(hex([0; DIGEST_WORDS])), |entry| digest(entry, now)))
+                .map(|key| entry(key).map_or_else(|| hex([0; DIGEST_WORDS]), |entry| digest(entry, now)))
                 .collect()
         });
-        let digests = digests.await??;
+        let digests = digests.await?;
         self.reply.array(digests.len());
         digests.iter().for_each(|digest| self.reply.simple(digest));
         Ok(())
@@ -185,7 +185,7 @@ const DIGEST_DIGITS: usize = 40;
 
 /// A digest of what clients see of a value: its type, its content, and whether it expires.
 /// It depends on neither encoding nor hash seed, so it is the same on every node and in every cluster.
-fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
+fn digest(entry: &Entry, now: Millis) -> String {
     let value = entry.value();
     let mut sum = hash_parts(&[value.type_name().as_bytes()]);
     let mut add = |parts: &[&[u8]]| {
@@ -213,17 +213,11 @@ fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
             entry.for_each(|field, value| parts.extend([field.to_vec(), value.to_vec()]));
             add(&parts.iter().map(Vec::as_slice).collect::<Vec<_>>());
         }),
-        other => {
-            let name = other.type_name();
-            return Err(Error::text(format!(
-                "ERR DEBUG DIGEST-VALUE does not support values of type {name}"
-            )));
-        }
     }
     if entry.expires().is_some() {
         add(&[b"expires"]);
     }
-    Ok(hex(sum))
+    hex(sum)
 }
 
 /// Hashes length-prefixed parts.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quorate::group::Failure;
 use quorate::session::{Backend, ReadMode};
 use quorate_commands::glob;
-use quorate_keyspace::{CursorFormat, DbIndex, Entry, Keyspace, Millis, Value};
+use quorate_keyspace::{CursorFormat, DbIndex, Entry, Keyspace, Millis, Value, ValueType};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -24,7 +24,6 @@ const PATTERN_BYTES_MAX: usize = 512;
 const PAGE_SLICES_MAX: usize = 500;
 /// Cursors have 48 bits, so JavaScript's numbers hold them exactly.
 const CURSOR_END: u64 = 1 << 48;
-const TYPES: [&str; 6] = ["string", "hash", "list", "set", "zset", "stream"];
 
 /// Read-only access to the keys of a node.
 #[derive(Clone)]
@@ -144,8 +143,8 @@ impl KeyBrowser {
             return Err(ViewError::invalid("cursor", cursor, "the cursor of the previous page"));
         }
         let kind = query.kind.filter(|kind| !kind.is_empty());
-        if let Some(kind) = kind.as_deref().filter(|kind| !TYPES.contains(kind)) {
-            return Err(ViewError::invalid("type", kind, format!("one of {}", TYPES.join(", "))));
+        if let Some(kind) = kind.as_deref().filter(|kind| !ValueType::NAMES.contains(kind)) {
+            return Err(ViewError::invalid("type", kind, format!("one of {}", ValueType::NAMES.join(", "))));
         }
         let pattern = query.pattern.filter(|pattern| !pattern.is_empty() && pattern != "*");
         if let Some(length) = pattern.as_ref().map(String::len).filter(|length| *length > PATTERN_BYTES_MAX) {
@@ -243,7 +242,6 @@ impl KeySummary {
             Value::Set(set) => set.len(),
             Value::SortedSet(set) => set.len(),
             Value::Stream(stream) => stream.entries().len(),
-            _ => 0,
         };
         KeySummary {
             db,

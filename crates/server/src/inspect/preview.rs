@@ -33,7 +33,6 @@ pub(super) fn read_command(value: &Value) -> (&'static str, &'static [&'static s
         Value::Set(_) => ("SMEMBERS", &[]),
         Value::SortedSet(_) => ("ZRANGE", &["0", "-1"]),
         Value::Stream(_) => ("XRANGE", &["-", "+"]),
-        _ => ("DUMP", &[]),
     }
 }
 
@@ -81,7 +80,6 @@ impl Preview {
                 }
                 &["id", "field", "value"]
             }
-            _ => &[],
         };
         preview.columns = columns.iter().map(|name| (*name).to_owned()).collect();
         preview
