@@ -30,7 +30,9 @@ async fn the_log_is_purged_only_as_far_as_it_is_archived_until_the_hold_exceeds_
         assert_eq!(purged(&now), Some(unarchived - 1));
     }
     write_and_snapshot(node, 1000).await;
-    let now = node.until("a purge beyond the hold", |now| now.log_bytes < LIMIT_BYTES + 1024).await;
+    // The metrics may still be those from before the writes, when the log was short too.
+    let is_purged = |now: &Metrics| purged(now) >= Some(50) && now.log_bytes < LIMIT_BYTES + 1024;
+    let now = node.until("a purge beyond the hold", is_purged).await;
     assert!(now.log_bytes >= LIMIT_BYTES, "{now:?}");
     cluster.shutdown().await;
 }
