@@ -14,11 +14,14 @@ import sys
 import time
 from dataclasses import dataclass
 
-from servers import Cluster, Servers, wait_for
+from harness import UNAVAILABLE, Cluster, Process, call, until
+from servers import START_TIMEOUT, Testbed
 
 SOURCES = pathlib.Path(__file__).resolve().parent / "environments"
+SOCKETS = pathlib.Path("/proc/net/tcp")
 # The relay serves this many ports, each at this distance from the server's own. The last one is for the probe.
 PORTS, RELAY_OFFSET = 50, 200
+FEATURE_LEVEL_TIMEOUT = 15
 BLOCK, PROBES, CALIBRATIONS = 4096, 40, 5
 
 
@@ -58,59 +61,62 @@ def durable_write_us(path: pathlib.Path, count: int = PROBES) -> float:
 
 def connections_to(port: int) -> int:
     """The number of established TCP connections to this port."""
-    rows = (row.split() for row in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
+    rows = (row.split() for row in SOCKETS.read_text().splitlines()[1:])
     return sum(remote.endswith(f":{port:04X}") and state == "01" for _, _, remote, state, *_ in rows)
 
 
 class Conditions:
     """Applies an environment to the servers that start from now on, on `PORTS` ports from `port`."""
 
-    def __init__(self, servers: Servers, environment: Environment, port: int):
+    def __init__(self, servers: Testbed, environment: Environment, port: int):
         self.servers, self.environment, self.port = servers, environment, port
         # A connection to a server's port plus this offset crosses the emulated network.
         self.offset = RELAY_OFFSET if environment.round_trip_us else 0
         if environment.round_trip_us:
             relay = self.compile("relay")
             nominal = environment.round_trip_us / 2
-            self.start_relay(relay, nominal)
+            uncalibrated = self.start_relay(relay, nominal)
             # The relay's own wake-ups and system calls count towards the round trip.
             overhead = min(self.round_trip_us() for _ in range(CALIBRATIONS)) / 2 - nominal
-            servers.stop("relay")
+            uncalibrated.stop()
             self.start_relay(relay, max(nominal - overhead, nominal / 4))
         if environment.fsync_floor_us():
-            servers.variables = {
+            servers.environment |= {
                 "LD_PRELOAD": self.compile("slow_fsync", "-shared", "-fPIC"),
                 "FSYNC_MIN_US": str(environment.fsync_min_us),
                 "FSYNC_EXTRA_US": str(environment.fsync_extra_us),
             }
 
     def compile(self, name: str, *options: str) -> str:
-        output = str(self.servers.folder / name)
+        output = str(self.servers.directory / name)
         subprocess.run(["cc", "-O2", "-Wall", "-Wextra", *options, "-o", output, SOURCES / f"{name}.c"], check=True)
         return output
 
-    def start_relay(self, relay: str, delay_us: float) -> None:
-        self.servers.start("relay", [relay, *map(str, (round(delay_us * 1e3), self.port, PORTS, self.offset))])
+    def start_relay(self, relay: str, delay_us: float) -> Process:
+        process = Process(self.servers, "relay", relay, round(delay_us * 1e3), self.port, PORTS, self.offset)
         last = f":{self.port + PORTS - 1 + self.offset:04X} 00000000:0000 0A"
-        wait_for("the relay", lambda: self.servers.check() or last in pathlib.Path("/proc/net/tcp").read_text())
+        until("the relay to listen", lambda: self.servers.check() or last in SOCKETS.read_text(), START_TIMEOUT)
+        return process
 
     def cluster(self, program: str, port: int, *options: str, name: str = "node", level: str = "disk") -> Cluster:
         """Three nodes that serve at this `acknowledge` level, and reach each other over the emulated network."""
-        cluster = Cluster(self.servers, program, port, *options, name=name, peer_offset=self.offset)
+        cluster = self.servers.cluster(program, port, *options, name=name, peer_offset=self.offset)
         cluster.leader()
         if level != "disk":
-            cluster.configure("acknowledge", level)
-        self.check_relayed([cluster.at(node) + 2 for node in cluster.nodes])
+            # A new cluster rejects the setting until it has raised its feature level.
+            command = ("CONFIG", "SET", "acknowledge", level)
+            until(f"level {level}", lambda: call(port, *command, timeout=2), FEATURE_LEVEL_TIMEOUT, UNAVAILABLE)
+        self.check_relayed([node.ports.peer for node in cluster])
         return cluster
 
     def check_relayed(self, ports: list[int]) -> None:
-        """Exits unless these ports have connections, all of them through the relay."""
+        """Fails unless these ports have connections, all of them through the relay."""
 
         def is_relayed() -> bool:
             relayed = [connections_to(port + self.offset) for port in ports]
             return any(relayed) and relayed == [connections_to(port) for port in ports]
 
-        wait_for(f"relayed replication on ports {ports}", is_relayed)
+        until(f"relayed replication on ports {ports}", is_relayed, START_TIMEOUT)
 
     def round_trip_us(self) -> float:
         """The median round trip of one byte between two hosts."""
@@ -131,8 +137,9 @@ class Conditions:
 
     def fsync_us(self) -> float:
         """The median latency of a durable write, in a process that is started like the servers."""
-        command = [sys.executable, "-B", __file__, self.servers.folder / "fsync-probe"]
-        return float(subprocess.check_output(command, env=os.environ | self.servers.variables))
+        command = [sys.executable, "-B", __file__, self.servers.directory / "fsync-probe"]
+        environment = self.servers.environment | {"PYTHONPATH": os.pathsep.join(sys.path)}
+        return float(subprocess.check_output(command, env=environment))
 
 
 if __name__ == "__main__":

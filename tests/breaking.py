@@ -3,7 +3,7 @@
 import pathlib
 import subprocess
 
-from dev import PATIENCE, Failed, until
+from harness import TIMEOUT, Failed, until
 
 BREAK = pathlib.Path(__file__).resolve().parents[1] / "packaging/quorate-break"
 
@@ -18,7 +18,7 @@ def check(fault, node, status, is_felt=None):
         now = status()
         return now["leader"] and [(one["voter"], one["alive"]) for one in now["nodes"].values()] == [(True, True)] * 3
 
-    until("the cluster is whole", is_whole)
+    until("three live voters and a leader", is_whole)
     term, identity = status()["term"], first()["id"]
     ends_by_itself = fault in ("transfer", "image")
     is_felt = is_felt or {
@@ -26,17 +26,17 @@ def check(fault, node, status, is_felt=None):
         "image": lambda: first()["id"] > identity,
         "membership": lambda: not first()["voter"],
     }.get(fault, lambda: not first()["alive"])
-    command = [BREAK, fault, node, "0" if ends_by_itself else str(PATIENCE)]
+    command = [BREAK, fault, node, "0" if ends_by_itself else str(TIMEOUT)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         # It says when it begins.
         process.stdout.readline()
-        until(f"{fault} of {node} takes effect", lambda: process.poll() or is_felt())
+        until(f"{fault} of {node} to take effect", lambda: process.poll() or is_felt())
         if not ends_by_itself:
             process.terminate()
         process.communicate()
     if process.returncode != 0:
         raise Failed(f"{fault} of {node} ends with {process.returncode}")
-    until(f"{fault} of {node} is undone", lambda: is_whole() and (ends_by_itself or not is_felt()))
+    until(f"{fault} of {node} to be undone", lambda: is_whole() and (ends_by_itself or not is_felt()))
     print(f"ok: {fault} of {node}", flush=True)
 
 

@@ -1,31 +1,14 @@
-"""A cluster as `quorate dev --json` runs it: its processes, and what its nodes say. For the suites in Python."""
+"""The cluster of `quorate dev --json`, which restarts killed nodes by itself."""
 
 import contextlib
 import json
 import pathlib
 import subprocess
 import time
-import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Self
 
-# How long anything may take that is waited for, in seconds. A machine under load is slow.
-PATIENCE = 90
-
-
-class Failed(Exception):
-    pass
-
-
-def until(what: str, condition: Callable[[], Any]) -> Any:
-    """Waits for a condition, and gives what made it true."""
-    end = time.monotonic() + PATIENCE
-    while True:
-        if value := condition():
-            return value
-        if time.monotonic() > end:
-            raise Failed(f"{what}: not within {PATIENCE} s")
-        time.sleep(0.02)
+from harness import Failed, http
 
 
 class Report:
@@ -53,11 +36,10 @@ class Report:
         return self.started(node)["pid"]
 
     def ask(self, node: int, path: str, body: object = None) -> Any:
-        """The answer of a node's admin API, True for one that is no JSON; None where there is none."""
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.started(node)["admin"] + path, data, {"content-type": "application/json"})
-        with contextlib.suppress(OSError), urllib.request.urlopen(request, timeout=10) as answer:
-            return json.loads(answer.read() or "{}") if path.startswith("/v1") else True
+        """Returns the JSON of a /v1 route, True for another route, and None after an error."""
+        with contextlib.suppress(OSError):
+            response = http(self.started(node)["admin"] + path, "GET" if body is None else "POST", body, timeout=10)
+            return (response or {}) if path.startswith("/v1") else True
         return None
 
     def leader(self, *asked: int) -> int | None:
@@ -69,7 +51,7 @@ class Report:
         return all(self.ask(node, "/readyz") for node in (1, 2, 3))
 
 
-class Cluster(Report):
+class DevCluster(Report):
     """Three nodes that serve; the options behind `settings` are those of `quorate serve`."""
 
     def __init__(self, quorate: str | pathlib.Path, folder: pathlib.Path, base_port: int, *settings: str):

@@ -9,7 +9,6 @@ MinIO shares the CPUs with the nodes and the load generator. Its CPU time is lis
 
 import argparse
 import concurrent.futures
-import json
 import os
 import pathlib
 import random
@@ -18,19 +17,16 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
-from cluster import REDIS, Client
-from servers import NODES, Cluster, Servers, table, wait_for
+from harness import Client, Cluster, Node, call, until
+from servers import START_TIMEOUT, Testbed, cpu_seconds, load, table
 from stores import STORES, Directory, Minio
 
 Store = Directory | Minio
 QUORATE = os.environ["QUORATE"]
-# `Client(1)` connects to this port.
-PORT = REDIS + 1
+PORT = 14401
 WORKLOADS = {"SET, 50 connections": ["-c", "50"], "SET, 50 connections, pipeline 16": ["-c", "50", "-p", "16"]}
 # `quorate bench` cuts its values from random text of twice the largest size. A large size that practically never occurs
 # keeps the values from repeating, which would make compression unrealistically cheap.
@@ -40,35 +36,28 @@ VALUE_BYTES = 1000
 KEYS_PER_REQUEST = 500
 
 
-def get(cluster: Cluster, node: int, path: str) -> Any:
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.at(node) + 1}{path}", timeout=60) as response:
-        return json.load(response)
+def committed_index(node: Node) -> int:
+    return node.api("/v1/cluster", timeout=60)["committed"]
 
 
-def archived_index(cluster: Cluster, node: int, what: str = "archived") -> int:
-    return (get(cluster, node, "/v1/archive")[what] or {"index": -1})["index"]
+def archived_index(node: Node, what: str = "archived") -> int:
+    return (node.api("/v1/archive", timeout=60)[what] or {"index": -1})["index"]
 
 
 def wait_for_archive(cluster: Cluster) -> None:
     leader = cluster.leader()
-    committed = get(cluster, leader, "/v1/cluster")["committed"]
-    wait_for("the archive", lambda: archived_index(cluster, leader) >= committed)
+    committed = committed_index(leader)
+    until("the archive to catch up", lambda: archived_index(leader) >= committed, START_TIMEOUT)
 
 
 def archive_flags(store: Store) -> list[str]:
     return [f"--archive={store.location('bench')}", *store.flags]
 
 
-def follower_port(cluster: Cluster) -> int:
-    leader = cluster.leader()
-    return cluster.at(next(node for node in NODES if node != leader))
-
-
-def store_cpu_seconds(store: Store) -> float:
-    if not isinstance(store, Minio):
-        return 0
-    fields = pathlib.Path(f"/proc/{store.process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+def cpu_times(cluster: Cluster, store: Store) -> tuple[float, float]:
+    """The CPU seconds of the nodes and of the store."""
+    in_store = cpu_seconds([store.process.pid]) if isinstance(store, Minio) else 0
+    return cpu_seconds(node.pid for node in cluster), in_store
 
 
 @contextmanager
@@ -83,38 +72,38 @@ def fresh(kind: str) -> Iterator[tuple[pathlib.Path, Store]]:
 
 def measure_lag(kind: str, options: argparse.Namespace) -> Iterator[list[str]]:
     """Times each commit index from outside, so the result does not depend on the archiver's own metric."""
-    with fresh(kind) as (work, store), Servers(work) as servers, concurrent.futures.ThreadPoolExecutor() as pool:
-        cluster = Cluster(servers, QUORATE, PORT, *archive_flags(store))
+    with fresh(kind) as (work, store), Testbed(work) as servers, concurrent.futures.ThreadPoolExecutor() as pool:
+        cluster = servers.cluster(QUORATE, PORT, *archive_flags(store))
         for name, flags in WORKLOADS.items():
             wait_for_archive(cluster)
-            leader, port = cluster.leader(), follower_port(cluster)
-            load = pool.submit(servers.load, QUORATE, port, cluster.names(), options.lag_seconds, *WRITES, *flags)
+            leader, follower, _ = cluster.roles()
+            run = pool.submit(load, QUORATE, follower.port, cluster, options.lag_seconds, *WRITES, *flags)
             pending: list[tuple[int, float]] = []
             lags = []
-            while not load.done() or pending:
-                if not load.done():
-                    pending.append((get(cluster, leader, "/v1/cluster")["committed"], time.monotonic()))
-                archived = archived_index(cluster, leader)
+            while not run.done() or pending:
+                if not run.done():
+                    pending.append((committed_index(leader), time.monotonic()))
+                archived = archived_index(leader)
                 pending = [(index, seen) for index, seen in pending if index > archived]
                 lags.append(time.monotonic() - pending[0][1] if pending else 0)
                 if lags[-1] > 300:
                     sys.exit("the archive has stalled")
                 time.sleep(POLL_INTERVAL)
-            yield [kind, name, f"{load.result().rate:,.0f}", f"{statistics.median(lags):.1f}", f"{max(lags):.1f}"]
+            yield [kind, name, f"{run.result().rate:,.0f}", f"{statistics.median(lags):.1f}", f"{max(lags):.1f}"]
 
 
 def measure_throughput(kind: str, options: argparse.Namespace) -> Iterator[list[str]]:
-    with fresh(kind) as (work, store), Servers(work) as servers:
-        plain = Cluster(servers, QUORATE, PORT + 100, name="plain")
-        archiving = Cluster(servers, QUORATE, PORT, *archive_flags(store), name="archiving")
+    with fresh(kind) as (work, store), Testbed(work) as servers:
+        plain = servers.cluster(QUORATE, PORT + 100, name="plain")
+        archiving = servers.cluster(QUORATE, PORT, *archive_flags(store), name="archiving")
 
         def run(cluster: Cluster, flags: list[str]) -> tuple[float, float, float]:
             """Returns ops/s, and the CPU time per operation of the nodes and of the store, in microseconds."""
-            port, before = follower_port(cluster), (servers.work(cluster.names()), store_cpu_seconds(store))
-            rate = servers.load(QUORATE, port, cluster.names(), options.seconds, *WRITES, *flags).rate
+            port, before = cluster.roles()[1].port, cpu_times(cluster, store)
+            rate = load(QUORATE, port, cluster, options.seconds, *WRITES, *flags).rate
             # The last upload counts for this round, and must not slow down the next.
             wait_for_archive(archiving)
-            after = servers.work(cluster.names()), store_cpu_seconds(store)
+            after = cpu_times(cluster, store)
             nodes, in_store = ((end - start) / (rate * options.seconds) * 1e6 for start, end in zip(before, after))
             return rate, nodes, in_store
 
@@ -145,7 +134,7 @@ def measure_throughput(kind: str, options: argparse.Namespace) -> Iterator[list[
 def fill(numbers: range) -> None:
     """Writes values that compress to half their size."""
     rng = random.Random(numbers.start)
-    with Client(1, seconds=300) as client:
+    with Client(PORT, timeout=300) as client:
         for first in numbers[::KEYS_PER_REQUEST]:
             keys = range(first, min(first + KEYS_PER_REQUEST, numbers.stop))
             client("MSET", *(part for n in keys for part in (f"key:{n}", rng.randbytes(VALUE_BYTES // 2).hex())))
@@ -154,20 +143,19 @@ def fill(numbers: range) -> None:
 def build_archive(work: pathlib.Path, store: Store, keys: int) -> int:
     """Returns the archive's size."""
     in_snapshot = keys * 9 // 10
-    with Servers(work) as servers:
-        cluster = Cluster(servers, QUORATE, PORT, nodes=(1,))
-        cluster.leader()
+    with Testbed(work) as servers:
+        node = servers.cluster(QUORATE, PORT, size=1).leader()
         fill(range(in_snapshot))
-        filled = get(cluster, 1, "/v1/cluster")["committed"]
-        snapshot = [QUORATE, "cluster", "snapshot", f"--url=http://127.0.0.1:{PORT + 1}"]
+        filled = committed_index(node)
+        snapshot = [QUORATE, "cluster", "snapshot", f"--url={node.url}"]
         subprocess.run(snapshot, check=True, capture_output=True)
-    with Servers(work) as servers:
-        cluster = Cluster(servers, QUORATE, PORT, *archive_flags(store), nodes=(1,))
-        cluster.leader()
-        wait_for("the archive's snapshot", lambda: archived_index(cluster, 1, "snapshot") >= filled)
+    with Testbed(work) as servers:
+        cluster = servers.cluster(QUORATE, PORT, *archive_flags(store), size=1)
+        node = cluster.leader()
+        until("the archive's snapshot", lambda: archived_index(node, "snapshot") >= filled, START_TIMEOUT)
         fill(range(in_snapshot, keys))
         wait_for_archive(cluster)
-        return get(cluster, 1, "/v1/archive")["stored_bytes"]
+        return node.api("/v1/archive", timeout=60)["stored_bytes"]
 
 
 def measure_restore(kind: str, options: argparse.Namespace) -> Iterator[list[str]]:
@@ -186,13 +174,12 @@ def measure_restore(kind: str, options: argparse.Namespace) -> Iterator[list[str
                 if process.returncode:
                     output.seek(0)
                     sys.exit(f"quorate restore has failed:\n{output.read()}")
-            with Servers(work) as servers:
+            with Testbed(work) as servers:
                 started = time.monotonic()
-                Cluster(servers, QUORATE, PORT, name="restored", nodes=(1,)).leader()
+                servers.cluster(QUORATE, PORT, name="restored", size=1).leader()
                 first_start = time.monotonic() - started
-                with Client(1) as client:
-                    if (found := client("DBSIZE")) != keys:
-                        sys.exit(f"the restored node has {found} keys, expected {keys}")
+                if (found := call(PORT, "DBSIZE")) != keys:
+                    sys.exit(f"the restored node has {found} keys, expected {keys}")
         peak = usage.ru_maxrss * 1024 / 1e6
         yield [
             kind,

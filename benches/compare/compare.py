@@ -31,12 +31,13 @@ import shutil
 import statistics
 import subprocess
 import sys
-import tempfile
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from harness import Process, http, until
 from picture import draw
-from servers import NODES, Cluster, Figure, Servers, redis, replicated, table, wait_for
+from servers import START_TIMEOUT, Figure, Testbed, cpu_seconds, load, table
 
 KEYS = 100_000
 # The table that each field of a `Figure` is printed in.
@@ -73,8 +74,7 @@ WORK = [
 class Contender:
     name: str
     port: int
-    # Its processes.
-    names: list[str]
+    processes: Sequence[Process]
     # What a write ends with.
     then: list[str] = field(default_factory=list)
     # Further addresses that get their share of the clients.
@@ -83,41 +83,36 @@ class Contender:
     is_etcd: bool = False
 
 
-def etcd(servers: Servers, port: int) -> list[str]:
+def etcd(servers: Testbed, port: int) -> list[Process]:
     """Three nodes; clients use this port, the others those behind it."""
-    peers = ",".join(f"etcd-{node}=http://127.0.0.1:{port + 10 + node}" for node in NODES)
-    for node in NODES:
+    members = []
+    peers = ",".join(f"etcd-{node}=http://127.0.0.1:{port + 10 + node}" for node in (1, 2, 3))
+    for node in (1, 2, 3):
         client, peer = f"http://127.0.0.1:{port + node - 1}", f"http://127.0.0.1:{port + 10 + node}"
         options = {
             "name": f"etcd-{node}",
-            "data-dir": str(servers.folder / f"etcd-{node}"),
+            "data-dir": str(servers.directory / f"etcd-{node}"),
             "listen-client-urls": client,
             "advertise-client-urls": client,
             "listen-peer-urls": peer,
             "initial-advertise-peer-urls": peer,
             "initial-cluster": peers,
         }
-        servers.start(f"etcd-{node}", ["etcd", *(f"--{name}={value}" for name, value in options.items())])
-
-    def healthy() -> bool:
-        servers.check()
-        answer = subprocess.run(
-            ["curl", "-s", f"http://127.0.0.1:{port}/health"], capture_output=True, text=True, check=False
-        )
-        return '"true"' in answer.stdout
-
-    wait_for("etcd", healthy)
-    return [f"etcd-{node}" for node in NODES]
+        flags = [f"--{name}={value}" for name, value in options.items()]
+        members.append(Process(servers, f"etcd-{node}", "etcd", *flags))
+    health = f"http://127.0.0.1:{port}/health"
+    until("etcd to start", lambda: servers.check() or http(health)["health"] == "true", START_TIMEOUT, (OSError,))
+    return members
 
 
-def contenders(servers: Servers, quorate: str, before: str | None, valkey: str | None, port: int) -> list[Contender]:
+def contenders(servers: Testbed, quorate: str, before: str | None, valkey: str | None, port: int) -> list[Contender]:
     found = [
-        Contender("Redis", port, [redis(servers, "redis-server", port)]),
-        Contender("HA Redis", port + 10, replicated(servers, port + 10, "everysec")),
-        Contender("HA Redis, safe", port + 20, replicated(servers, port + 20, "always"), ["--then", "WAIT 1 0"]),
+        Contender("Redis", port, [servers.redis(port)]),
+        Contender("HA Redis", port + 10, servers.replicated(port + 10, "everysec")),
+        Contender("HA Redis, safe", port + 20, servers.replicated(port + 20, "always"), ["--then", "WAIT 1 0"]),
     ]
     if valkey:
-        found.append(Contender("Valkey", port + 30, [redis(servers, valkey, port + 30)]))
+        found.append(Contender("Valkey", port + 30, [servers.redis(port + 30, program=valkey)]))
     if shutil.which("etcd") and shutil.which("wrk"):
         found.append(Contender("etcd", port + 40, etcd(servers, port + 40), is_etcd=True))
     for name, program, at, options in (
@@ -126,40 +121,40 @@ def contenders(servers: Servers, quorate: str, before: str | None, valkey: str |
         ("Quorate, lease", quorate, port + 80, ["--read-mode", "lease"]),
     ):
         if program:
-            cluster = Cluster(servers, program, at, *options, name=name.replace(", ", "-"))
-            leader = cluster.leader()
-            follower = next(node for node in NODES if node != leader)
-            found.append(Contender(name, cluster.at(follower), cluster.names()))
-    others = [f"127.0.0.1:{cluster.at(node)}" for node in NODES if node != leader]
-    found.append(Contender("Quorate, spread", cluster.at(leader), cluster.names(), others=others))
+            cluster = servers.cluster(program, at, *options, name=name.replace(", ", "-"))
+            leader, *followers = cluster.roles()
+            found.append(Contender(name, followers[0].port, cluster.nodes))
+    others = [f"127.0.0.1:{node.port}" for node in followers]
+    found.append(Contender("Quorate, spread", leader.port, cluster.nodes, others=others))
     return found
 
 
-def measure(servers: Servers, quorate: str, contender: Contender, work: Work, seconds: float) -> Figure | None:
+def measure(servers: Testbed, quorate: str, contender: Contender, work: Work, seconds: float) -> Figure | None:
     if contender.is_etcd:
         is_possible = work.pipeline == 1 and work.command in ("set", "get")
         return gateway(servers, contender, work, seconds) if is_possible else None
     options = ["--mix", work.command, "--keys", str(KEYS), "-c", str(work.connections), "-p", str(work.pipeline)]
     then = [] if work.command == "get" else contender.then
-    return servers.load(quorate, contender.port, contender.names, seconds, *options, *then, *contender.others)
+    return load(quorate, contender.port, contender.processes, seconds, *options, *then, *contender.others)
 
 
-def gateway(servers: Servers, contender: Contender, work: Work, seconds: float) -> Figure:
+def gateway(servers: Testbed, contender: Contender, work: Work, seconds: float) -> Figure:
     """The same of etcd's JSON gateway."""
     key = base64.b64encode(b"key").decode()
     value = {"value": base64.b64encode(b"x" * 128).decode()} if work.command == "set" else {}
-    script = servers.folder / "request.lua"
+    script = servers.directory / "request.lua"
     script.write_text(f"wrk.method, wrk.body = 'POST', '{json.dumps({'key': key, **value})}'\n")
     path = "put" if work.command == "set" else "range"
     line = ["wrk", "-t1", f"-c{work.connections}", f"-d{max(1, round(seconds))}s", "--latency", "-s", str(script)]
     line.append(f"http://127.0.0.1:{contender.port}/v3/kv/{path}")
-    before = servers.work(contender.names)
+    pids = [process.pid for process in contender.processes]
+    before = cpu_seconds(pids)
     said = subprocess.run(line, capture_output=True, text=True, check=False)
     found = re.search(r"50%\s+([\d.]+)(us|ms|s)\n(?:.*\n)*?\s*(\d+) requests in ([\d.]+)s", said.stdout)
     if not found or "Non-2xx" in said.stdout:
         sys.exit(f"etcd: {said.stdout} {said.stderr}")
     delay, unit, count, took = found.groups()
-    used = (servers.work(contender.names) - before) / int(count) * 1e6
+    used = (cpu_seconds(pids) - before) / int(count) * 1e6
     return Figure(int(count) / float(took), float(delay) * {"us": 1, "ms": 1e3, "s": 1e6}[unit], used)
 
 
@@ -186,7 +181,7 @@ def main() -> None:
     all_works = [work for work in WORK if options.only in work.name]
     # By the name of the work and of the contender.
     figures: dict[str, dict[str, list[Figure]]] = {work.name: {} for work in all_works}
-    with tempfile.TemporaryDirectory(prefix="quorate-compare-") as folder, Servers(pathlib.Path(folder)) as servers:
+    with Testbed() as servers:
         everybody = contenders(servers, quorate, options.before, options.valkey, options.port)
         for each in everybody:
             if not each.is_etcd:

@@ -15,22 +15,20 @@ Data directories are on tmpfs, because the variation of fsync latency would hide
 
 import argparse
 import contextlib
-import json
 import pathlib
 import statistics
-import subprocess
 import sys
 import tempfile
 import threading
-import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from awake import cpus_awake
-from servers import Cluster, Servers, ask, table, wait_for
+from harness import UNAVAILABLE, Node, call, until
+from servers import START_TIMEOUT, Testbed, bench, cpu_seconds, table
 
 POLLED_PATHS = ("doctor", "cluster", "stats", "slow")
 POLL_INTERVAL = 2.0
@@ -44,31 +42,30 @@ class Target:
     """The node that serves both the clients and the console."""
 
     quorate: str
-    port: int
+    node: Node
     keys: int
 
     def api(self, path: str, method: str = "GET") -> Any:
-        request = urllib.request.Request(f"http://127.0.0.1:{self.port + 1}/v1/{path}", method=method)
-        with urllib.request.urlopen(request, timeout=60) as response:
-            return json.load(response)
+        return self.node.api(f"/v1/{path}", method, timeout=60)
 
     def poll(self) -> None:
         """Sends the requests of one refresh of the console, and of one scrape."""
         for path in POLLED_PATHS:
             self.api(path)
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port + 1}/metrics", timeout=60) as response:
-            response.read()
+        self.node.api("/metrics", timeout=60)
 
     def bench(self, *options: str) -> Any:
-        command = [self.quorate, "bench", str(self.port), "--json", "--keys", str(self.keys), "--size", "16", *options]
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+        return bench(self.quorate, self.node.port, "--keys", str(self.keys), "--size", "16", *options)
 
     def load(self, seconds: float, *options: str) -> Any:
         return self.bench("--mix", "set=1,get=1", "-d", f"{round(seconds * 1000)}ms", *options)
 
     def wait_until_idle(self) -> None:
-        wait_for("an idle search", lambda: not self.api("largest-keys")["running"])
-        wait_for("the snapshot", lambda: "rdb_bgsave_in_progress:0" in ask(self.port, "INFO persistence"))
+        def is_saved() -> bool:
+            return b"rdb_bgsave_in_progress:0" in call(self.node.port, "INFO", "persistence", timeout=2)
+
+        until("the search to end", lambda: not self.api("largest-keys")["running"], START_TIMEOUT)
+        until("the snapshot to end", is_saved, START_TIMEOUT, UNAVAILABLE)
 
 
 @contextlib.contextmanager
@@ -90,9 +87,9 @@ def repeating(step: Callable[[], object], interval: float) -> Iterator[None]:
         result.result()
 
 
-def start(servers: Servers, binary: str, port: int, nodes: int, keys: int, generator: str) -> Target:
-    cluster = Cluster(servers, binary, port, name=f"node-{port}", nodes=tuple(range(1, nodes + 1)))
-    target = Target(generator, cluster.at(cluster.leader()), keys)
+def start(servers: Testbed, binary: str, port: int, nodes: int, keys: int, generator: str) -> Target:
+    cluster = servers.cluster(binary, port, name=f"node-{port}", size=nodes)
+    target = Target(generator, cluster.leader(), keys)
     target.bench("--prefill", "-n", "1")
     return target
 
@@ -108,7 +105,7 @@ def interleave(rounds: int, variants: dict[str, Callable[[], Any]]) -> dict[str,
     return results
 
 
-def stalls(servers: Servers, args: argparse.Namespace) -> str:
+def stalls(servers: Testbed, args: argparse.Namespace) -> str:
     target = start(servers, args.quorate, args.port, 1, args.keys, args.quorate)
 
     def run(is_searching: bool) -> Any:
@@ -132,17 +129,17 @@ def stalls(servers: Servers, args: argparse.Namespace) -> str:
     return f"{summary}\n\n{table(['client latency, ms', 'p50', 'p99', 'maximum of each round'], rows)}"
 
 
-def throughput(servers: Servers, args: argparse.Namespace) -> str:
+def throughput(servers: Testbed, args: argparse.Namespace) -> str:
     def run(target: Target, is_open: bool) -> float:
         with repeating(target.poll, POLL_INTERVAL) if is_open else contextlib.nullcontext():
             return float(target.load(args.seconds or POLL_INTERVAL)["total"]["per_second"])
 
     target = start(servers, args.quorate, args.port, 3, THROUGHPUT_KEYS, args.quorate)
-    nodes = list(servers.processes)
-    before = servers.work(nodes)
+    pids = [node.pid for node in servers.processes]
+    before = cpu_seconds(pids)
     for _ in range(REFRESHES):
         target.poll()
-    refresh = (servers.work(nodes) - before) / REFRESHES
+    refresh = (cpu_seconds(pids) - before) / REFRESHES
     summary = (
         f"One refresh and scrape takes {refresh * 1000:.1f} ms of CPU time on all nodes together: "
         f"{refresh / POLL_INTERVAL:.2%} of one CPU."
@@ -178,11 +175,7 @@ def main() -> None:
     for name, measure in measurements.items():
         if args.only not in (None, name):
             continue
-        with (
-            cpus_awake(),
-            tempfile.TemporaryDirectory(dir="/dev/shm") as directory,
-            Servers(pathlib.Path(directory)) as servers,
-        ):
+        with cpus_awake(), tempfile.TemporaryDirectory(dir="/dev/shm") as directory, Testbed(directory) as servers:
             print(measure(servers, args), end="\n\n", flush=True)
 
 

@@ -11,17 +11,15 @@ each thread, in about 30 s. `--idle` also compares idle nodes with redis-server,
 
 import argparse
 import collections
-import json
 import pathlib
 import statistics
 import sys
-import tempfile
 import time
-import urllib.request
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from conditions import ENVIRONMENTS, Conditions
-from servers import NODES, THREADS, Cluster, Servers, bench, table
+from harness import Cluster, Node
+from servers import THREADS, Testbed, bench, load, table
 
 # Command, connections, pipeline.
 WORK = {
@@ -38,11 +36,11 @@ IDLE_SECONDS = 60
 START_SECONDS = 12
 
 
-def count(cluster: Cluster, roles: dict[int, str]) -> collections.Counter[str]:
+def count(roles: dict[Node, str]) -> collections.Counter[str]:
     """Nanoseconds of each part so far, and further counts of all nodes together."""
     counts: collections.Counter[str] = collections.Counter()
     for node, role in roles.items():
-        process = pathlib.Path(f"/proc/{cluster.pid(node)}")
+        process = pathlib.Path(f"/proc/{node.pid}")
         user, kernel = map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:13])
         written = int((process / "io").read_text().split("\nwrite_bytes:")[1].split()[0])
         counts.update(ticks=user + kernel, kernel=kernel, written=written)
@@ -63,8 +61,7 @@ def nanos(process: int) -> int:
 
 
 def entries(cluster: Cluster) -> int:
-    with urllib.request.urlopen(f"http://127.0.0.1:{cluster.at(1) + 1}/v1/cluster", timeout=3) as answer:
-        return max(node["report"]["applied"] for node in json.load(answer)["nodes"].values())
+    return max(node["report"]["applied"] for node in cluster[1].api("/v1/cluster", timeout=3)["nodes"].values())
 
 
 def column(used: collections.Counter[str], requests: float, batches: int | None) -> dict[str, float]:
@@ -76,14 +73,13 @@ def column(used: collections.Counter[str], requests: float, batches: int | None)
     return figures
 
 
-def idle_cost(cluster: Cluster, roles: dict[int, str], redis_port: int) -> str:
-    command = ["redis-server", "--port", str(redis_port), "--save", "", "--dir", str(cluster.servers.folder)]
-    redis = cluster.servers.start("redis", command)
+def idle_cost(servers: Testbed, roles: dict[Node, str], redis_port: int) -> str:
+    redis = servers.redis(redis_port)
     time.sleep(START_SECONDS)
-    before, redis_before = count(cluster, roles), nanos(redis.pid)
+    before, redis_before = count(roles), nanos(redis.pid)
     time.sleep(IDLE_SECONDS)
-    idle, redis_idle = count(cluster, roles) - before, nanos(redis.pid) - redis_before
-    share, written = (idle[what] / len(NODES) / IDLE_SECONDS for what in ("all", "written"))
+    idle, redis_idle = count(roles) - before, nanos(redis.pid) - redis_before
+    share, written = (idle[what] / len(roles) / IDLE_SECONDS for what in ("all", "written"))
     return (
         f"An idle node takes {share / 1e7:.2f} % of a core, and writes {written * 3600 / 1e6:.1f} MB an hour.\n"
         f"An idle Redis takes {redis_idle / IDLE_SECONDS / 1e7:.2f} %."
@@ -103,23 +99,22 @@ def main() -> None:
     options = parser.parse_args()
     # By row and by work.
     found: dict[str, dict[str, list[float]]] = {}
-    with tempfile.TemporaryDirectory(prefix="quorate-cost-") as folder, Servers(pathlib.Path(folder)) as servers:
+    with Testbed() as servers:
         conditions = Conditions(servers, ENVIRONMENTS[options.environment], options.port)
         cluster = conditions.cluster(options.quorate, options.port, "--read-mode", "lease", level=options.acknowledge)
-        leader = cluster.leader()
-        follower, third = (node for node in NODES if node != leader)
+        leader, follower, third = cluster.roles()
         roles = {follower: "first follower", leader: "leader", third: "second follower"}
-        port = cluster.at(leader if options.client == "leader" else follower)
-        idle = idle_cost(cluster, roles, options.port + 9) if options.idle else None
+        port = (leader if options.client == "leader" else follower).port
+        idle = idle_cost(servers, roles, options.port + 9) if options.idle else None
         bench(options.quorate, port, "--prefill", "-n", "1")
         for _ in range(options.rounds):
             for work, (command, connections, pipeline) in WORK.items():
-                load = ["--mix", command, "-c", str(connections), "-p", str(pipeline)]
+                flags = ["--mix", command, "-c", str(connections), "-p", str(pipeline)]
                 # At level `memory`, the first writes after a pause are committed from disk.
-                bench(options.quorate, port, "-d", "100ms", *load)
-                first, before = entries(cluster), count(cluster, roles)
-                result = servers.load(options.quorate, port, cluster.names(), options.seconds, *load)
-                used = count(cluster, roles) - before
+                bench(options.quorate, port, "-d", "100ms", *flags)
+                first, before = entries(cluster), count(roles)
+                result = load(options.quorate, port, cluster, options.seconds, *flags)
+                used = count(roles) - before
                 batches = entries(cluster) - first if command == "set" else None
                 figures = column(used, result.rate * options.seconds, batches)
                 for row, figure in {"ops/s": result.rate, "p50 latency, µs": result.delay, **figures}.items():

@@ -20,9 +20,10 @@ import subprocess
 import sys
 import tempfile
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from conditions import ENVIRONMENTS, Conditions, durable_write_us
-from servers import NODES, THREADS, Cluster, Servers, table
+from harness import Node
+from servers import THREADS, Testbed, load, table
 
 ASKED, LEADER, FOLLOWERS = {"asked"}, {"leader"}, {"asked", "third"}
 # Nodes, thread, the system call that ends the step, and what happens in it.
@@ -57,10 +58,10 @@ Event = tuple[float, str, str, str]
 Step = tuple[set[str], str, str, str]
 
 
-def record(file: pathlib.Path, roles: dict[int, str], load: list[str]) -> list[Event]:
-    """What the processes do while `load` runs."""
+def record(file: pathlib.Path, roles: dict[int, str], command: list[str]) -> list[Event]:
+    """What the processes do while `command` runs."""
     calls = ",".join({f"syscalls:sys_{call}" for _, _, call, _ in STEPS})
-    line = ["perf", "record", "-q", "-o", str(file), "-e", calls, "-p", ",".join(map(str, roles)), "--", *load]
+    line = ["perf", "record", "-q", "-o", str(file), "-e", calls, "-p", ",".join(map(str, roles)), "--", *command]
     subprocess.run(line, stdout=subprocess.DEVNULL, check=True)
     said = subprocess.check_output(["perf", "script", "-i", str(file), "-F", "comm,pid,time,event"], text=True)
     events = []
@@ -83,37 +84,31 @@ def paths(events: list[Event], steps: tuple[Step, ...]) -> list[list[float]]:
     return [path for path in found if len(path) == len(steps)]
 
 
-def roles_of(cluster: Cluster) -> dict[str, int]:
-    """The nodes, once they serve."""
-    leader = cluster.leader()
-    asked, third = (node for node in NODES if node != leader)
-    return {"asked": asked, "leader": leader, "third": third}
-
-
 def writes(program: str, port: int, count: int) -> list[str]:
     return [program, "bench", f"127.0.0.1:{port}", "--mix", "set", "-c", "1", "-n", str(count)]
 
 
-def start(servers: Servers, options: argparse.Namespace) -> Cluster:
+def start(servers: Testbed, options: argparse.Namespace) -> dict[str, Node]:
+    """Starts a cluster, and returns its nodes by role."""
     conditions = Conditions(servers, ENVIRONMENTS[options.environment], options.port)
-    return conditions.cluster(options.quorate, options.port, level=options.acknowledge)
+    leader, asked, third = conditions.cluster(options.quorate, options.port, level=options.acknowledge).roles()
+    return {"asked": asked, "leader": leader, "third": third}
 
 
 def counts(options: argparse.Namespace, folder: pathlib.Path) -> str:
     """What each node does for one write, in a cluster that does nothing else. Its allocator tells its part at the end."""
     os.environ["_RJEM_MALLOC_CONF"] = "stats_print:true,stats_print_opts:Jgdablxe"
-    with Servers(folder) as servers:
-        cluster = start(servers, options)
-        nodes = roles_of(cluster)
-        line = writes(options.quorate, cluster.at(nodes["asked"]), COUNTED_WRITES)
+    with Testbed(folder) as servers:
+        nodes = start(servers, options)
+        line = writes(options.quorate, nodes["asked"].port, COUNTED_WRITES)
         for role, node in nodes.items():
-            events = ["-e", ",".join(COUNTED.values()), "-p", str(cluster.pid(node))]
+            events = ["-e", ",".join(COUNTED.values()), "-p", str(node.pid)]
             line = ["perf", "stat", "-x,", "-o", str(folder / role), *events, "--", *line]
         subprocess.run(line, capture_output=True, check=True)
     columns = []
     for role, node in nodes.items():
         rows = [row.split(",") for row in (folder / role).read_text().splitlines()[2:]]
-        log = (folder / f"{cluster.name}-{node}.log").read_text()
+        log = node.log.read_text()
         told, _ = json.JSONDecoder().raw_decode(log, log.index('{"jemalloc"'))
         sizes = told["jemalloc"]["stats.arenas"]["merged"]
         totals = [*(int(row[0]) for row in rows), sizes["small"]["nrequests"] + sizes["large"]["nrequests"]]
@@ -132,25 +127,24 @@ def main() -> None:
     options = parser.parse_args()
     steps = MEMORY_STEPS if options.acknowledge == "memory" else STEPS
     alone: dict[str, list[float]] = collections.defaultdict(list)
-    with tempfile.TemporaryDirectory(prefix="quorate-path-") as folder, Servers(pathlib.Path(folder)) as servers:
-        cluster = start(servers, options)
-        nodes = roles_of(cluster)
+    with Testbed() as servers:
+        nodes = start(servers, options)
         leader, asked = nodes["leader"], nodes["asked"]
-        files = [servers.folder / f"synced-{node}" for node in NODES]
+        files = [servers.directory / f"synced-{role}" for role in nodes]
         for _ in range(ROUNDS):
             alone["a sync, without emulated latency"].append(durable_write_us(files[0], SYNCS))
             with concurrent.futures.ThreadPoolExecutor(len(files)) as threads:
                 alone["the same, three at once"].extend(threads.map(durable_write_us, files, [SYNCS] * len(files)))
-            for name, node, *load in (
+            for name, node, *flags in (
                 ("a round trip (PING)", asked, "--command", "PING"),
                 ("SET on the leader", leader, "--mix", "set"),
                 ("SET on a follower", asked, "--mix", "set"),
             ):
-                figure = servers.load(options.quorate, cluster.at(node), cluster.names(), 0.5, "-c", "1", *load)
+                figure = load(options.quorate, node.port, nodes.values(), 0.5, "-c", "1", *flags)
                 alone[name].append(figure.delay)
-        roles = {cluster.pid(node): role for role, node in nodes.items()}
-        load = writes(options.quorate, cluster.at(asked), 2000)
-        found = paths(record(servers.folder / "perf.data", roles, load), steps)
+        roles = {node.pid: role for role, node in nodes.items()}
+        command = writes(options.quorate, asked.port, 2000)
+        found = paths(record(servers.directory / "perf.data", roles, command), steps)
     if not found:
         sys.exit("no write took the path that STEPS describes")
     took = zip(*([end - begin for begin, end in itertools.pairwise(path)] for path in found), strict=True)

@@ -24,14 +24,14 @@ import contextlib
 import json
 import pathlib
 import sys
-import tempfile
 from dataclasses import dataclass
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from awake import cpus_awake
 from conditions import ENVIRONMENTS, Conditions
+from harness import Cluster, call
 from report import Results, Sample, render, total
-from servers import NODES, Cluster, Servers, ask, bench, replicated
+from servers import Testbed, bench
 from workloads import BACKGROUND_RATE, KEYS, SERVERS, WORKLOADS, Workload
 
 # At level `memory`, the first writes after a pause are committed from disk.
@@ -53,9 +53,7 @@ class Contender:
         """Updates the ports, and returns whether the leader has changed."""
         previous = self.leader
         if self.cluster:
-            leader = self.cluster.leader()
-            self.leader = self.cluster.at(leader)
-            self.follower = self.cluster.at(next(node for node in NODES if node != leader))
+            self.leader, self.follower, _ = (node.port for node in self.cluster.roles())
         return self.leader != previous
 
     def port(self, client: str, relay_offset: int) -> int:
@@ -71,14 +69,15 @@ class Contender:
     def counters(self) -> Sample:
         if self.name != "memory":
             return {}
-        info = dict(line.split(":", 1) for line in ask(self.leader, "INFO quorate").splitlines() if ":" in line)
+        lines = call(self.leader, "INFO", "quorate").decode().splitlines()
+        info = dict(line.split(":", 1) for line in lines if ":" in line)
         return {"entries": int(info["quorate_log_last"]), "memory_commits": int(info["quorate_memory_commits"])}
 
 
 def start(name: str, conditions: Conditions, options: argparse.Namespace) -> Contender:
     port = options.port + 10 * list(SERVERS).index(name)
     if name == "redis":
-        replicated(conditions.servers, port, "everysec", conditions.offset)
+        conditions.servers.replicated(port, "everysec", conditions.offset)
         conditions.check_relayed([port])
         contender = Contender(name, port, port + 1)
     else:
@@ -94,11 +93,11 @@ def check_fsync_delay(contender: Contender, conditions: Conditions, quorate: str
     """Exits if any write that waits for an fsync is faster than the emulated disk."""
     floor = conditions.environment.fsync_floor_us()
     if contender.name == "redis":
-        ask(contender.leader, "CONFIG SET appendfsync always")
+        call(contender.leader, "CONFIG", "SET", "appendfsync", "always")
     then = ["--then", "WAITAOF 1 0 0"] if contender.name == "memory" else []
     result = bench(quorate, contender.leader, "--mix", "set", "--keys", str(KEYS), "-c", "1", "-n", "50", *then)
-    if contender.name == "redis" and "OK" not in ask(contender.leader, "CONFIG SET appendfsync everysec"):
-        sys.exit("redis: cannot restore appendfsync everysec")
+    if contender.name == "redis":
+        call(contender.leader, "CONFIG", "SET", "appendfsync", "everysec")
     fastest = result["total"]["delays"]["min"] * 1e3
     if fastest < floor:
         sys.exit(f"{contender.name}: a durable write took {fastest:.0f} µs: expected at least {floor} µs")
@@ -137,7 +136,7 @@ def measure(
 
 def run_environment(name: str, workloads: list[Workload], options: argparse.Namespace) -> Results:
     results = Results(round_trip_us=[], fsync_us=[], samples={each.name: {} for each in workloads}, warnings=[])
-    with tempfile.TemporaryDirectory(prefix="quorate-bench-") as folder, Servers(pathlib.Path(folder)) as servers:
+    with Testbed() as servers:
         conditions = Conditions(servers, ENVIRONMENTS[name], options.port)
         with concurrent.futures.ThreadPoolExecutor() as threads:
             contenders = list(threads.map(lambda server: start(server, conditions, options), options.servers))

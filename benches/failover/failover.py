@@ -20,12 +20,11 @@ import signal
 import socket
 import statistics
 import sys
-import tempfile
 import threading
 import time
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from servers import NODES, Cluster, Servers
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from servers import Testbed
 
 # How long clients write before the leader dies, after that, and from which moment on it is drawn.
 BEFORE, AFTER, DRAWN = 3.0, 2.5, 1.0
@@ -73,32 +72,30 @@ class Client(threading.Thread):
 
 def measure(program: str, port: int, per_node: int, end: int) -> tuple[float, list[Client], list[Client]]:
     """When the leader got the signal `end`, its clients, and those of the other nodes."""
-    folder = tempfile.TemporaryDirectory(prefix="quorate-failover-")
-    with folder, Servers(pathlib.Path(folder.name)) as servers:
-        cluster = Cluster(servers, program, port)
+    with Testbed() as servers:
+        cluster = servers.cluster(program, port)
         leader = cluster.leader()
         until = threading.Event()
         clients = {}
-        for node in NODES:
-            ports = [cluster.at(other) for other in (node, *(n for n in NODES if n != node))]
-            clients[node] = [Client(f"{node}:{i}", ports, until) for i in range(per_node)]
+        for node in cluster:
+            ports = [node.port, *(other.port for other in cluster if other is not node)]
+            clients[node] = [Client(f"{node.number}:{i}", ports, until) for i in range(per_node)]
         everyone = list(itertools.chain(*clients.values()))
         for client in everyone:
             client.start()
         time.sleep(BEFORE)
         killed = time.monotonic()
-        process = servers.processes[cluster.names()[leader - 1]].pid
-        os.kill(process, end)
+        os.kill(leader.pid, end)
         try:
             time.sleep(AFTER)
             until.set()
         finally:
             # Its clients wait for their replies, and a process that is stopped does not end.
             if end == signal.SIGSTOP:
-                os.kill(process, signal.SIGCONT)
+                os.kill(leader.pid, signal.SIGCONT)
         for client in everyone:
             client.join()
-    others = [client for node in NODES if node != leader for client in clients[node]]
+    others = [client for node in cluster if node is not leader for client in clients[node]]
     wrong = [line for client in everyone for line in client.wrong]
     wrong += [f"{client.key}: a connection broke" for client in others if client.broken]
     if wrong:

@@ -13,25 +13,25 @@ import os
 import pathlib
 import subprocess
 import sys
-import tempfile
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from servers import NODES, Cluster, Servers, table
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from harness import Cluster
+from servers import Testbed, table
 
 PORT = 29201
 INSIDE = "QUORATE_LOSS_INSIDE"
 
 
 def lose(cluster: Cluster, percent: float) -> None:
-    ports = ",".join(str(cluster.at(node) + 2) for node in NODES)
+    ports = ",".join(str(node.ports.peer) for node in cluster)
     chance = ["-m", "statistic", "--mode", "random", "--probability", str(percent / 100)]
     rule = ["-p", "tcp", "-m", "multiport", "--ports", ports, *chance, "-j", "DROP"]
     subprocess.run(["iptables", "--append", "INPUT", *rule], check=True)
 
 
 def load(program: str, cluster: Cluster, seconds: int) -> subprocess.Popen:
-    nodes = ",".join(f"127.0.0.1:{cluster.at(node)}" for node in NODES)
-    line = [program, "bench", nodes, "--json", "--mix", "set", "-c", str(len(NODES)), "-d", f"{seconds}s"]
+    nodes = ",".join(f"127.0.0.1:{node.port}" for node in cluster)
+    line = [program, "bench", nodes, "--json", "--mix", "set", "-c", str(len(cluster.nodes)), "-d", f"{seconds}s"]
     return subprocess.Popen(line, stdout=subprocess.PIPE)
 
 
@@ -48,9 +48,9 @@ def main() -> None:
     if options.rto_min:
         route = ["local", "127.0.0.1", "dev", "lo", "table", "local", "proto", "kernel", "scope", "host"]
         subprocess.run(["ip", "route", "replace", *route, "rto_min", options.rto_min], check=True)
-    with tempfile.TemporaryDirectory(prefix="quorate-loss-") as folder, Servers(pathlib.Path(folder)) as servers:
+    with Testbed() as servers:
         named = enumerate(options.programs)
-        clusters = [Cluster(servers, program, PORT + 10 * i, name=f"cluster{i}") for i, program in named]
+        clusters = [servers.cluster(program, PORT + 10 * i, name=f"cluster{i}") for i, program in named]
         for cluster in clusters:
             cluster.leader()
             lose(cluster, options.percent)

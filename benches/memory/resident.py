@@ -24,9 +24,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path += [str(ROOT / directory) for directory in ("benches", "tests/memory", "tests/released")]
+sys.path += [str(ROOT / directory) for directory in ("benches", "tests", "tests/memory")]
+from harness import call
 from load import NUMBER, Batch
-from servers import Cluster, Servers, ask, redis, table
+from servers import Testbed, table
 
 BATCH_KEYS = 1000
 # About what Redis needs for one key of the load.
@@ -85,15 +86,14 @@ def status_bytes(pid: int, field: str) -> int:
 
 def measure(server: str, batches: int, options: argparse.Namespace) -> Result:
     port = options.port
-    with tempfile.TemporaryDirectory(prefix="quorate-resident-") as folder, Servers(pathlib.Path(folder)) as servers:
+    with Testbed() as servers:
         if server == "Quorate":
-            cluster = Cluster(servers, options.quorate, port, nodes=(1,))
-            cluster.leader()
+            servers.cluster(options.quorate, port, size=1).leader()
         elif server == "Redis":
-            redis(servers, "redis-server", port)
+            servers.redis(port)
         else:
-            redis(servers, options.activedefrag, port, "--activedefrag", "yes")
-        (pid,) = (process.pid for process in servers.processes.values())
+            servers.redis(port, "--activedefrag", "yes", program=options.activedefrag)
+        (pid,) = (process.pid for process in servers.processes)
         resident = []
         for phase, seconds in ((load, options.wait / 3), (churn, options.wait)):
             start = time.monotonic()
@@ -102,8 +102,8 @@ def measure(server: str, batches: int, options: argparse.Namespace) -> Result:
             time.sleep(seconds)
             servers.check()
             resident.append(status_bytes(pid, "VmRSS"))
-        used = int(ask(port, "INFO memory").split("used_memory:")[1].split()[0])
-        return Result(*resident, status_bytes(pid, "VmHWM"), used, int(ask(port, "DBSIZE").removeprefix(":")))
+        used = int(call(port, "INFO", "memory").split(b"used_memory:")[1].split()[0])
+        return Result(*resident, status_bytes(pid, "VmHWM"), used, call(port, "DBSIZE"))
 
 
 def main() -> None:

@@ -12,35 +12,28 @@ import pathlib
 import socket
 import statistics
 import sys
-import tempfile
 import time
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from servers import NODES, Cluster, Servers, ask, wait_for
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from harness import Client, call
+from servers import Testbed
 
 REQUESTS = 1500
 
 
-def connect(port: int) -> socket.socket:
-    connection = socket.create_connection(("127.0.0.1", port))
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return connection
-
-
-def send(connection: socket.socket, request: str) -> bytes:
-    connection.sendall(request.encode() + b"\r\n")
-    return connection.recv(1 << 16)
-
-
 def wait(port: int, mode: str) -> float:
     """Microseconds: the median of many requests, one after the other."""
-    with connect(port) as connection:
-        if mode and send(connection, f"CLIENT READMODE {mode}") != b"+OK\r\n":
-            sys.exit(f"mode {mode} is refused")
+    with Client(port, timeout=None) as client:
+        connection = client.socket
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if mode:
+            client("CLIENT", "READMODE", mode)
         times = []
         for _ in range(REQUESTS):
             began = time.perf_counter()
-            send(connection, "GET key")
+            # Encoding and parsing in Python would count as latency.
+            connection.sendall(b"GET key\r\n")
+            connection.recv(1 << 16)
             times.append(time.perf_counter() - began)
     return statistics.median(times) * 1e6
 
@@ -53,17 +46,13 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=7)
     options = parser.parse_args()
     redis = options.port + 10
-    with tempfile.TemporaryDirectory() as folder, Servers(pathlib.Path(folder)) as servers:
-        servers.start(
-            "redis", [options.redis, "--port", str(redis), "--bind", "127.0.0.1", "--save", "", "--dir", folder]
-        )
-        cluster = Cluster(servers, options.quorate, options.port)
+    with Testbed() as servers:
+        servers.redis(redis, program=options.redis)
+        cluster = servers.cluster(options.quorate, options.port)
         cluster.leader()
-        wait_for("Redis", lambda: "PONG" in ask(redis, "PING"))
-        nodes = [cluster.at(node) for node in NODES]
+        nodes = [node.port for node in cluster]
         for port in (redis, nodes[0]):
-            with connect(port) as connection:
-                send(connection, "SET key " + "x" * 16)
+            call(port, "SET", "key", "x" * 16)
         figures: dict[str, list[float]] = {}
         for _ in range(options.rounds):
             figures.setdefault("Redis", []).append(wait(redis, ""))

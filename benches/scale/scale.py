@@ -14,12 +14,12 @@ import pathlib
 import statistics
 import subprocess
 import sys
-import tempfile
 from dataclasses import dataclass, field
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from curves import draw
-from servers import Cluster, Figure, Servers
+from harness import Cluster
+from servers import Figure, Testbed, load
 
 COMMANDS = ("set", "get")
 CONNECTIONS = (1, 10, 100, 1_000, 10_000)
@@ -46,17 +46,16 @@ class Curve:
 
 @dataclass
 class Bench:
-    servers: Servers
+    servers: Testbed
     quorate: str
     rounds: int
     seconds: float
 
     def cluster(self, port: int, nodes: int) -> tuple[Cluster, int]:
         """A cluster, and where clients connect: at a follower, if there is one."""
-        numbers = tuple(range(1, nodes + 1))
-        cluster = Cluster(self.servers, self.quorate, port, name=f"at-{port}", nodes=numbers)
-        leader = cluster.leader()
-        return cluster, cluster.at(next((node for node in numbers if node != leader), leader))
+        cluster = self.servers.cluster(self.quorate, port, name=f"at-{port}", size=nodes)
+        leader, *followers = cluster.roles()
+        return cluster, (followers[0] if followers else leader).port
 
     def fill(self, port: int, keys: int, size: int = 128) -> None:
         line = [self.quorate, "bench", f"127.0.0.1:{port}", "--prefill", "-n", "1"]
@@ -65,7 +64,7 @@ class Bench:
     def measure(self, curve: Curve, at: int, cluster: Cluster, port: int, *options: str, seconds: float = 0) -> None:
         for command in COMMANDS:
             seconds = max(self.seconds, seconds)
-            found = self.servers.load(self.quorate, port, cluster.names(), seconds, "--mix", command, *options)
+            found = load(self.quorate, port, cluster, seconds, "--mix", command, *options)
             curve.figures[command].setdefault(at, []).append(found)
         print(curve.name, at, file=sys.stderr)
 
@@ -128,7 +127,7 @@ def main() -> None:
     parser.add_argument("--svg", type=pathlib.Path, help="write the chart to this file")
     options = parser.parse_args()
     quorate = str(pathlib.Path(options.quorate).resolve())
-    with tempfile.TemporaryDirectory(prefix="quorate-scale-") as folder, Servers(pathlib.Path(folder)) as servers:
+    with Testbed() as servers:
         bench = Bench(servers, quorate, options.rounds, options.seconds)
         found = curves(bench, options.port, options.keys, options.only)
     print("\n\n".join(table(curve) for curve in found))

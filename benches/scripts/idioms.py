@@ -10,14 +10,13 @@ Exits with 1 if an idiom misses the target: at most 3 times Redis' CPU time, gro
 
 import argparse
 import pathlib
-import socket
 import sys
-import tempfile
 import time
 from dataclasses import dataclass
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from servers import Cluster, Servers, ask, table, wait_for
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from harness import UNAVAILABLE, ErrorReply, call, until
+from servers import START_TIMEOUT, Testbed, table
 
 RATIO_MAX = 3.0
 # Growth counts as faster only beyond this factor, which covers noise and CPU cache effects.
@@ -108,8 +107,8 @@ IDIOMS: dict[str, tuple[int, str, str]] = {
 }
 
 
-class ScriptError(Exception):
-    """The server replied with an error."""
+def wait_for_reply(what: str, port: int, *command: object) -> None:
+    until(what, lambda: call(port, *command, timeout=2) is not None, START_TIMEOUT, UNAVAILABLE)
 
 
 @dataclass
@@ -126,14 +125,10 @@ class Target:
     def run(self, script: str, others: list[int]) -> float:
         """CPU seconds per process, once the nodes at the other ports have applied the script too."""
         before = self.cpu_seconds()
-        with socket.create_connection(("127.0.0.1", self.port)) as connection:
-            words = [b"EVAL", script.encode(), b"1", b"key"]
-            connection.sendall(b"*4\r\n" + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words))
-            reply = connection.recv(1 << 16).decode()
-        if not reply.startswith(":1"):
-            raise ScriptError(reply.strip())
+        if (reply := call(self.port, "EVAL", script, 1, "key", timeout=None)) != 1:
+            raise ErrorReply(f"expected 1, got {reply!r}")
         for port in others:
-            wait_for("a follower", lambda port=port: ask(port, "EXISTS key").startswith(":"))
+            wait_for_reply("a follower to apply the script", port, "EXISTS", "key")
         return self.cpu_seconds() - before
 
 
@@ -158,7 +153,7 @@ def compare(name: str, redis: Target, quorate: Target, followers: list[int], rou
         theirs.append(measure(redis, [], idiom, repeats, rounds))
         try:
             ours.append(measure(quorate, followers, idiom, repeats, rounds))
-        except ScriptError as error:
+        except ErrorReply as error:
             return [name, str(n), "", "", "", "", "", f"missed: {error}"]
     ratios = [a / b for a, b in zip(ours, theirs, strict=True)]
     growths = [times[1] / times[0] for times in (theirs, ours)]
@@ -176,15 +171,12 @@ def main() -> None:
     parser.add_argument("idioms", nargs="*", metavar="IDIOM", help="measure only idioms whose name contains this")
     options = parser.parse_args()
     names = [name for name in IDIOMS if not options.idioms or any(part in name for part in options.idioms)]
-    with tempfile.TemporaryDirectory() as directory, Servers(pathlib.Path(directory)) as servers:
-        process = servers.start("redis", [options.redis, "--port", str(options.port), "--save", "", "--dir", directory])
-        wait_for("Redis", lambda: ask(options.port, "PING").startswith("+"))
-        cluster = Cluster(servers, options.quorate, options.port + 1)
-        leader = cluster.leader()
-        redis = Target(options.port, [process.pid])
-        quorate = Target(cluster.at(leader), [cluster.pid(node) for node in cluster.nodes])
-        followers = [cluster.at(node) for node in cluster.nodes if node != leader]
-        wait_for("feature level 5", lambda: ask(quorate.port, 'EVAL "return server and 1" 0').startswith(":"))
+    with Testbed() as servers:
+        redis = Target(options.port, [servers.redis(options.port, program=options.redis).pid])
+        nodes = servers.cluster(options.quorate, options.port + 1).roles()
+        leader, *followers = (node.port for node in nodes)
+        quorate = Target(leader, [node.pid for node in nodes])
+        wait_for_reply("feature level 5", leader, "EVAL", "return server and 1", 0)
         rows = [compare(name, redis, quorate, followers, options.rounds) for name in names]
     head = ["idiom", "n", "Redis at n, µs", "ratio at n", "ratio at 4n", "growth, Redis", "growth, Quorate", "target"]
     print(table(head, rows))

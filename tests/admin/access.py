@@ -7,12 +7,11 @@ import json
 import os
 import pathlib
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 
-from dev import until
+from harness import Client, until
 
 ROOT, SERVICE, OTHER, NOBODY = 0, 990, 991, 65534
 RESP, ADMIN = 6379, 8379
@@ -44,11 +43,10 @@ def expect(status, *args, **options):
 
 def redis(*commands):
     """Sends the commands on one connection, and returns the replies."""
-    with socket.create_connection(("127.0.0.1", RESP), 60) as connection:
-        for command in [*commands, ["QUIT"]]:
-            words = [word.encode() for word in command]
-            connection.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words))
-        return connection.makefile("rb").read()
+    with Client(RESP, timeout=60) as client:
+        for command in commands:
+            client.send(*command)
+        return [client.reply() for _ in commands]
 
 
 def basic(login):
@@ -71,7 +69,7 @@ def node(work, *flags, uid=SERVICE, wrapper=(), peers="1=127.0.0.1:16379", ready
     with log.open("w") as output:
         process = subprocess.Popen(command, stderr=output, user=uid, group=uid, extra_groups=[], cwd=data)
     try:
-        until("the node starts", lambda: process.poll() is not None or ready())
+        until("the node to start", lambda: process.poll() is not None or ready())
         assert process.poll() is None, "the node has exited"
         yield log
     except BaseException:
@@ -89,7 +87,7 @@ def cli(work, *arguments, **environment):
 
 def local_users(work):
     expect(201, OTHER, "POST", "/v1/backups")
-    assert redis(["CONFIG", "SET", "requirepass", PASSWORD]).startswith(b"+OK")
+    assert redis(["CONFIG", "SET", "requirepass", PASSWORD]) == [b"OK"]
     hosts = ["127.0.0.1"] + (["::1", "::ffff:127.0.0.1"] if os.path.exists("/proc/net/if_inet6") else [])
     for host in hosts:
         for uid, status in [(ROOT, 200), (SERVICE, 200), (OTHER, 401), (NOBODY, 401)]:
@@ -135,7 +133,7 @@ def audit_trail(log):
         lines = [json.loads(line) for line in log.read_text().splitlines(keepends=True) if line.endswith("}\n")]
         return [line for line in lines if line["target"] == "audit"]
 
-    until("the last line is written", lambda: any("drain" in entry["action"] for entry in entries()))
+    until("the last audit entry", lambda: any("drain" in entry["action"] for entry in entries()))
     assert all(entry["client"].startswith(("127.0.0.1:", "[::1]:")) for entry in entries())
     trail = [(entry["user"], entry["action"], entry["result"]) for entry in entries()]
     for expected in [

@@ -7,13 +7,12 @@ transactions up to a time, and its contents are the expected state.
 
 import itertools
 import random
-import subprocess
 import threading
 
 import contents
-from cluster import REDIS, Client, Closed, Refused, until
+from harness import Client, ErrorReply, Ports, Redis, Servers
 
-REDIS_NUMBER = 9
+REDIS_PORT = 14409
 SCRIPT = "redis.call('HINCRBY', KEYS[1], ARGV[1], 3); return redis.call('APPEND', KEYS[2], redis.call('HLEN', KEYS[1]))"
 
 
@@ -60,12 +59,12 @@ class Workload:
         rng = random.Random(f"{seed} {own}")
         for attempt in itertools.count(own):
             try:
-                with Client(attempt % 3 + 1) as client:
+                with Client(Ports.of(attempt % 3 + 1).resp) as client:
                     while not self.stopping.wait(self.interval):
                         self.write(client, rng)
-            except (OSError, Closed):
+            except OSError:
                 pass
-            except Refused as error:
+            except ErrorReply as error:
                 self.errors.append(str(error))
             if self.stopping.is_set():
                 return
@@ -73,7 +72,7 @@ class Workload:
     def write(self, client, rng):
         number = next(self.numbers)
         self.sent[number] = commands = random_commands(rng, number)
-        client.all([("MULTI",), ("XADD", "journal", "*", "n", number), *commands, ("EXEC",)])
+        client.pipeline([("MULTI",), ("XADD", "journal", "*", "n", number), *commands, ("EXEC",)])
         self.acknowledged.add(number)
 
     def stop(self):
@@ -92,20 +91,13 @@ def read_state(client):
     return list(contents.keys(client))
 
 
-def expected_states(work, sent, journal, times):
+def expected_states(sent, journal, times):
     """Returns the state at each of the times."""
-    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(REDIS + REDIS_NUMBER), "--save", "", "--dir", work]
-    redis = subprocess.Popen(command, stdout=subprocess.DEVNULL)
-    try:
-        until("Redis is ready", lambda: Client(REDIS_NUMBER).close() is None)
-        states, done = {}, 0
-        with Client(REDIS_NUMBER) as client:
-            for time in sorted(times):
-                due = list(itertools.takewhile(lambda entry, time=time: entry[0] <= time, journal[done:]))
-                done += len(due)
-                client.all([step for _, at, n in due for step in [("XADD", "journal", at, "n", n), *sent[n]]])
-                states[time] = read_state(client)
-        return states
-    finally:
-        redis.kill()
-        redis.wait()
+    states, done = {}, 0
+    with Servers() as servers, Client(Redis(servers, REDIS_PORT).port) as client:
+        for time in sorted(times):
+            due = list(itertools.takewhile(lambda entry, time=time: entry[0] <= time, journal[done:]))
+            done += len(due)
+            client.pipeline([step for _, at, n in due for step in [("XADD", "journal", at, "n", n), *sent[n]]])
+            states[time] = read_state(client)
+    return states

@@ -15,38 +15,52 @@ import time
 
 import contents
 import oracle
-from cluster import PEER, Client, Node, until
-from common import QUORATE, Bench, leader, quorate, require, three_nodes
+from common import Bench, quorate, require
+from harness import QUORATE, UNAVAILABLE, Node, Ports, Servers, three_nodes, until
 from stores import STORES
 
 # Without the archiver's hold, nodes with these settings would purge their log several times during the outage.
 SMALL_LOG = ["--segment-bytes=1mb", "--snapshot-log-bytes=4mb", "--flush-hold=0s"]
 # The load runs for this many seconds between two faults, outside the outage.
 PHASE_SECONDS = 8
-RESTORED_NUMBER = 4
+RESTORED_MEMBER = ["--node=4", f"--peers=4=127.0.0.1:{Ports.of(4).peer}"]
 
 
 def say(text):
     print(f"{OPTIONS.store}: {text}")
 
 
+def leader(nodes):
+    """Waits until exactly one of these nodes considers itself the leader."""
+
+    def find():
+        found = [node for node in nodes if node.api("/v1/node").get("leader") == node.number]
+        return len(found) == 1 and found[0]
+
+    return until("a leader", find, 60, UNAVAILABLE)
+
+
 def kill_leader(nodes):
     killed = leader(nodes)
-    killed.end(signal.SIGKILL)
+    killed.stop(signal.SIGKILL)
     leader([node for node in nodes if node is not killed])
     killed.start()
-    killed.ready()
+    killed.wait_until_ready()
 
 
 def wait_for_archive(nodes):
     """Waits until the archive has everything that is committed now, and returns its status."""
     node = leader(nodes)
-    committed = node.ask("/v1/cluster")["committed"]
+    committed = node.api("/v1/cluster")["committed"]
 
     def status():
-        return node.ask("/v1/archive")
+        return node.api("/v1/archive")
 
-    until("the archive has caught up", lambda: status()["archived"]["index"] >= committed, 120, status)
+    def has_caught_up():
+        archived = status()["archived"]
+        return archived and archived["index"] >= committed
+
+    until("the archive to catch up", has_caught_up, 120, UNAVAILABLE, status)
     return status()
 
 
@@ -67,7 +81,7 @@ def run_faults(nodes, store, workload):
         time.sleep(OPTIONS.outage / 3)
         require(len(workload.acknowledged) > before, "writes stalled during the outage")
         act()
-    status = leader(nodes).ask("/v1/archive")
+    status = leader(nodes).api("/v1/archive")
     store.recover()
     ended = time.time()
 
@@ -81,23 +95,20 @@ def run_faults(nodes, store, workload):
 
 
 def restore(work, store, *flags, succeeds=True):
-    """Runs `quorate restore` for a single node. Returns the node, not yet started, and the command's output."""
-    directory = work / "restored"
+    """Runs `quorate restore` for a single node, and returns the command's output."""
+    directory = work / "restored-4"
     shutil.rmtree(directory, ignore_errors=True)
-    member = [f"--node={RESTORED_NUMBER}", f"--peers={RESTORED_NUMBER}=127.0.0.1:{PEER + RESTORED_NUMBER}"]
-    arguments = [store.location("main"), *store.flags, *flags, "--data-dir", directory, *member]
-    return Node(QUORATE, directory, RESTORED_NUMBER, *member), quorate("restore", *arguments, succeeds=succeeds)
+    arguments = [store.location("main"), *store.flags, *flags, "--data-dir", directory, *RESTORED_MEMBER]
+    return quorate("restore", *arguments, succeeds=succeeds)
 
 
 def restored_state(work, store, *flags):
-    node, _ = restore(work, store, *flags)
-    node.start()
-    try:
-        node.ready()
-        with Client(RESTORED_NUMBER) as client:
+    restore(work, store, *flags)
+    with Servers(work) as servers:
+        node = Node(servers, QUORATE, 4, *RESTORED_MEMBER, name="restored")
+        node.wait_until_ready()
+        with node.client() as client:
             return oracle.read_state(client)
-    finally:
-        node.end(signal.SIGKILL)
 
 
 def require_equal(what, expected, found):
@@ -131,9 +142,9 @@ def check_defects(work, store, sent, journal):
     for damage, named in ((lambda: None, f"{path} is truncated"), (path.unlink, f"log/{first:020}-*.log")):
         damage()
         verified = quorate("verify", store.location("main"), succeeds=False)
-        for output in (verified, restore(work, store, succeeds=False)[1]):
+        for output in (verified, restore(work, store, succeeds=False)):
             require(named in output and re.search(rf"entry {first - 1}\b", output), f"expected {named}:\n{output}")
-    expected = oracle.expected_states(work, sent, journal, [before])[before]
+    expected = oracle.expected_states(sent, journal, [before])[before]
     require_equal("the state before the missing file", expected, restored_state(work, store, f"--to={rfc3339(before)}"))
     say("a truncated and a missing segment are named, and the moment before them is restorable")
 
@@ -147,7 +158,7 @@ def run(work, store):
         background = bench.stop()["total"]["ok"]
         workload.stop()
         status = wait_for_archive(nodes)
-        with Client(1) as client:
+        with nodes[0].client() as client:
             journal, final = oracle.read_journal(client), oracle.read_state(client)
     require(not status["gaps"] and len(status["restorable"]) == 1, f"the archive has gaps: {status}")
     require(workload.acknowledged <= {number for *_, number in journal}, "the cluster has lost acknowledged writes")
@@ -160,7 +171,7 @@ def run(work, store):
         rng.randint(start, end) if n % 2 else max(start, rng.choice(journal)[0] - rng.randrange(2))
         for n in range(OPTIONS.moments)
     ]
-    expected = oracle.expected_states(work, workload.sent, journal, [*moments, end])
+    expected = oracle.expected_states(workload.sent, journal, [*moments, end])
     require_equal("the live cluster, compared with the oracle,", expected[end], final)
     require_equal("the latest state", final, restored_state(work, store))
     for moment in moments:

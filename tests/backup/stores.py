@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import urllib.request
 
-from cluster import until
+from harness import UNAVAILABLE, until
 
 MINIO_ADDRESS = "127.0.0.1:14490"
 
@@ -91,7 +91,7 @@ class Minio:
             with urllib.request.urlopen(f"https://{MINIO_ADDRESS}/minio/health/cluster", timeout=5, context=context):
                 return True
 
-        until("MinIO is ready", is_ready, 120, (self.work / "log").read_text)
+        until("MinIO to start", is_ready, 120, UNAVAILABLE, (self.work / "log").read_text)
 
     def stop(self) -> None:
         self.process.kill()

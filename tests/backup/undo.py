@@ -7,15 +7,13 @@ that their writes would have produced without the flush, however they interleave
 import argparse
 import concurrent.futures
 import itertools
-import pathlib
 import random
-import tempfile
 import threading
 import time
 
 import contents
-from cluster import ADMIN, Client, until
-from common import Bench, quorate, require, three_nodes
+from common import Bench, quorate, require
+from harness import three_nodes, until
 
 CLIENTS = 6
 BATCH = 1000
@@ -39,13 +37,13 @@ def fill(client):
     for numbers in batches():
         values = [part for number in numbers for part in (key(number), original(number))]
         expiries = [("PEXPIREAT", key(number), contents.LATER + number) for number in numbers[::EXPIRING]]
-        client.all([("MSET", *values), *expiries])
+        client.pipeline([("MSET", *values), *expiries])
 
 
-def write(own, written, stopping):
+def write(node, own, written, stopping):
     """Writes until it is stopped, and returns its highest latency. Any error reply or disconnect is raised."""
     rng, slowest = random.Random(own), 0
-    with Client(own % 3 + 1, seconds=120) as client:
+    with node.client(timeout=120) as client:
         for count in itertools.count():
             if stopping.wait(0.005):
                 return slowest
@@ -64,22 +62,22 @@ def compare(client, written):
             if found != (expected := written.get(number, original(number))):
                 yield f"{key(number)} is {found}, expected {expected}"
         expiring = [number for number in numbers if number % EXPIRING == 0 or written.get(number)]
-        for number, found in zip(expiring, client.all([("PEXPIRETIME", key(number)) for number in expiring])):
+        for number, found in zip(expiring, client.pipeline([("PEXPIRETIME", key(number)) for number in expiring])):
             expected = contents.LATER + number if number not in written else -1 if written[number] else -2
             if found != expected:
                 yield f"{key(number)} expires at {found}, expected {expected}"
 
 
-def run(client):
+def run(nodes, client):
     fill(client)
     written, stopping = {}, threading.Event()
     bench = Bench(OPTIONS.rate, "--mix=set=1,get=1", "--keys=10000", "--timeout=120s")
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
-        clients = [pool.submit(write, own, written, stopping) for own in range(CLIENTS)]
+        clients = [pool.submit(write, nodes[own % 3], own, written, stopping) for own in range(CLIENTS)]
 
         def wait_for_writes():
             enough = len(written) + min(1000, OPTIONS.keys // 20)
-            until("clients write", lambda: len(written) >= enough or any(client.done() for client in clients))
+            until("client writes", lambda: len(written) >= enough or any(client.done() for client in clients), 60)
 
         try:
             wait_for_writes()
@@ -88,7 +86,7 @@ def run(client):
             require(client("DBSIZE") < OPTIONS.keys / 2, "the flush has not removed the keys")
             wait_for_writes()
             started = time.monotonic()
-            output = quorate("undo", "--yes", f"--url=http://127.0.0.1:{ADMIN + 2}")
+            output = quorate("undo", "--yes", f"--url={nodes[1].url}")
             seconds = time.monotonic() - started
             wait_for_writes()
         finally:
@@ -110,10 +108,6 @@ parser.add_argument("--keys", type=int, default=1_000_000)
 parser.add_argument("--rate", type=int, default=5000, help="background requests per second")
 parser.add_argument("--limit", type=float, default=60, help="for the undo, in seconds")
 OPTIONS = parser.parse_args()
-with (
-    tempfile.TemporaryDirectory(prefix="quorate-undo-") as name,
-    three_nodes(pathlib.Path(name)),
-    Client(1, seconds=120) as CLIENT,
-):
-    run(CLIENT)
+with three_nodes(None) as NODES, NODES[0].client(timeout=120) as CLIENT:
+    run(NODES, CLIENT)
 print("undo: passed")

@@ -1,18 +1,15 @@
 """The console of a real cluster, as an operator uses it. The tests run in order and share the cluster."""
 
 import contextlib
-import json
 import pathlib
 import re
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-import urllib.request
 
 from browser import Browser, findings, sign_in
-from cluster import ADMIN, PEER, PEERS, REDIS, Client, Node, until
+from harness import UNAVAILABLE, Cluster, Node, Ports, Servers, http, until
 from playwright.sync_api import expect
 
 QUORATE = sys.argv[1]
@@ -24,13 +21,19 @@ VIEWS = ["Overview", "Clients", "Keys", "Largest keys"]
 
 
 def url(number):
-    return f"http://127.0.0.1:{ADMIN + number}/"
+    return f"http://127.0.0.1:{Ports.of(number).admin}/"
 
 
 def api(number, path):
-    request = urllib.request.Request(url(number) + path, headers={"Authorization": f"Bearer {TOKEN}"})
-    with urllib.request.urlopen(request, timeout=30) as response:
-        return json.load(response)
+    return http(url(number) + path, token=TOKEN)
+
+
+def wait_for(what, condition):
+    until(what, condition, 60, UNAVAILABLE)
+
+
+def wait_until_ready(node):
+    until(f"{node.name} to become ready", lambda: node.api("/readyz"), 180, UNAVAILABLE, node.last_lines)
 
 
 def screenshot(page, name):
@@ -88,7 +91,7 @@ def expect_fault_tolerance(page):
 
 @contextlib.contextmanager
 def workload():
-    addresses = [f"127.0.0.1:{REDIS + number}" for number in (1, 2, 3)]
+    addresses = [f"127.0.0.1:{Ports.of(number).resp}" for number in (1, 2, 3)]
     command = [QUORATE, "bench", *addresses, "--mix", "get=3,set=1", "--rate", "200", "-c", "6", "-d", "10m"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         try:
@@ -98,25 +101,21 @@ def workload():
 
 
 class Suite:
-    def __init__(self, work, browser):
-        self.work, self.browser, self.nodes = work, browser, {}
+    def __init__(self, servers, browser):
+        work = self.work = servers.directory
+        self.browser = browser
         self.flags = ["--archive", work / "archive"]
         for flag, token in (("admin-token-file", TOKEN), ("admin-read-token-file", READ_TOKEN)):
             (work / flag).write_text(token)
             (work / flag).chmod(0o600)
             self.flags += [f"--{flag}", work / flag]
-
-    def start(self, number, *flags):
-        self.nodes[number] = Node(QUORATE, self.work / f"node-{number}", number, *flags, *self.flags)
-        self.nodes[number].start()
+        self.nodes = Cluster(servers, QUORATE, *self.flags)
 
     def set_up(self):
-        for number in (1, 2, 3):
-            self.start(number, "--node", str(number), "--peers", PEERS)
-        for node in self.nodes.values():
-            until(f"node {node.number} is ready", lambda node=node: node.ask("/readyz"), 180, node.last_lines)
-        with Client(1) as client:
-            client.all([("SET", f"user:{number}", "x" * number, "EX", 86400) for number in range(250)])
+        for node in self.nodes:
+            wait_until_ready(node)
+        with self.nodes[1].client() as client:
+            client.pipeline([("SET", f"user:{number}", "x" * number, "EX", 86400) for number in range(250)])
             client("HSET", "demo:hash", MARKUP, MARKUP, "name", "Ada")
             client("RPUSH", "demo:list", *(f"job-{number}" for number in range(150)))
             client("SADD", "demo:set", "member")
@@ -148,12 +147,12 @@ class Suite:
         page = self.page
         with workload():
             # Healthy unless the machine is too busy, in which case the page must still agree with the doctor.
-            until("the verdicts agree", lambda: page.inner_text("#verdict") == api(1, "v1/doctor")["verdict"])
+            wait_for("the verdicts to agree", lambda: page.inner_text("#verdict") == api(1, "v1/doctor")["verdict"])
             expect_fault_tolerance(page)
             expect(page.locator("#throughput [data-id=commands] b")).to_have_text(re.compile(r"^[1-9][\d,]+/s$"))
             expect(page.locator("#latency [data-id=p99] b")).to_have_text(re.compile(r"^[\d.]+ [µm]?s$"))
             expect(page.locator("#events")).to_contain_text("became the leader")
-            with Client(2) as client:
+            with self.nodes[2].client() as client:
                 client("EVAL", "for i = 1, 5e6 do end return redis.call('SET', 'slow', 1)", 0)
                 expect(page.locator("#slow .stages").first).to_have_attribute("aria-label", re.compile("apply|read"))
             if SCREENSHOTS:
@@ -191,7 +190,7 @@ class Suite:
         page.keyboard.press("Escape")
         expect(page.locator("#key-list").get_by_role("button", name="demo:hash")).to_be_focused()
         log = self.work / "node-1.log"
-        until("the audit trail has the request", lambda: '"GET /v1/key"' in log.read_text())
+        wait_for("the request in the audit trail", lambda: '"GET /v1/key"' in log.read_text())
         assert "demo" not in log.read_text(), "the audit trail has key names"
 
     def test_pages_list_every_key_once(self):
@@ -222,7 +221,7 @@ class Suite:
 
     def test_clients_of_other_nodes_stay_text(self):
         page = self.page
-        with Client(3) as client, Client(2) as blocked:
+        with self.nodes[3].client() as client, self.nodes[2].client() as blocked:
             client("CLIENT", "SETNAME", MARKUP)
             blocked.send("BLPOP", "nothing", 0)
             go(page, "Clients")
@@ -235,7 +234,7 @@ class Suite:
             assert page.locator("main img, main script").count() == 0
 
     def test_every_view_fits_a_phone(self):
-        with self.browser.open(url(2), TOKEN, **PHONE) as page, Client(1):
+        with self.browser.open(url(2), TOKEN, **PHONE) as page, self.nodes[1].client():
             expect(page.locator(".node")).to_have_count(3)
             for view in VIEWS:
                 go(page, view)
@@ -275,7 +274,7 @@ class Suite:
         expect(page.locator("#events")).to_contain_text(re.compile(f"Node {target} became the leader term \\d+, lead"))
         applied = api(2, "v1/node")["applied"]
         act(page, 2, "Snapshot")
-        until("node 2 has a new snapshot", lambda: api(2, "v1/node")["snapshot"] >= applied)
+        wait_for("a new snapshot on node 2", lambda: (api(2, "v1/node")["snapshot"] or -1) >= applied)
         page.get_by_role("button", name="Download a backup").click()
         with page.expect_download() as download:
             page.locator("#confirm-run").click()
@@ -293,8 +292,9 @@ class Suite:
 
     def test_promote_and_remove(self):
         page = self.page
-        self.start(4, "--node", "4", "--join", f"127.0.0.1:{PEER + 1}")
-        until("node 4 is ready", lambda: self.nodes[4].ask("/readyz"), 180, self.nodes[4].last_lines)
+        joins = ["--node", "4", "--join", f"127.0.0.1:{self.nodes[1].ports.peer}"]
+        node = Node(self.nodes.servers, QUORATE, 4, *joins, *self.flags)
+        wait_until_ready(node)
         confirm(page, 4, "Promote")
         # Four voters tolerate no more failures than three.
         page.get_by_label("Override this safety check").check()
@@ -304,16 +304,16 @@ class Suite:
         act(page, 4, "Remove")
         expect(page.locator(".node")).to_have_count(3)
         assert "4" not in api(1, "v1/cluster")["nodes"]
-        self.nodes[4].end(signal.SIGKILL)
+        node.stop(signal.SIGKILL)
 
     def test_another_node_dies(self):
         page = self.page
-        self.nodes[3].end(signal.SIGKILL)
+        self.nodes[3].stop(signal.SIGKILL)
         expect(page.locator("#verdict")).to_have_text("Degraded. One more node failure stops the cluster.")
         expect(card(page, 3).locator(".state")).to_have_text("unreachable")
-        until("the finding names node 3", lambda: ("node-unreachable", 3) in findings(page))
+        wait_for("a finding about node 3", lambda: ("node-unreachable", 3) in findings(page))
         screenshot(page, "degraded")
-        self.nodes[2].end(signal.SIGKILL)
+        self.nodes[2].stop(signal.SIGKILL)
         expect(page.locator("#verdict")).to_have_text("Unavailable. The cluster has no quorum.")
         expect(card(page, 1).locator(".state")).to_have_text("no quorum")
         screenshot(page, "unavailable")
@@ -325,19 +325,19 @@ class Suite:
         page, node = self.page, self.nodes[1]
         for stop, resume in (
             (lambda: node.process.send_signal(signal.SIGSTOP), lambda: node.process.send_signal(signal.SIGCONT)),
-            (lambda: node.end(signal.SIGKILL), node.start),
+            (lambda: node.stop(signal.SIGKILL), node.start),
         ):
             stop()
             expect(page.locator("#verdict")).to_contain_text("Node 1, which serves this page, is not responding")
             expect(page.locator("#health")).to_have_attribute("data-status", "unknown")
-            expect(page.locator("#summary")).to_contain_text(f"127.0.0.1:{ADMIN + 2}")
+            expect(page.locator("#summary")).to_contain_text(f"127.0.0.1:{Ports.of(2).admin}")
             expect(page.locator(".state:visible")).to_have_count(0)
             screenshot(page, "not-responding")
             resume()
             expect_fault_tolerance(page)
 
     def test_the_acl_of_a_redis_user_applies(self):
-        with Client(2) as client:
+        with self.nodes[2].client() as client:
             client("ACL", "SETUSER", "ops", "on", ">pässword", "~demo:s*", "+@all")
             client("CONFIG", "SET", "requirepass", "the-default-password")
         with self.browser.open(url(2) + "#keys") as page:
@@ -354,8 +354,8 @@ class Suite:
 def main():
     if SCREENSHOTS:
         SCREENSHOTS.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory() as work, Browser() as browser:
-        suite = Suite(pathlib.Path(work), browser)
+    with Servers() as servers, Browser() as browser:
+        suite = Suite(servers, browser)
         try:
             suite.set_up()
             for name, test in vars(Suite).items():
@@ -366,12 +366,7 @@ def main():
                     print(f"ok  {name} ({time.monotonic() - started:.0f} s)", flush=True)
         except BaseException:
             print("browser errors:", browser.errors)
-            for node in suite.nodes.values():
-                print(f"--- node {node.number}\n{node.last_lines()}")
             raise
-        finally:
-            for node in suite.nodes.values():
-                node.end(signal.SIGKILL)
 
 
 if __name__ == "__main__":

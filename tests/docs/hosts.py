@@ -14,12 +14,10 @@ import shutil
 import signal
 import struct
 import subprocess
-import sys
 import termios
 import time
 
-sys.path.append(str(pathlib.Path(__file__).parent.parent / "containers"))
-from resp import Failed
+from harness import Failed
 
 NAMES = {
     "a": "a.example a node1",

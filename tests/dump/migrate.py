@@ -1,15 +1,13 @@
 """Keys move from a cluster to servers of other makers and ages, and are there what they were."""
 
-import contextlib
-import os
 import random
 import socket
-import subprocess
 import sys
 import threading
 import time
 
 import check
+from harness import Client, ErrorReply, Redis, Servers
 
 PASSWORD = "a password"
 NOBODY = 9  # A port that nobody listens at.
@@ -19,36 +17,8 @@ def answer(client, *args):
     """A reply, or the text of an error."""
     try:
         return client(*args)
-    except RuntimeError as error:
+    except ErrorReply as error:
         return str(error)
-
-
-def connect(port, process):
-    """A client of a server that starts, once it answers."""
-    for _ in range(600):
-        if process.poll() is not None:
-            sys.exit(f"the server of port {port} has ended")
-        with contextlib.suppress(OSError, EOFError, RuntimeError):
-            client = check.Client(port)
-            if client("PING") == b"PONG":
-                return client
-        time.sleep(0.1)
-    sys.exit(f"port {port} does not answer")
-
-
-@contextlib.contextmanager
-def server(program, port, folder):
-    """A real server, and a client of it."""
-    folder = os.path.join(folder, str(port))
-    os.makedirs(folder, exist_ok=True)
-    command = [program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", folder]
-    with open(os.path.join(folder, "log"), "w") as log:
-        process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-    try:
-        yield connect(port, process)
-    finally:
-        process.terminate()
-        process.wait()
 
 
 def pending(client, key):
@@ -126,18 +96,18 @@ def under_writes(here, there, nodes, port):
     counted, unknown, stop = [0] * len(nodes), [0] * len(nodes), threading.Event()
 
     def write(place):
-        client = check.Client(nodes[place])
+        client = Client(nodes[place])
         while not stop.is_set():
             try:
                 client("INCR", b"counter:%d" % (counted[place] % 20))
                 counted[place] += 1
-            except RuntimeError:
+            except ErrorReply:
                 # There was no leader for long, and it was not done.
                 continue
-            except (EOFError, OSError):
+            except OSError:
                 # On a busy machine an election may take so long that nobody can say whether it was done.
                 unknown[place] += 1
-                client = check.Client(nodes[place])
+                client = Client(nodes[place])
 
     writers = [threading.Thread(target=write, args=(place,)) for place in range(len(nodes))]
     for writer in writers:
@@ -172,11 +142,12 @@ def under_writes(here, there, nodes, port):
 def main():
     base_port, redis_port, folder, seed = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3], int(sys.argv[4])
     nodes = [base_port, base_port + 1, base_port + 2]
-    clients = [check.Client(port) for port in nodes]
+    clients = [Client(port) for port in nodes]
     here = clients[0]
     for text in sys.argv[5:]:
         name, program = text.split("=", 1)
-        with server(program, redis_port, folder) as real, server(program, redis_port + 1, folder) as there:
+        with Servers(f"{folder}/{name}") as servers:
+            real, there = (Client(Redis(servers, redis_port + n, binary=program).port) for n in (0, 1))
             port = redis_port + 1
             moved = values(real, here, there, port, random.Random(seed))
             same = errors(here, real, there, port)

@@ -7,10 +7,8 @@ import os
 import pathlib
 import socket
 import ssl
-import sys
 import time
 
-sys.path.append(str(pathlib.Path(__file__).parents[1] / "containers"))
 from daemon import run
 from resp import Client, Failed, dialled, until
 

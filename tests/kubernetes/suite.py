@@ -15,12 +15,10 @@ import subprocess
 import sys
 import time
 
-from release import NODE, Release, eventually
-from workload import Workload, check_list
-
-sys.path.append(str(pathlib.Path(__file__).parents[1] / "containers"))
 from daemon import run
+from release import NODE, Release, eventually
 from resp import Closed, Failed, Late, Refused, expect
+from workload import Workload, check_list
 
 
 class Suite:

@@ -6,7 +6,7 @@ A node may disconnect the demanding clients at any time.
 import contextlib
 import signal
 
-from cluster import Client, Closed, Node, Refused, encode
+from harness import Client, ErrorReply, Node, encode
 from load import Batch, Load, in_background
 
 CLIENTS_PER_NODE = 16
@@ -21,7 +21,7 @@ def connections(nodes: list[Node], request: bytes):
         clients = []
         for node in nodes:
             with contextlib.suppress(OSError):
-                clients.append(stack.enter_context(Client(node.number)))
+                clients.append(stack.enter_context(node.client()))
                 clients[-1].socket.sendall(request)
         yield clients
 
@@ -30,8 +30,8 @@ def count_replies(clients: list[Client]) -> int:
     """Reads one reply from each client, and returns how many are not errors."""
     count = 0
     for client in clients:
-        with contextlib.suppress(OSError, Closed):
-            count += not isinstance(client.reply(), Refused)
+        with contextlib.suppress(OSError):
+            count += not isinstance(client.reply(), ErrorReply)
     return count
 
 

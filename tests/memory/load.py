@@ -6,7 +6,7 @@ import random
 import threading
 from collections.abc import Callable, Iterable, Sequence
 
-from cluster import Client, Closed, Node, Refused, encode, until
+from harness import UNAVAILABLE, ErrorReply, Node, encode, until
 from watcher import Watcher, parse_info
 
 # A part of key names, which `Batch.numbered` replaces with a number of the same length.
@@ -67,19 +67,19 @@ class Load:
         self.base: tuple[list[str], int, range] = [], 0, range(0)
         self.next_number = 0
 
-    def until(self, what: str, condition: Callable[[], object], explain=lambda: ""):
-        until(what, lambda: self.watcher.check() or condition(), PROGRESS_TIMEOUT, explain)
+    def until(self, what: str, condition: Callable[[], object], explain=None):
+        until(what, lambda: self.watcher.check() or condition(), PROGRESS_TIMEOUT, UNAVAILABLE, explain)
 
     def call(self, *command, node: Node | None = None):
         """Returns the reply to one command, which must succeed."""
         replies = []
 
         def has_reply() -> bool:
-            with Client((node or self.nodes[0]).number) as client:
+            with (node or self.nodes[0]).client() as client:
                 replies.append(client(*command))
             return True
 
-        self.until(f"{command[0]} succeeds", has_reply)
+        self.until(f"{command[0]} to succeed", has_reply)
         return replies[0]
 
     def info(self, section: str, node: Node | None = None) -> dict[str, str]:
@@ -114,15 +114,15 @@ class Load:
         def is_answered(request: bytes) -> bool:
             nonlocal client, rejected
             try:
-                client = client or Client(node.number, seconds=PROGRESS_TIMEOUT / 2)
+                client = client or node.client(timeout=PROGRESS_TIMEOUT / 2)
                 client.socket.sendall(request)
                 replies = [client.reply() for _ in range(batch.count)]
-            except (OSError, Closed):
+            except OSError:
                 if client:
                     client.close()
                 client = None
                 raise
-            errors = [reply for reply in replies if isinstance(reply, Refused)]
+            errors = [reply for reply in replies if isinstance(reply, ErrorReply)]
             for error in errors:
                 code = str(error).split()[0]
                 is_allowed = code in TRANSIENT or (code == "OOM" and allows_oom)
@@ -133,7 +133,7 @@ class Load:
             return True
 
         for request in map(batch.numbered, numbers):
-            self.until(f"node {node.number} answers a batch", lambda request=request: is_answered(request))
+            self.until(f"node {node.number} to reply to a batch", lambda request=request: is_answered(request))
         if client:
             client.close()
         return rejected

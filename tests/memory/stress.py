@@ -7,9 +7,8 @@ import tempfile
 import time
 from collections.abc import Callable
 
-from cluster import Node
-from common import QUORATE, three_nodes
 from faults import CLIENTS, LARGE_KEY, NODE_FAULTS, write_large_value
+from harness import QUORATE, Node, three_nodes
 from load import DAY, Batch, Load
 from watcher import MIB, Watcher, process_memory
 from workloads import WORKLOADS
@@ -140,7 +139,7 @@ def fill_until_rejected(load: Load):
             pass
         return int(load.info("memory")["used_memory"]) >= load.limit * 2 // 5
 
-    load.until("the store is full, with data of at least 40 % of the limit", is_full)
+    load.until("a full store, with data of at least 40 % of the limit", is_full)
 
 
 def write_again(load: Load):
@@ -148,7 +147,7 @@ def write_again(load: Load):
     size = load.random.randrange(40 << 10, 80 << 10)
     names, numbers = load.new_keys(size, load.limit // 8)
     batch = load.sets(names, size)
-    load.until("the store accepts an eighth of the limit after the deletions", lambda: not load.send(batch, numbers))
+    load.until("the store to accept an eighth of the limit after the deletions", lambda: not load.send(batch, numbers))
 
 
 def check_at_rest(load: Load, phase: str):
@@ -172,7 +171,7 @@ def check_digests(load: Load):
             different.extend(name for name, *each in zip(names, *digests, strict=True) if len(set(each)) > 1)
         return not different
 
-    load.until("all nodes have the same keys and digests", are_equal, lambda: f"these differ: {different[:10]}")
+    load.until("all nodes to have the same keys and digests", are_equal, lambda: f"these differ: {different[:10]}")
 
 
 def check_parts(load: Load, node: Node):
@@ -194,7 +193,7 @@ def check_parts(load: Load, node: Node):
         remainder = heap - (total - parts["process"])
         return heap - tolerance <= total <= memory["VmRSS"] + tolerance and remainder <= remainder_max
 
-    load.until(f"the parts of node {node.number} add up, with a small remainder", add_up, lambda: str(seen))
+    load.until(f"the parts of node {node.number} to add up, with a small remainder", add_up, lambda: str(seen))
 
 
 def main():

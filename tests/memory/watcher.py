@@ -9,7 +9,7 @@ import pathlib
 import signal
 import threading
 
-from cluster import Client, Closed, Node, Refused
+from harness import UNAVAILABLE, Node
 
 MIB = 1 << 20
 WATCH_INTERVAL = 0.01
@@ -70,7 +70,7 @@ class Watcher:
         """Kills a node on purpose."""
         with self.lock:
             self.measure()
-            node.end(signal.SIGKILL)
+            node.stop(signal.SIGKILL)
 
     def watch(self):
         while not self.ended.wait(WATCH_INTERVAL):
@@ -93,7 +93,7 @@ class Watcher:
 
     def sample(self, node: Node):
         while not self.ended.wait(INFO_INTERVAL):
-            with contextlib.suppress(OSError, Closed, Refused), Client(node.number) as client:
+            with contextlib.suppress(*UNAVAILABLE), node.client() as client:
                 fields = parse_info(client("INFO", "memory"))
                 resident = int(fields.get("used_memory_rss", 0))
                 if resident > self.samples.get(node.number, (0,))[0]:

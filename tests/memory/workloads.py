@@ -3,7 +3,7 @@
 import contextlib
 import itertools
 
-from cluster import Client, Closed, Refused
+from harness import UNAVAILABLE
 from load import DAY, NUMBER, Batch, Load, in_background, keys
 
 SNAPSHOT_INTERVAL = 0.5
@@ -87,7 +87,7 @@ def overwrites_during_snapshots(load: Load):
         while True:
             for node in load.nodes:
                 # BGSAVE fails while a snapshot is in progress.
-                with contextlib.suppress(OSError, Closed, Refused), Client(node.number) as client:
+                with contextlib.suppress(*UNAVAILABLE), node.client() as client:
                     client("BGSAVE")
             if ended.wait(SNAPSHOT_INTERVAL):
                 return

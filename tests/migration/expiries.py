@@ -1,6 +1,5 @@
 """Imports random histories of expiries in every mode, and compares the target with the source. See `expiries`."""
 
-import contextlib
 import importlib.util
 import json
 import os
@@ -11,14 +10,16 @@ import sys
 import threading
 import time
 
+from harness import Client, ErrorReply, Redis, Servers, call, until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 SPEC = importlib.util.spec_from_file_location("migration_check", os.path.join(HERE, "check.py"))
 migration = importlib.util.module_from_spec(SPEC)
 SPEC.loader.exec_module(migration)
-Client, until = migration.Client, migration.until
 
 DATABASES = range(3)
 SHORT_MAX = 400
+TIMEOUT = 60
 HOUR = 3_600_000
 # In milliseconds. The last two end in the years 3200 and 4150 or so, in the range that deferred field expiries use.
 LONG = [HOUR, HOUR, 24 * HOUR, 37 * 10**12, 67 * 10**12]
@@ -26,31 +27,21 @@ LONG = [HOUR, HOUR, 24 * HOUR, 37 * 10**12, 67 * 10**12]
 EXPECTED_ERRORS = ("WRONGTYPE", "no such key", "are the same")
 
 
-class Source:
+class Source(Redis):
     """A real server with an AOF."""
 
-    def __init__(self, program, port, directory):
-        self.port, self.directory = port, directory
-        os.makedirs(directory)
-        flags = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", directory, "--appendonly", "yes"]
-        flags += ["--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"]
-        self.process = subprocess.Popen([program, *flags], stdout=subprocess.DEVNULL)
-        until("the source", self.replies)
+    def __init__(self, servers, program, port):
+        flags = ["--appendonly", "yes", "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb"]
+        super().__init__(servers, port, *flags, binary=program)
         self.client = Client(port)
         self.has_fields, self.has_hsetex, self.has_absolute = (
             self.client("COMMAND", "INFO", name)[0] is not None for name in ("HPEXPIRE", "HSETEX", "PEXPIRETIME")
         )
 
-    def replies(self):
-        try:
-            return Client(self.port)("PING") == b"PONG"
-        except (OSError, RuntimeError):
-            return False
-
     def rewrite_aof(self):
         self.client("BGREWRITEAOF")
         idle = (b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0")
-        until("the rewrite", lambda: all(line in self.client("INFO", "persistence") for line in idle))
+        until("the rewrite", lambda: all(line in self.client("INFO", "persistence") for line in idle), TIMEOUT)
 
 
 class History:
@@ -63,7 +54,7 @@ class History:
         for _ in range(count):
             try:
                 self.step()
-            except RuntimeError as error:
+            except ErrorReply as error:
                 if not any(expected in str(error) for expected in EXPECTED_ERRORS):
                     raise
             # Spreads the history over several short TTLs.
@@ -133,7 +124,7 @@ class History:
         if self.source.has_fields:
             commands += [("HSET", f"{name}:h", "a", 1, "b", 2), ("HPEXPIRE", f"{name}:h", 150, "FIELDS", 2, "a", "b")]
             commands += [("HPEXPIRE", f"{name}:h", HOUR, "FIELDS", 1, "a")]
-        self.client.ask(commands)
+        self.client.pipeline(commands)
 
 
 class Importer:
@@ -181,7 +172,7 @@ def content(client, source):
     for db in DATABASES:
         client("SELECT", db)
         keys = migration.keys(client)
-        for key, kind in zip(keys, client.ask([("TYPE", key) for key in keys]), strict=True):
+        for key, kind in zip(keys, client.pipeline([("TYPE", key) for key in keys]), strict=True):
             if kind == b"none":
                 continue
             value = client(*migration.SHOW[kind](key))
@@ -189,7 +180,7 @@ def content(client, source):
             if source.has_absolute:
                 expiries[db, key] = client("PEXPIRETIME", key)
             else:
-                (seconds, micros), ttl = client.ask([("TIME",), ("PTTL", key)])
+                (seconds, micros), ttl = client.pipeline([("TIME",), ("PTTL", key)])
                 expiries[db, key] = ttl if ttl < 0 else int(seconds) * 1000 + int(micros) // 1000 + ttl
             if kind == b"hash" and source.has_fields and value:
                 times = client("HPEXPIRETIME", key, "FIELDS", len(value) // 2, *value[::2])
@@ -211,7 +202,7 @@ def settled(client, source):
         found[:] = content(client, source)
         return all(at == -1 or at > soon for at in found[1].values())
 
-    until("short TTLs", is_settled)
+    until("short TTLs to expire", is_settled, TIMEOUT)
     return found
 
 
@@ -254,7 +245,7 @@ def live(start, source, history, seed, port):
     with start(*args) as importer:
         history.write(200)
         importer.wait_for("is loaded")
-        until("the progress key", lambda: Client(port)("EXISTS", "quorate:import:progress"))
+        until("the progress key", lambda: call(port, "EXISTS", "quorate:import:progress"), TIMEOUT)
         history.write(200)
     # The importer has been killed.
     history.write(200)
@@ -271,7 +262,7 @@ def abandoned(start, source, history, seed, port):
     with start("--from", f"127.0.0.1:{source.port}") as importer:
         importer.wait_for("is loaded")
         source.client("SET", "last", 1, "PXAT", 4_000_000_000_000)
-        until("the last write", lambda: target("EXISTS", "last"))
+        until("the last write", lambda: target("EXISTS", "last"), TIMEOUT)
     assert target("PEXPIRETIME", "last") > 4_000_000_000_000
     with start("--restore-expiries") as importer:
         assert importer.finish()["expiries"] > 0
@@ -293,7 +284,7 @@ def by_scan(start, source, history, seed, port):
 def trimmed_stream(start, source, history, seed, port):
     """`XTRIM MINID` can leave a stream node without a live entry, which `RESTORE` in the target rejects."""
     client, target = source.client, Client(port)
-    client.ask([("XADD", "stream", f"{number}-0", "f", number) for number in range(1, 151)])
+    client.pipeline([("XADD", "stream", f"{number}-0", "f", number) for number in range(1, 151)])
     client("XDEL", "stream", "100-0"), client("XTRIM", "stream", "MINID", "100-0"), client("SAVE")
     with start(os.path.join(source.directory, "dump.rdb")) as importer:
         importer.finish()
@@ -302,19 +293,17 @@ def trimmed_stream(start, source, history, seed, port):
 
 
 def main():
-    quorate, port, source_port, directory, first_seed, count, *servers = sys.argv[1:]
+    quorate, port, source_port, directory, first_seed, count, *programs = sys.argv[1:]
     port, seed = int(port), int(first_seed)
     modes = [by_file, by_aof, live, abandoned, by_scan, trimmed_stream]
     modes = [mode for mode in modes if mode.__name__ in os.environ.get("MODES", mode.__name__).split()]
-    for server in servers:
-        name, program = server.split("=")
-        source = Source(program, int(source_port), os.path.join(directory, name))
-        with contextlib.ExitStack() as stack:
-            stack.callback(source.process.wait)
-            stack.callback(source.process.kill)
+    for text in programs:
+        name, program = text.split("=")
+        with Servers(os.path.join(directory, name)) as servers:
+            source = Source(servers, program, int(source_port))
             for _ in range(int(count)):
                 for mode in modes:
-                    source.client("FLUSHALL"), Client(port)("FLUSHALL")
+                    source.client("FLUSHALL"), call(port, "FLUSHALL")
                     print(f"expiries: SEED={seed} MODES={mode.__name__} tests/migration/expiries {name}", flush=True)
 
                     def start(*args, seed=seed):

@@ -10,11 +10,15 @@ import subprocess
 import sys
 import time
 
+from harness import Redis, Servers, until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 SPEC = importlib.util.spec_from_file_location("migration_check", os.path.join(HERE, "check.py"))
 migration = importlib.util.module_from_spec(SPEC)
 SPEC.loader.exec_module(migration)
-Client, Load, until = migration.Client, migration.Load, migration.until
+# The helpers in check.py need its own client.
+Client, Load = migration.Client, migration.Load
+TIMEOUT = 60
 
 # What managed servers refuse.
 REFUSED = ["psync", "sync", "config", "debug", "client", "replicaof", "slaveof", "shutdown", "acl", "bgsave", "save"]
@@ -22,15 +26,11 @@ REFUSED = ["psync", "sync", "config", "debug", "client", "replicaof", "slaveof",
 USERS = {"managed": [], "undumped": ["dump", "memory", "function"], "blind": ["dump", "info", "pexpiretime"]}
 
 
-class Source:
+class Source(Redis):
     """A real server with the users of a managed one."""
 
-    def __init__(self, program, port, folder, *flags):
-        self.port, self.folder = port, folder
-        os.makedirs(folder, exist_ok=True)
-        command = [program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", folder, *flags]
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
-        until("the source", self.answers)
+    def __init__(self, servers, program, port, *flags):
+        super().__init__(servers, port, *flags, binary=program)
         self.client = Client(port)
         info = self.client("INFO", "server").decode()
         self.major = int(info.split("redis_version:")[1].split(".")[0])
@@ -43,18 +43,8 @@ class Source:
                     # An older one does not have all of them.
                     assert "Unknown command" in str(error), error
 
-    def answers(self):
-        try:
-            return Client(self.port)("PING") == b"PONG"
-        except (OSError, RuntimeError):
-            return False
-
     def address(self, user):
         return f"redis://{user}:{user}@127.0.0.1:{self.port}"
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
 
 
 def fill(client, chance):
@@ -134,7 +124,7 @@ def empty(*clients):
 
 def settle(client):
     """Waits for keys that expire soon, which one side may show a moment longer."""
-    until("keys that expire soon", lambda: migration.settled(client))
+    until("short TTLs to expire", lambda: migration.settled(client), TIMEOUT)
     client("SELECT", 0)
 
 
@@ -151,7 +141,7 @@ def moves(quorate, name, source, port, user, events):
     # Of this no event tells.
     client("SELECT", 3), client("FLUSHDB"), client("SELECT", 0)
     before = sum(load.count for load in loads)
-    until("writes", lambda: sum(load.count for load in loads) > before + 300)
+    until("writes", lambda: sum(load.count for load in loads) > before + 300, TIMEOUT)
     process.stdin.write("now\n"), process.stdin.flush()
     next(line for line in process.stdout if "stop its clients" in line)
     for load in loads:
@@ -222,38 +212,33 @@ def careful(quorate, source, port):
     print(f"scan: a source that allows it is held, and refuses writes in the end; it took {done['pause_millis']} ms")
 
 
-def unknown(quorate, program, port, target_port, folder):
+def unknown(quorate, source, target_port):
     """A live import of a source whose stream has commands that are not known here."""
-    # The stream has the name that clients use.
-    source = Source(program, port, folder, "--rename-command", "APPEND", "new.append")
     client, target = source.client, Client(target_port)
     empty(client, target)
     client("SET", "count", 5)
-    command = [quorate, "import", "--json", "--from", f"127.0.0.1:{port}", "--to", f"127.0.0.1:{target_port}"]
+    command = [quorate, "import", "--json", "--from", f"127.0.0.1:{source.port}", "--to", f"127.0.0.1:{target_port}"]
 
     def begin(text):
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         next(line for line in process.stdout if text in line)
         return process
 
-    try:
-        process = begin("is loaded")
-        # All of these in any other order, or twice, make something else.
-        client("INCR", "count"), client("NEW.APPEND", "count", 0), client("INCR", "count"), client("SET", "last", 1)
-        next(line for line in process.stdout if "unsupported command new.append" in line.lower())
-        until("the stream", lambda: target("GET", "last") == b"1")
-        process.kill(), process.wait()
-        client("INCR", "count"), client("RENAME", "count", "counted"), client("INCR", "counted")
-        process = begin("partial resync accepted")
-        if client("COMMAND", "INFO", "VADD")[0]:
-            client("VADD", "vector", "VALUES", 2, 1, 1, "a")
-            next(line for line in process.stdout if "vectorset, which cannot be imported" in line)
-            client("DEL", "vector")
-        done = end(process, told="now\n")
-        assert done["compared"]["different"] == 0, done
-        assert target("GET", "counted") == b"63" and compare(client, target) == 2
-    finally:
-        source.stop()
+    process = begin("is loaded")
+    # All of these in any other order, or twice, make something else.
+    client("INCR", "count"), client("NEW.APPEND", "count", 0), client("INCR", "count"), client("SET", "last", 1)
+    next(line for line in process.stdout if "unsupported command new.append" in line.lower())
+    until("the stream", lambda: target("GET", "last") == b"1", TIMEOUT)
+    process.kill(), process.wait()
+    client("INCR", "count"), client("RENAME", "count", "counted"), client("INCR", "counted")
+    process = begin("partial resync accepted")
+    if client("COMMAND", "INFO", "VADD")[0]:
+        client("VADD", "vector", "VALUES", 2, 1, 1, "a")
+        next(line for line in process.stdout if "vectorset, which cannot be imported" in line)
+        client("DEL", "vector")
+    done = end(process, told="now\n")
+    assert done["compared"]["different"] == 0, done
+    assert target("GET", "counted") == b"63" and compare(client, target) == 2
     print("scan: commands that are not known here do not end a live import, and what they did arrives")
 
 
@@ -262,19 +247,17 @@ def main():
     port, source_port = int(port), int(source_port)
     for i, program in enumerate(programs):
         name, path = program.split("=")
-        source = Source(path, source_port + i, os.path.join(folder, name))
-        try:
+        with Servers(os.path.join(folder, name)) as servers:
+            source = Source(servers, path, source_port + i)
             moves(quorate, name, source, port, "managed", False)
             moves(quorate, name, source, port, "managed", True)
             moves(quorate, name, source, port, "undumped", False)
             moves(quorate, name, source, port, "blind", True)
             if source.major >= 7:
                 careful(quorate, source, port)
-        finally:
-            source.stop()
-        if source.major >= 7:
-            own = os.path.join(folder, f"{name}-renamed")
-            unknown(quorate, path, source_port + len(programs), port, own)
+                # The stream has the name that clients use.
+                flags = ["--rename-command", "APPEND", "new.append"]
+                unknown(quorate, Source(servers, path, source_port + len(programs), *flags), port)
     print("scan: passed")
 
 

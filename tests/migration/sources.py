@@ -10,11 +10,9 @@ import sys
 import threading
 import time
 
-tests = pathlib.Path(__file__).parents[1]
-sys.path[:0] = [str(tests), str(tests / "dump")]
 import check as values
-from check import Client
-from dev import Cluster, until
+from dev import DevCluster
+from harness import TIMEOUT, UNAVAILABLE, Client, ErrorReply, Process, Redis, Servers, call, until
 
 MAKERS = [values.string, values.list, values.set, values.hash, values.sorted_set, values.stream]
 SENTINELS = 3
@@ -23,51 +21,30 @@ DOWN_AFTER_MILLIS = 1000
 STANDSTILL_SECONDS = 4
 
 
-def answers(port):
-    try:
-        return Client(port)("PING") == b"PONG"
-    except (OSError, EOFError, RuntimeError):
-        return False
-
-
 class Site:
     """A master with a replica, and Sentinels if they are wanted."""
 
-    def __init__(self, program, port, folder, sentinels):
-        self.port, self.folder, self.processes = port, folder, []
-        replica = os.path.join(folder, "replica")
-        os.makedirs(replica)
-        common = ["--bind", "127.0.0.1", "--save", "", "--port"]
-        self.start(program, *common, str(port), "--dir", folder)
-        self.start(program, *common, str(port + 1), "--dir", replica, "--replicaof", "127.0.0.1", str(port))
+    def __init__(self, servers, program, port, sentinels):
+        self.port, self.directory = port, Redis(servers, port, binary=program, timeout=TIMEOUT).directory
+        Redis(servers, port + 1, "--replicaof", "127.0.0.1", port, binary=program, timeout=TIMEOUT)
         self.sentinels = [port + 2 + number for number in range(sentinels)]
         for own in self.sentinels:
-            settings = os.path.join(folder, f"sentinel-{own}.conf")
-            with open(settings, "w", encoding="utf-8") as file:
-                file.write(
-                    f"port {own}\nbind 127.0.0.1\ndir {folder}\nsentinel monitor site 127.0.0.1 {port} 2\n"
-                    f"sentinel down-after-milliseconds site {DOWN_AFTER_MILLIS}\nlogfile {settings}.log\n"
-                )
-            self.start(program, settings, "--sentinel")
-        for own in [port, port + 1, *self.sentinels]:
-            until(f"the server at {own}", lambda own=own: answers(own))
+            settings = servers.directory / f"sentinel-{own}.conf"
+            settings.write_text(
+                f"port {own}\nbind 127.0.0.1\ndir {servers.directory}\nsentinel monitor site 127.0.0.1 {port} 2\n"
+                f"sentinel down-after-milliseconds site {DOWN_AFTER_MILLIS}\n"
+            )
+            Process(servers, settings.stem, program, settings, "--sentinel")
         for own in self.sentinels:
-            until("the Sentinels know each other", lambda own=own: self.seen(own) == (port, 1, SENTINELS - 1))
-
-    def start(self, *command):
-        self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
+            until(f"sentinel-{own} to start", lambda own=own: call(own, "PING") == b"PONG", retry=UNAVAILABLE)
+        for own in self.sentinels:
+            until("the Sentinels to discover each other", lambda own=own: self.seen(own) == (port, 1, SENTINELS - 1))
 
     def seen(self, sentinel):
         """What a Sentinel says: the master's port, and how many replicas and other Sentinels it knows."""
-        said = Client(sentinel)("SENTINEL", "MASTER", "site")
+        said = call(sentinel, "SENTINEL", "MASTER", "site")
         said = dict(zip(said[::2], said[1::2], strict=True))
         return int(said[b"port"]), int(said[b"num-slaves"]), int(said[b"num-other-sentinels"])
-
-    def stop(self):
-        for process in self.processes:
-            process.terminate()
-        for process in self.processes:
-            process.wait()
 
 
 class Writer:
@@ -78,12 +55,11 @@ class Writer:
         threading.Thread(target=self.work, daemon=True).start()
 
     def work(self):
-        client = Client(self.port)
-        client.socket.settimeout(300)
+        client = Client(self.port, timeout=300)
         while not self.is_over:
             try:
                 self.acknowledged = client("INCR", self.name)
-            except (OSError, EOFError, RuntimeError) as error:
+            except UNAVAILABLE as error:
                 self.refusal = str(error) or type(error).__name__
                 return
             time.sleep(0.001)
@@ -91,10 +67,11 @@ class Writer:
 
 def fill(port, chance, keys):
     client = Client(port)
-    with client.pipeline() as later:
-        for number in range(3):
-            for maker in MAKERS:
-                maker(later, f"{maker.__name__}:{number}".encode(), chance)
+    commands = []
+    for number in range(3):
+        for maker in MAKERS:
+            maker(lambda *command: commands.append(command), f"{maker.__name__}:{number}".encode(), chance)
+    client.pipeline(commands)
     for start in range(0, keys, 1000):
         pairs = [part for number in range(start, start + 1000) for part in (f"key:{number}", number)]
         client("MSET", *pairs)
@@ -121,15 +98,15 @@ def by_file(quorate, cluster, site, writers):
         before.update({writer.name: writer.acknowledged for writer in writers})
         try:
             return client("BGSAVE")
-        except RuntimeError as error:
+        except ErrorReply as error:
             # The replica's copy comes first.
             assert "in progress" in str(error), error
             return None
 
-    until("a save", is_begun)
-    until("the file", lambda: b"rdb_bgsave_in_progress:0" in client("INFO", "persistence"))
+    until("BGSAVE to start", is_begun)
+    until("BGSAVE to finish", lambda: b"rdb_bgsave_in_progress:0" in client("INFO", "persistence"))
     assert b"rdb_last_bgsave_status:ok" in client("INFO", "persistence")
-    done = run(quorate, os.path.join(site.folder, "dump.rdb"), "--to", f"127.0.0.1:{cluster.ports[0]}")
+    done = run(quorate, site.directory / "dump.rdb", "--to", f"127.0.0.1:{cluster.ports[0]}")
     return done, before
 
 
@@ -151,7 +128,7 @@ def by_stream(quorate, cluster, site, writers):
         for sentinel in site.sentinels:
             assert site.seen(sentinel) == (site.port, 1, SENTINELS - 1), site.seen(sentinel)
     for writer in writers:
-        until("a writer hears that it is over", lambda writer=writer: writer.refusal or not done["fenced"])
+        until("the source to reject a writer", lambda writer=writer: writer.refusal or not done["fenced"])
         assert writer.refusal is None or "NOREPLICAS" in writer.refusal, writer.refusal
     return done, {writer.name: writer.acknowledged for writer in writers}
 
@@ -160,7 +137,7 @@ def by_scan(quorate, cluster, site, writers):
     source, target = f"127.0.0.1:{site.port}", f"127.0.0.1:{cluster.ports[0]}"
     done = run(quorate, "--from", source, "--to", target, "--by-scan", "--cut-over-when-changes-below", "100000")
     for writer in writers:
-        until("a writer hears that it is over", lambda writer=writer: writer.refusal or not done["fenced"])
+        until("the source to reject a writer", lambda writer=writer: writer.refusal or not done["fenced"])
         assert writer.refusal is None or "NOREPLICAS" in writer.refusal, writer.refusal
     return done, {writer.name: writer.acknowledged for writer in writers}
 
@@ -178,8 +155,8 @@ def cell(quorate, cluster, program, port, folder, way, keys):
     target = Client(cluster.ports[0])
     target("FLUSHALL")
     _, move, sentinels = way
-    site = Site(program, port, folder, sentinels)
-    try:
+    with Servers(folder, signal.SIGTERM) as servers:
+        site = Site(servers, program, port, sentinels)
         fill(port, random.Random(1), keys)
         writers = [Writer(port, f"counter:{number}") for number in range(4)]
         until("writes", lambda: all(writer.acknowledged > 10 for writer in writers))
@@ -192,8 +169,6 @@ def cell(quorate, cluster, program, port, folder, way, keys):
         # Those that are paused hear nothing before their server ends.
         for writer in writers:
             writer.is_over = True
-    finally:
-        site.stop()
     pause = f", {done['pause_millis']} ms" if "pause_millis" in done else ""
     return f"{compared['keys']} keys{pause}"
 
@@ -201,7 +176,7 @@ def cell(quorate, cluster, program, port, folder, way, keys):
 def main():
     quorate, port, first, folder, keys, *servers = sys.argv[1:]
     lines = []
-    with Cluster(quorate, pathlib.Path(folder) / "cluster", int(port)) as cluster:
+    with DevCluster(quorate, pathlib.Path(folder) / "cluster", int(port)) as cluster:
         for server in servers:
             name, program = server.split("=", 1)
             cells = []

@@ -3,7 +3,8 @@
 import pathlib
 import shutil
 
-from common import Failed, issue_certificate, shell
+from common import issue_certificate, shell
+from harness import Failed
 
 
 class Fault:

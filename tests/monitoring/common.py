@@ -1,17 +1,12 @@
 """The files under test, and helpers for both modes of the suite."""
 
 import json
-import os
 import pathlib
 import subprocess
-import sys
+
+from harness import Failed
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "tests"))
-import dev
-
-Failed, until = dev.Failed, dev.until
-QUORATE = pathlib.Path(os.environ.get("QUORATE", ROOT / "target/release/quorate")).resolve()
 RULES = ROOT / "packaging/prometheus/quorate.rules.yml"
 DASHBOARD = ROOT / "packaging/grafana/quorate.json"
 

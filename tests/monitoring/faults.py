@@ -9,13 +9,11 @@ import json
 import sys
 import time
 
+import browser
 import hosts
 from cases import FAULTS
-from common import ROOT, Failed, until
+from harness import Failed, until
 from prometheus import Prometheus
-
-sys.path.append(str(ROOT / "tests/console"))
-import browser
 
 # The time in which each source must report a fault, and must fall silent after its repair.
 REPORT_TIMEOUT = 60
@@ -60,10 +58,10 @@ class Case:
             self.read_console()
             return not self.shown and not self.doctor()
 
-        try:
-            until(f"{self.name}: no finding after the start", is_silent)
-        except Failed as error:
-            raise Failed(f"{error}; the console shows {self.shown}, and the doctor {self.doctor()}") from error
+        def findings():
+            return f"the console shows {self.shown}, and the doctor {self.doctor()}"
+
+        until(f"the findings of {self.name} to clear after the start", is_silent, explain=findings)
 
     def observe(self):
         return {"doctor": self.doctor(), "console": self.shown, "alerts": self.prometheus.alerts(self.cluster_id)}

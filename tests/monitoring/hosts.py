@@ -4,15 +4,15 @@ Each host is a network namespace on one bridge, with a tmpfs as its data volume,
 disk cause no finding. The caller runs in namespaces of its own, and everything here ends with them.
 """
 
-import json
+import contextlib
 import os
 import pathlib
 import secrets
 import subprocess
 import sys
-import urllib.request
 
-from common import QUORATE, issue_certificate, shell, until
+from common import issue_certificate, shell
+from harness import QUORATE, http, until
 
 WORK = pathlib.Path("/run/monitoring")
 ADMIN_TOKEN, READ_TOKEN, PASSWORD, SECRET = (WORK / name for name in ("token", "read-token", "password", "secret"))
@@ -65,7 +65,7 @@ class Host:
         if delay_switch:
             script = pathlib.Path(__file__).with_name("delay_line.py")
             subprocess.Popen([sys.executable, script, outer, inner, delay_switch], start_new_session=True)
-            until("the delay line starts", lambda: inner in shell("ip -brief link"))
+            until("the delay line to start", lambda: inner in shell("ip -brief link"))
         else:
             shell(f"ip link add {outer} type veth peer name {inner}")
         shell(f"""ip link set {outer} master lan up
@@ -92,12 +92,8 @@ class Host:
 
     def get(self, path):
         """Returns the body of a successful response of the admin API, or None."""
-        request = urllib.request.Request(self.url + path, headers={"authorization": f"Bearer {READ_TOKEN.read_text()}"})
-        try:
-            with urllib.request.urlopen(request, timeout=10) as response:
-                return response.read().decode()
-        except OSError:
-            return None
+        with contextlib.suppress(OSError):
+            return http(self.url + path, token=READ_TOKEN.read_text(), timeout=10)
 
     def cli(self, *arguments):
         environment = os.environ | {"QUORATE_URL": self.url, "QUORATE_TOKEN_FILE": str(ADMIN_TOKEN)}
@@ -121,10 +117,10 @@ class Cluster:
     def wait_until_led_by(self, leader):
         def leads():
             leader.cli("cluster", "transfer", str(leader.number))
-            return json.loads(leader.get("/v1/node") or "{}").get("leader") == leader.number
+            return (leader.get("/v1/node") or {}).get("leader") == leader.number
 
-        until("all nodes are ready", lambda: all(host.get("/readyz") is not None for host in self.hosts))
-        until(f"node {leader.number} leads", leads)
+        until("all nodes to be ready", lambda: all(host.get("/readyz") is not None for host in self.hosts))
+        until(f"node {leader.number} to lead", leads)
 
     def start_load(self, rate):
         addresses = [f"{host.address}:6379" for host in self.hosts]

@@ -7,9 +7,9 @@ import subprocess
 import time
 import urllib.error
 import urllib.parse
-import urllib.request
 
-from common import RULES, Failed, dashboard_queries, dashboard_variables, until
+from common import RULES, dashboard_queries, dashboard_variables
+from harness import Failed, http, until
 from hosts import READ_TOKEN, WORK
 
 ADDRESS = "127.0.0.1:9090"
@@ -29,19 +29,13 @@ class Prometheus:
         flags = [f"--config.file={config}", f"--storage.tsdb.path={WORK}/tsdb", f"--web.listen-address={ADDRESS}"]
         self.started = time.time()
         subprocess.Popen(["prometheus", *flags, "--log.level=warn"])
-        until("Prometheus scrapes all nodes", lambda: self.scraped_nodes() == len(hosts))
-
-    def scraped_nodes(self):
-        try:
-            return len(self.labels('quorate:node:info{node_id!=""}'))
-        except (OSError, Failed):
-            return 0
+        scraped = 'quorate:node:info{node_id!=""}'
+        until("a scrape of all nodes", lambda: len(self.labels(scraped)) == len(hosts), retry=(OSError, Failed))
 
     def get(self, path, parameters):
         url = f"http://{ADDRESS}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         try:
-            with urllib.request.urlopen(url, timeout=30) as response:
-                return json.load(response)["data"]
+            return http(url)["data"]
         except urllib.error.HTTPError as error:
             raise Failed(f"{parameters}: {error.read().decode()}") from error
 

@@ -8,7 +8,9 @@ import tempfile
 import urllib.request
 
 import yaml
-from common import QUORATE, ROOT, RULES, Failed, dashboard_queries, dashboard_variables, dev, issue_certificate, until
+from common import ROOT, RULES, dashboard_queries, dashboard_variables, issue_certificate
+from dev import DevCluster
+from harness import QUORATE, TIMEOUT, UNAVAILABLE, Failed, call, until
 
 BASE_PORT = 16451
 UNIT_TESTS = RULES.with_name("quorate.rules.test.yml")
@@ -66,23 +68,19 @@ def check_metrics(directory, names):
     files = {"cert": "node.crt", "key": "node.key", "ca-cert": "node.crt"}
     tls = [f"--peer-tls-{kind}-file={directory / name}" for kind, name in files.items()]
     archive = f"--archive={directory / 'archive'}"
-    with dev.Cluster(QUORATE, directory / "dev", BASE_PORT, "--peer-tls=yes", *tls, archive) as cluster:
+    with DevCluster(QUORATE, directory / "dev", BASE_PORT, "--peer-tls=yes", *tls, archive) as cluster:
         request = urllib.request.Request(cluster.started(1)["admin"] + "/metrics", headers={"accept": "text/plain"})
-        command = ["redis-cli", "-e", "-p", str(cluster.ports[0]), "CONFIG", "SET", "maxmemory", "1gb"]
-        until("maxmemory is set", lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)
+        until("CONFIG SET", lambda: call(cluster.ports[0], "CONFIG", "SET", "maxmemory", "1gb"), retry=UNAVAILABLE)
 
         def scrape():
-            with urllib.request.urlopen(request, timeout=dev.PATIENCE) as response:
+            with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
                 return response.read().decode()
 
         def missing():
             return names - set(re.findall(r"^\w+", scrape(), flags=re.MULTILINE))
 
         # Some series appear only after the first measurement.
-        try:
-            until("the node exports all metrics", lambda: not missing())
-        except Failed:
-            expect_none("metrics that the node does not export", missing())
+        until("the node to export all metrics", lambda: not missing(), explain=lambda: f"missing: {sorted(missing())}")
         promtool("check", "metrics", stdin=scrape())
 
 

@@ -5,15 +5,16 @@ the stopped directories, the nodes are started, the backup is restored into a ne
 that. An archive is verified and restored. In the end one thing of each kind is changed, and the comparison must see it.
 """
 
+import contextlib
 import json
 import pathlib
-import shutil
 import subprocess
 import sys
 import tempfile
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 import contents
-from cluster import PEER, REDIS, SECRET, Client, Node
+from harness import Client, Node, Ports, Servers
 
 # Changes to what `data.py` has written: database or -, name and kind, and the command that makes each.
 CHANGES = (
@@ -42,8 +43,8 @@ def check(binary: str, found: pathlib.Path) -> list:
     """Sentences that name what is wrong."""
     told = json.loads((found / "set.json").read_text())
     expected = [contents.parse(line) for line in (found / "expect.tsv").read_text().splitlines()]
-    work = pathlib.Path(tempfile.mkdtemp(prefix="quorate-released-"))
-    try:
+    with tempfile.TemporaryDirectory(prefix="quorate-released-") as directory:
+        work = pathlib.Path(directory)
         subprocess.run(["tar", "-xJf", found.absolute() / "data.tar.xz", "-C", work], check=True)
         return [
             *(f"recover: {wrong}" for wrong in of_recovered(binary, work, told, expected)),
@@ -51,8 +52,6 @@ def check(binary: str, found: pathlib.Path) -> list:
             *(f"backup: {wrong}" for wrong in of_backup(binary, work, told, expected)),
             *(f"archive: {wrong}" for wrong in of_archive(binary, work, told, expected)),
         ]
-    finally:
-        shutil.rmtree(work)
 
 
 def run(*command):
@@ -64,52 +63,49 @@ def run(*command):
 
 def of_nodes(binary: str, work: pathlib.Path, told: dict, expected: list):
     # The data directories remember the peer addresses that the set was written with.
-    base = told.get("peer_port_base", PEER)
-    nodes = [
-        Node(binary, work / f"node-{number}", number, *told["flags"], f"--peer-bind=127.0.0.1:{base + number}")
-        for number in (1, 2, 4)
-    ]
-    try:
+    base = told.get("peer_port_base", Ports.of(0).peer)
+    with Servers(work) as servers:
+        nodes = [Node(servers, binary, n, *told["flags"], f"--peer-bind=127.0.0.1:{base + n}") for n in (1, 2, 4)]
         for node in nodes:
-            node.start()
+            node.wait_until_ready()
         for node in nodes:
-            node.ready()
-        for node in nodes:
-            with Client(node.number, told["password"]) as client:
+            with node.client(told["password"]) as client:
                 yield from (f"node {node.number}: {wrong}" for wrong in compare(client, expected))
-        members = nodes[0].ask("/v1/cluster")["nodes"]
+        members = nodes[0].api("/v1/cluster")["nodes"]
         voters = sorted(int(number) for number, member in members.items() if member["voter"])
         if voters != told["voters"]:
             yield f"the voters are {voters}, and were {told['voters']}"
         # It goes on from there: a write, a snapshot of the new version, and a start from that.
-        with Client(1, told["password"]) as client:
+        with nodes[0].client(told["password"]) as client:
             client("SET", "written-by-the-new-version", 1)
-        nodes[0].ask("/v1/snapshots", "POST")
+        nodes[0].api("/v1/snapshots", "POST")
         for node in nodes:
-            node.end()
+            node.stop()
         for node in nodes:
             node.start()
         for node in nodes:
-            node.ready()
-        with Client(4, told["password"]) as client:
+            node.wait_until_ready()
+        with nodes[2].client(told["password"]) as client:
             if client("GETDEL", "written-by-the-new-version") != b"1":
                 yield "a write of the new version is lost after a start"
             yield from (f"after one more start: {wrong}" for wrong in compare(client, expected))
             yield from not_seen(client, expected)
-    finally:
         for node in nodes:
-            node.end()
+            node.stop()
 
 
-def restore(binary: str, backup: pathlib.Path, directory: pathlib.Path) -> Node:
-    """A cluster of one node, made from a backup and not started yet."""
-    directory.mkdir()
-    member = ["--node", "1", "--peers", f"1=127.0.0.1:{PEER + 1}"]
-    secret = directory / "secret"
-    secret.write_text(SECRET)
-    secret.chmod(0o600)
-    run(binary, "restore", backup, *member, "--data-dir", directory / "node-1", "--secret-file", secret)
-    return Node(binary, directory / "node-1", 1, *member)
+@contextlib.contextmanager
+def restored(binary: str, backup: pathlib.Path, directory: pathlib.Path, password: str | None):
+    """Restores a backup as a cluster of one node, and yields a client of it."""
+    with Servers(directory) as servers:
+        member = ["--node", "1", "--peers", f"1=127.0.0.1:{Ports.of(1).peer}"]
+        secret = Node.secret_file(servers)
+        run(binary, "restore", backup, *member, "--data-dir", directory / "node-1", "--secret-file", secret)
+        node = Node(servers, binary, 1, *member)
+        node.wait_until_ready()
+        with node.client(password) as client:
+            yield client
+        node.stop()
 
 
 def of_recovered(binary: str, work: pathlib.Path, told: dict, expected: list):
@@ -119,46 +115,31 @@ def of_recovered(binary: str, work: pathlib.Path, told: dict, expected: list):
         backup = work / f"recovered-{number}"
         report = subprocess.check_output([binary, "recover", work / f"node-{number}", backup, "--json"])
         backups[json.loads(report)["index"]] = backup
-    yield from of_restored(binary, backups[max(backups)], work / "recovered", told, expected)
+    with restored(binary, backups[max(backups)], work / "recovered", told["password"]) as client:
+        yield from compare(client, expected)
 
 
 def of_archive(binary: str, work: pathlib.Path, told: dict, expected: list):
     """The archive, if the set has one, replays to the recorded digests and restores the last state."""
     if told.get("archive"):
         run(binary, "verify", work / "archive")
-        yield from of_restored(binary, work / "archive", work / "replayed", told, expected)
-
-
-def of_restored(binary: str, source: pathlib.Path, directory: pathlib.Path, told: dict, expected: list):
-    node = restore(binary, source, directory)
-    try:
-        node.start()
-        node.ready()
-        with Client(1, told["password"]) as client:
+        with restored(binary, work / "archive", work / "replayed", told["password"]) as client:
             yield from compare(client, expected)
-    finally:
-        node.end()
 
 
 def of_backup(binary: str, work: pathlib.Path, told: dict, expected: list):
     """The backup becomes a cluster of one node, which then takes the export in place of its keys."""
     expected = [row for row in expected if not row[5].startswith("at least")]
-    node = restore(binary, work / "backup", work / "restored")
-    try:
-        node.start()
-        node.ready()
-        with Client(1, told["password"]) as client:
-            yield from compare(client, expected)
-            client("FLUSHALL")
-            client("FUNCTION", "FLUSH")
-            (work / "password").write_text(told["password"] or "")
-            with_password = ["--password-file", work / "password"] if told["password"] else []
-            run(binary, "import", work / "export.rdb", "--to", f"127.0.0.1:{REDIS + 1}", *with_password)
-            # An RDB file of version 10 does not say that a consumer has never done anything.
-            differ = (wrong for wrong in compare(client, expected, encodings=False) if ":idle-consumer" not in wrong)
-            yield from (f"export: {wrong}" for wrong in differ)
-    finally:
-        node.end()
+    with restored(binary, work / "backup", work / "restored", told["password"]) as client:
+        yield from compare(client, expected)
+        client("FLUSHALL")
+        client("FUNCTION", "FLUSH")
+        (work / "password").write_text(told["password"] or "")
+        with_password = ["--password-file", work / "password"] if told["password"] else []
+        run(binary, "import", work / "export.rdb", "--to", f"127.0.0.1:{client.port}", *with_password)
+        # An RDB file of version 10 does not say that a consumer has never done anything.
+        differ = (wrong for wrong in compare(client, expected, encodings=False) if ":idle-consumer" not in wrong)
+        yield from (f"export: {wrong}" for wrong in differ)
 
 
 def compare(client: Client, expected: list, encodings: bool = True) -> list:

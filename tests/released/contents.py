@@ -6,7 +6,7 @@ What is no key has - for its database: users, settings that were changed, librar
 
 import hashlib
 
-from cluster import Client
+from harness import Client
 
 # Keys that expire before 2099 are not looked at: whether they are there depends on the day.
 LATER = 4_070_908_800_000
@@ -67,11 +67,11 @@ def keys(client: Client):
     for database in range(16):
         client("SELECT", database)
         found = sorted(client("KEYS", "*"))
-        expiries = client.all([("PEXPIRETIME", key) for key in found])
+        expiries = client.pipeline([("PEXPIRETIME", key) for key in found])
         kept = [(key, expiry) for key, expiry in zip(found, expiries) if expiry == -1 or expiry >= LATER]
-        kinds = client.all([("TYPE", key) for key, _ in kept])
-        encodings = client.all([("OBJECT", "ENCODING", key) for key, _ in kept])
-        replies = client.all([(*READING[kind][0], key, *READING[kind][1]) for kind, (key, _) in zip(kinds, kept)])
+        kinds = client.pipeline([("TYPE", key) for key, _ in kept])
+        encodings = client.pipeline([("OBJECT", "ENCODING", key) for key, _ in kept])
+        replies = client.pipeline([(*READING[kind][0], key, *READING[kind][1]) for kind, (key, _) in zip(kinds, kept)])
         for (key, expiry), kind, encoding, reply in zip(kept, kinds, encodings, replies):
             at = str(expiry) if expiry > 0 else "-"
             value = READING[kind][2](reply)

@@ -6,7 +6,7 @@ before a snapshot and after it: its results are then read from the snapshot and 
 
 import itertools
 
-from cluster import Client, Refused
+from harness import Client, ErrorReply
 
 YEAR_2100 = 4_102_444_800
 MANY = 300
@@ -66,7 +66,7 @@ class Writer:
         """A command that fails when it is applied; the log has it nevertheless."""
         try:
             self(*arguments)
-        except Refused:
+        except ErrorReply:
             return
         raise SystemExit(f"{arguments} is not refused")
 
@@ -291,8 +291,8 @@ def keys(to, p):
     # Enough of them for a tree of some depth.
     client("SELECT", 4)
     client("MSET", *itertools.chain(*((f"{p}many:{i}", i * i) for i in range(MANY))))
-    client.all([("EXPIREAT", f"{p}many:{i}", YEAR_2100 + i) for i in range(0, MANY, 7)])
-    client.all([("DEL", f"{p}many:{i}") for i in range(0, MANY, 11)])
+    client.pipeline([("EXPIREAT", f"{p}many:{i}", YEAR_2100 + i) for i in range(0, MANY, 7)])
+    client.pipeline([("DEL", f"{p}many:{i}") for i in range(0, MANY, 11)])
     client("SELECT", 0)
     to.used.add("FLUSHDB")
 
@@ -320,7 +320,7 @@ def scripts(to, p):
     to("EVALSHA", to("SCRIPT", "LOAD", SCRIPT), 2, p + "script", p + "set:ints", "something")
     to.refused("EVAL", "redis.call('SET', KEYS[1], 'stays'); error('after a write')", 1, p + "script:failed")
     # In the log it names its user, who may not do everything.
-    with Client(to.clients[0].node, user="scripted", password="scripted") as limited:
+    with Client(to.clients[0].port, user="scripted", password="scripted") as limited:
         limited("EVAL", "redis.call('SET', KEYS[1], redis.pcall('KEYS', '*').err and 'refused')", 1, p + "script:user")
 
 

@@ -7,12 +7,13 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
+from collections.abc import Callable
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 import contents
 import data
-from cluster import ADMIN, PEER, PEERS, REDIS, Client, Closed, Node, until
+from harness import UNAVAILABLE, Client, Cluster, Node, Servers, until
 
 # The set that is killed ends amid writes, after this many that were acknowledged.
 WRITES_BEFORE_KILL = 200
@@ -24,8 +25,10 @@ SETS = {
 }
 
 
-def make(binary: str, folder: pathlib.Path, flags: tuple, password: str | None, end: int, has_archive: bool):
-    work = pathlib.Path(tempfile.mkdtemp(prefix="quorate-fill-"))
+def make(
+    servers: Servers, binary: str, folder: pathlib.Path, flags: tuple, password: str | None, end: int, has_archive: bool
+):
+    work = servers.directory
     if password:
         (work / "password").write_text(password)
         flags += ("--requirepass-file", str(work / "password"))
@@ -34,26 +37,20 @@ def make(binary: str, folder: pathlib.Path, flags: tuple, password: str | None, 
         (work / "archive").mkdir()
         flags += ("--archive", str(work / "archive"))
         names.append("archive")
-    nodes = {n: Node(binary, work / f"node-{n}", n, *flags, "--node", str(n), "--peers", PEERS) for n in (1, 2, 3)}
-    joins = ("--join", f"127.0.0.1:{PEER + 1}", "--announce-host", "127.0.0.1")
-    nodes[4] = Node(binary, work / "node-4", 4, *flags, *joins)
-    try:
-        fill(nodes, password)
-        rows = write_down(binary, work, password)
-        if end == signal.SIGKILL:
-            rows.append(kill_under_load(nodes, password))
-        for node in nodes.values():
-            node.end(end)
-        # Only what a node cannot do without: another size of segments must not matter.
-        needed = flags[:2] if flags[:1] == ("--log-engine",) else []
-        told = {"password": password, "flags": needed, "voters": [1, 4, 1002], "archive": has_archive}
-        (folder / "set.json").write_text(json.dumps(told) + "\n")
-        (folder / "expect.tsv").write_text("".join("\t".join(row) + "\n" for row in rows))
-        pack(work, folder / "data.tar.xz", *names)
-    finally:
-        for node in nodes.values():
-            node.end(signal.SIGKILL)
-        shutil.rmtree(work)
+    nodes = Cluster(servers, binary, *flags)
+    joins = ("--join", f"127.0.0.1:{nodes[1].ports.peer}", "--announce-host", "127.0.0.1")
+    fill(nodes, password, lambda: Node(servers, binary, 4, *flags, *joins))
+    rows = write_down(binary, nodes, work, password)
+    if end == signal.SIGKILL:
+        rows.append(kill_under_load(nodes, password))
+    for node in nodes:
+        node.stop(end)
+    # Only what a node cannot do without: another size of segments must not matter.
+    needed = flags[:2] if flags[:1] == ("--log-engine",) else []
+    told = {"password": password, "flags": needed, "voters": [1, 4, 1002], "archive": has_archive}
+    (folder / "set.json").write_text(json.dumps(told) + "\n")
+    (folder / "expect.tsv").write_text("".join("\t".join(row) + "\n" for row in rows))
+    pack(work, folder / "data.tar.xz", *names)
 
 
 def pack(work: pathlib.Path, archive: pathlib.Path, *names: str):
@@ -66,12 +63,9 @@ def pack(work: pathlib.Path, archive: pathlib.Path, *names: str):
     subprocess.run(tar, check=True, env={**os.environ, "XZ_OPT": "-9e"})
 
 
-def fill(nodes: dict, password: str | None):
-    for number in (1, 2, 3):
-        nodes[number].start()
-    for number in (1, 2, 3):
-        nodes[number].ready()
-    to = data.Writer([Client(number, password) for number in (1, 2, 3)])
+def fill(nodes: Cluster, password: str | None, start_node_4: Callable[[], Node]):
+    nodes.wait_until_ready()
+    to = data.Writer([nodes[number].client(password) for number in (1, 2, 3)])
     to("SET", "before", "a flush")
     to("FUNCTION", "LOAD", data.LIBRARY % ("flushed", "flushed", "flushed"))
     to("SCRIPT", "LOAD", "return 'flushed'")
@@ -82,27 +76,27 @@ def fill(nodes: dict, password: str | None):
     to("ACL", "DELUSER", "deleted")
     to("CONFIG", "SET", *(part for pair in data.SETTINGS.items() for part in pair))
     data.round(to, "first:")
-    nodes[1].ask("/v1/leader/transfer", "POST", {"to": 2})
+    nodes[1].api("/v1/leader/transfer", "POST", {"to": 2})
 
     # The snapshot also has one that waits, and one that listens.
-    waits, listens = Client(1, password), Client(2, password)
+    waits, listens = nodes[1].client(password), nodes[2].client(password)
     waits.send("BLPOP", "never", 0)
     listens("SUBSCRIBE", "channel")
-    nodes[1].ask("/v1/snapshots", "POST")
+    nodes[1].api("/v1/snapshots", "POST")
 
     # Node 4 joins and takes the place of node 3; node 2 loses its disk and is 1002 afterwards.
-    nodes[4].start()
-    until("node 4 has joined", lambda: nodes[4].ask("/v1/cluster")["nodes"].get("4"))
-    until("node 4 takes the place of node 3", lambda: nodes[1].ask("/v1/nodes/3/replace", "POST", {"new": 4}))
-    nodes[4].ready()
-    nodes[3].end()
-    nodes[2].end()
-    shutil.rmtree(nodes[2].folder)
+    nodes.nodes.append(start_node_4())
+    until("node 4 to join", lambda: nodes[4].api("/v1/cluster")["nodes"].get("4"), 60, UNAVAILABLE)
+    until("node 4 to replace node 3", lambda: nodes[1].api("/v1/nodes/3/replace", "POST", {"new": 4}), 60, UNAVAILABLE)
+    nodes[4].wait_until_ready()
+    nodes[3].stop()
+    nodes[2].stop()
+    shutil.rmtree(nodes[2].directory)
     nodes[2].start()
-    nodes[2].ready()
-    until("node 2 votes again", lambda: nodes[1].ask("/v1/cluster")["nodes"]["1002"]["voter"])
+    nodes[2].wait_until_ready()
+    until("node 2 to vote again", lambda: nodes[1].api("/v1/cluster")["nodes"]["1002"]["voter"], 60, UNAVAILABLE)
 
-    again = data.Writer([Client(number, password) for number in (1, 2, 4)])
+    again = data.Writer([nodes[number].client(password) for number in (1, 2, 4)])
     data.round(again, "second:")
     never = commands_that_write(again.clients[0]) - to.used
     if never:
@@ -113,33 +107,33 @@ def commands_that_write(client: Client) -> set:
     return {command[0].decode().upper() for command in client("COMMAND") if b"write" in command[2]}
 
 
-def write_down(binary: str, work: pathlib.Path, password: str | None) -> list:
+def write_down(binary: str, nodes: Cluster, work: pathlib.Path, password: str | None) -> list:
     """What is there now, as lines; as a backup; and as an RDB file."""
-    with Client(1, password) as client:
+    with nodes[1].client(password) as client:
         digest = client("SCRIPT", "LOAD", data.SCRIPT).decode()
         rows = [*contents.keys(client), *contents.others(client, data.SETTINGS, [digest])]
     # Node 4 has a snapshot of everything then, the others have the second half in their logs.
-    admin, redis = f"http://127.0.0.1:{ADMIN + 4}", f"127.0.0.1:{REDIS + 4}"
+    admin, redis = nodes[4].url, f"127.0.0.1:{nodes[4].port}"
     secret = ["--password-file", work / "password"] if password else []
     subprocess.run([binary, "backup", work / "backup", "--url", admin], check=True)
     subprocess.run([binary, "export", work / "export.rdb", "--from", redis, *secret], check=True)
     return rows
 
 
-def kill_under_load(nodes: dict, password: str | None) -> tuple:
+def kill_under_load(nodes: Cluster, password: str | None) -> tuple:
     """Kills all nodes amid writes, while others wait and listen. What was acknowledged must be there."""
-    others = [Client(number, password) for number in (1, 2, 4)]
+    others = [nodes[number].client(password) for number in (1, 2, 4)]
     others[0].send("BLPOP", "never", 0)
     others[1]("SUBSCRIBE", "channel")
     acknowledged = 0
-    killer = threading.Thread(target=lambda: [node.process.kill() for node in nodes.values() if node.process])
-    with Client(2, password) as client:
+    killer = threading.Thread(target=lambda: [node.process.kill() for node in nodes if node.process])
+    with nodes[2].client(password) as client:
         try:
             while True:
                 acknowledged = client("INCR", "under-load")
                 if acknowledged == WRITES_BEFORE_KILL:
                     killer.start()
-        except Closed:
+        except OSError:
             killer.join()
     return "0", "under-load", "string", "-", "int", f"at least {acknowledged}"
 
@@ -151,7 +145,8 @@ def main():
         folder = target / name
         folder.mkdir(parents=True, exist_ok=True)
         print(f"{name}:", flush=True)
-        make(binary, folder, *SETS[name])
+        with Servers() as servers:
+            make(servers, binary, folder, *SETS[name])
     told = subprocess.run([binary, "version", "--json"], capture_output=True, text=True, check=True)
     (target / "version.json").write_text(told.stdout)
 

@@ -5,15 +5,13 @@ Exits with 1 if a client of a node that was not replaced met an error, or if any
 """
 
 import pathlib
-import shutil
 import sys
-import tempfile
 import threading
 import time
 
-from cluster import PEER, PEERS, Client, Closed, Node, Refused, until
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import UNAVAILABLE, Client, Cluster, Node, Ports, Servers, until
 
-NODES = (1, 2, 3)
 # Writes of each client before the next node is replaced.
 WRITES_BETWEEN = 50
 
@@ -33,13 +31,13 @@ class Load(threading.Thread):
         at = self.node
         while not self.ends:
             try:
-                with Client(at) as client:
+                with Client(Ports.of(at).resp) as client:
                     while not self.ends:
                         self.step(client)
                         if at != self.node and not self.stops:
                             break  # Home again.
                 at = self.node
-            except (Closed, Refused, OSError) as error:
+            except UNAVAILABLE as error:
                 if not self.stops or at != self.node:
                     self.errors.append(f"{time.strftime('%X')} {self.key} on node {at}: {error}")
                     time.sleep(0.1)
@@ -49,7 +47,7 @@ class Load(threading.Thread):
         began = time.monotonic()
         try:
             counted = client("INCR", self.key)
-        except Closed:
+        except OSError:
             self.unknown += 1
             raise
         self.acknowledged += 1
@@ -78,46 +76,43 @@ def goes_on(loads: list):
     def write():
         return all(load.acknowledged >= writes for load, writes in enough.items())
 
-    until("all clients write", write, explain=lambda: "\n".join(error for load in loads for error in load.errors[-3:]))
+    until("all clients to write", write, 60, explain=lambda: [load.errors[-3:] for load in loads])
 
 
 def replace(node: Node, binary: str, loads: list, title: str):
     own = [load for load in loads if load.node == node.number]
     for load in own:
         load.stops = True
-    node.end()
-    node.start(binary)
-    node.ready()
+    node.stop()
+    node.command[0] = binary
+    node.start()
+    node.wait_until_ready()
     for load in own:
         load.stops = False
     goes_on(loads)
-    cluster = node.ask("/v1/cluster")
+    cluster = node.api("/v1/cluster")
     versions = {number: (member["report"] or {}).get("version") for number, member in cluster["nodes"].items()}
     print(f"node {node.number} is {title}; versions {versions}, feature level {cluster['feature_level']}", flush=True)
 
 
 def level_of(node: Node) -> int:
     """The feature level that the node's program knows."""
-    return node.ask("/v1/cluster")["nodes"][str(node.number)]["report"]["feature_level"]
+    return node.api("/v1/cluster")["nodes"][str(node.number)]["report"]["feature_level"]
 
 
 def main():
     old, new = sys.argv[1:] if len(sys.argv) == 3 else sys.exit(__doc__)
-    work = pathlib.Path(tempfile.mkdtemp(prefix="quorate-rolling-"))
-    nodes = {n: Node(old, work / f"node-{n}", n, "--node", str(n), "--peers", PEERS) for n in NODES}
-    try:
-        for node in nodes.values():
-            node.start()
-        for node in nodes.values():
-            node.ready()
+    with Servers() as servers:
+        nodes = Cluster(servers, old)
+        nodes.wait_until_ready()
         known = level_of(nodes[1])
-        loads = [Load(node, number) for node in NODES for number in range(3)]
+        loads = [Load(node.number, number) for node in nodes for number in range(3)]
         for load in loads:
             load.start()
         goes_on(loads)
         # With its new program node 1 gets another address. Nobody tells the others, which look in their membership.
-        own, moved = f"127.0.0.1:{PEER + 1}", f"127.0.0.1:{PEER + 4}"
-        nodes[1].flags += ("--peer-bind", moved, "--peers", PEERS.replace(own, moved))
+        own, moved = f"127.0.0.1:{Ports.of(1).peer}", f"127.0.0.1:{Ports.of(4).peer}"
+        nodes[1].command += ["--peer-bind", moved, "--peers", nodes.peers.replace(own, moved)]
         # Back, before the last node is new; then all.
         for number, binary, title in (
             (1, new, "new"),
@@ -130,10 +125,10 @@ def main():
         ):
             replace(nodes[number], binary, loads, title)
         knows = level_of(nodes[1])
-        until("the feature level is the new program's", lambda: nodes[1].ask("/v1/cluster")["feature_level"] == knows)
+        until(f"feature level {knows}", lambda: nodes[1].api("/v1/cluster")["feature_level"] == knows, 60, UNAVAILABLE)
         if knows == known:
-            for number in NODES:
-                replace(nodes[number], old, loads, "old again")
+            for node in nodes:
+                replace(node, old, loads, "old again")
         else:
             print(f"the feature level has risen from {known}: there is no way back")
         for load in loads:
@@ -141,18 +136,16 @@ def main():
         for load in loads:
             load.join(60)
         wrong = [error for load in loads for error in load.errors]
-        for number in NODES:
-            with Client(number) as client:
-                wrong += [f"node {number}: {what}" for load in loads for what in load.wrong(client)]
+        for node in nodes:
+            with node.client() as client:
+                wrong += [f"node {node.number}: {what}" for load in loads for what in load.wrong(client)]
         for what in wrong:
             print(what)
         writes = sum(load.acknowledged for load in loads)
         print(f"{2 * writes} writes, longest pause {max(load.pause for load in loads):.2f} s, {len(wrong)} faults")
-        sys.exit(1 if wrong else 0)
-    finally:
-        for node in nodes.values():
-            node.end()
-        shutil.rmtree(work)
+        for node in nodes:
+            node.stop()
+    sys.exit(1 if wrong else 0)
 
 
 main()

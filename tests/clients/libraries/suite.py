@@ -18,8 +18,8 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-sys.path.append(str(pathlib.Path(__file__).parents[2]))
-from dev import Cluster, Failed, until
+from dev import DevCluster
+from harness import Failed, call, until
 from libraries import WAYS, Library, compare, libraries
 
 # What a program does before the first death, and again after each, in numbers put in.
@@ -64,23 +64,18 @@ class Program:
         self.process.wait()
 
 
-def make_leader(cluster: Cluster, node: int):
+def make_leader(cluster: DevCluster, node: int):
     def leads() -> bool:
         if cluster.leader(1, 2, 3) == node:
             return True
         cluster.ask(node % 3 + 1, "/v1/leader/transfer", {"to": node})
         return False
 
-    until(f"node {node} leads", leads)
-
-
-def numbers(port: int, key: str) -> set[str]:
-    said = subprocess.run(["redis-cli", "-p", str(port), "SMEMBERS", key], capture_output=True, text=True, check=True)
-    return set(said.stdout.split())
+    until(f"node {node} to lead", leads)
 
 
 @contextlib.contextmanager
-def without_restarts(cluster: Cluster) -> Iterator[None]:
+def without_restarts(cluster: DevCluster) -> Iterator[None]:
     """Pauses `quorate dev`, so that a killed node stays down."""
     cluster.process.send_signal(signal.SIGSTOP)
     try:
@@ -89,7 +84,7 @@ def without_restarts(cluster: Cluster) -> Iterator[None]:
         cluster.process.send_signal(signal.SIGCONT)
 
 
-def attempt(cluster: Cluster, programs: list[Program], nodes: list[int], stays_down: bool) -> dict[str, str]:
+def attempt(cluster: DevCluster, programs: list[Program], nodes: list[int], stays_down: bool) -> dict[str, str]:
     """Kills leaders under the programs; why each that failed did."""
     failed = go_on(programs, 0)
     for node in nodes:
@@ -98,15 +93,15 @@ def attempt(cluster: Cluster, programs: list[Program], nodes: list[int], stays_d
         with without_restarts(cluster) if stays_down else contextlib.nullcontext():
             os.kill(killed, signal.SIGKILL)
             failed |= go_on([program for program in programs if program.name not in failed], time.monotonic())
-        until(f"node {node} is started again", lambda node=node, killed=killed: cluster.process_of(node) != killed)
-        until("all nodes are ready", cluster.are_ready)
+        until(f"node {node} to restart", lambda node=node, killed=killed: cluster.process_of(node) != killed)
+        until("all nodes to be ready", cluster.are_ready)
     for program in programs:
         program.end()
     for program in programs:
-        expected = {str(number) for number in range(1, program.acknowledged() + 1)}
+        expected = {b"%d" % number for number in range(1, program.acknowledged() + 1)}
         for port in cluster.ports:
-            if lost := expected - numbers(port, program.key):
-                failed[program.name] = f"acknowledged, and not on port {port}: {sorted(lost, key=int)[:5]}"
+            if lost := expected - set(call(port, "SMEMBERS", program.key)):
+                failed[program.name] = f"acknowledged, and not on port {port}: {sorted(map(int, lost))[:5]}"
     return failed
 
 
@@ -128,7 +123,7 @@ def go_on(programs: list[Program], killed: float) -> dict[str, str]:
         return not waiting
 
     try:
-        until("all go on", all_did)
+        until("more acknowledged writes", all_did)
     except Failed as error:
         failed |= {program.name: str(error) for program in waiting}
     return failed
@@ -156,7 +151,7 @@ def main() -> int:
             continue
         with (
             tempfile.TemporaryDirectory(dir=args.work) as data,
-            Cluster(args.quorate, pathlib.Path(data) / ways[0], args.base_port + 10 * number, *flags) as cluster,
+            DevCluster(args.quorate, pathlib.Path(data) / ways[0], args.base_port + 10 * number, *flags) as cluster,
         ):
             nodes = [f"127.0.0.1:{port}" for port in cluster.ports]
             told = {
