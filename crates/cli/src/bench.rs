@@ -163,6 +163,7 @@ impl BenchArgs {
 /// Runs the benchmark and prints the report.
 pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
     let plan = Arc::new(args.plan()?);
+    output::note_if_unoptimised();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

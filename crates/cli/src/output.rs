@@ -3,7 +3,7 @@
 //!
 //! Invariant: text may come from files and servers, so its control characters are escaped. Only [`bytes`] is verbatim.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -43,6 +43,13 @@ pub(crate) fn line(line: &str) {
 /// Writes to standard error. A failed write affects neither the command nor its exit status.
 pub(crate) fn note(text: &str) {
     let _nobody_reads = std::io::stderr().lock().write_all(escaped(text).as_bytes());
+}
+
+/// Warns a user at a terminal that this is a debug build, whose speed is not representative.
+pub(crate) fn note_if_unoptimised() {
+    if cfg!(debug_assertions) && std::io::stderr().is_terminal() {
+        note("This build is not optimised. To measure performance, build with --release.\n");
+    }
 }
 
 /// Writes bytes to standard output. Exits quietly if the write fails.

@@ -30,8 +30,8 @@ use clap::Args;
 use self::event::Screen;
 use self::plan::Plan;
 use crate::exit::Failure;
-use crate::local;
 use crate::settings::duration;
+use crate::{local, output};
 
 /// Arguments of `quorate dev`.
 #[derive(Debug, Args)]
@@ -63,6 +63,7 @@ pub(crate) struct DevArgs {
 
 /// Runs the cluster until Ctrl-C or SIGTERM.
 pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
+    output::note_if_unoptimised();
     let mut screen = Screen::new(args.json);
     let result = start(args, &mut screen);
     if let Err(failure) = &result {
