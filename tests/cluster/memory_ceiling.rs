@@ -64,6 +64,14 @@ fn after_pressure(mut request: impl FnMut() -> Value) -> Value {
     })
 }
 
+/// Call it on an empty cluster. Once there is data, the code of a debug build may be enough to lower the ceiling.
+fn wait_for_full_ceiling(client: &mut Client) {
+    let ceiling = format!("quorate_memory_ceiling:{}", 168 * MIB);
+    wait_until("the ceiling", || {
+        call_line(client, "INFO quorate").as_str().is_some_and(|text| text.contains(&ceiling))
+    });
+}
+
 /// Returns whether a node accepts a string of this size, which is deleted again.
 fn takes_string(client: &mut Client, mebibytes: u64) -> bool {
     let reply = after_pressure(|| call_line(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1)));
@@ -94,14 +102,11 @@ fn compressed_payload() -> Vec<u8> {
 fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
     let cluster = capped(3);
     let mut client = cluster.client(cluster.follower());
+    wait_for_full_ceiling(&mut client);
     fill(&mut client);
     // The log's cache is full, as it is in any node that has served for a while.
     let value = "x".repeat(MIB as usize);
     (0..70).for_each(|_| drop(client.call(&["SET", "medium", &value]).expect("a reply")));
-    let info = call_line(&mut client, "INFO quorate");
-    assert!(
-        info.as_str().is_some_and(|text| text.contains(&format!("quorate_memory_ceiling:{}", 168 * MIB)))
-    );
     call_line(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
     call_line(&mut client, "SETRANGE short 9999 x");
     for (key, before) in [("SADD set", ""), ("HSET hash", "f "), ("ZADD zset", "1 ")] {
@@ -218,10 +223,7 @@ fn commands_add_up_in_a_transaction() {
 fn memory_can_be_freed_at_the_ceiling() {
     let cluster = capped(3);
     let mut client = cluster.client(0);
-    wait_until("the ceiling", || {
-        let ceiling = format!("quorate_memory_ceiling:{}", 168 * MIB);
-        call_line(&mut client, "INFO quorate").as_str().is_some_and(|text| text.contains(&ceiling))
-    });
+    wait_for_full_ceiling(&mut client);
     call_line(&mut client, "MULTI");
     (0..400).for_each(|key| drop(call_line(&mut client, &format!("SETRANGE k{key} {} x", MIB - 1))));
     assert!(matches!(call_line(&mut client, "EXEC"), Value::Array(_)));
