@@ -21,7 +21,10 @@ mod secret;
 mod secret_file;
 mod sentinel;
 mod serve;
+mod supervisor;
 mod targets;
+#[cfg(test)]
+mod test_node;
 
 pub use archiver::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
 pub use managed::Restart;

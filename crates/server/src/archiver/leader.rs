@@ -35,9 +35,13 @@ pub(super) async fn lead(archiver: &Archiver, cluster: ClusterId, term: u64) -> 
     archiver.state.lock().lead(archiver.node.id().map(|id| id.0), term);
     let progress = Progress { schedule: Schedule::new(&archiver.options), ..Progress::default() };
     let leader = Leader { archiver, cluster, progress: Mutex::new(progress), list: Notify::new() };
+    let maintain = async {
+        leader.list.notified().await;
+        archiver.supervise(Activity::Retention, || leader.maintain()).await
+    };
     tokio::select! {
-        never = leader.upload() => never,
-        never = leader.maintain() => never,
+        never = archiver.supervise(Activity::Log, || leader.upload()) => never,
+        never = maintain => never,
     }
 }
 
@@ -88,7 +92,7 @@ impl Leader<'_> {
                     failed = self.upload_log(next) => match failed {
                         Err(error) => error,
                     },
-                    never = self.upload_snapshots() => match never {},
+                    never = self.archiver.supervise(Activity::Snapshot, || self.upload_snapshots()) => match never {},
                 },
                 Err(error) => error,
             };
@@ -286,7 +290,6 @@ impl Leader<'_> {
         let retention = if retention.is_zero() { Duration::MAX } else { retention };
         let interval = (retention / RETENTION_RUNS).clamp(POLL_INTERVAL, RETENTION_INTERVAL_MAX);
         let mut backoff = RETRY_BACKOFF_MIN;
-        self.list.notified().await;
         loop {
             let failure = self.prune(retention).await.err();
             {
@@ -306,6 +309,8 @@ impl Leader<'_> {
 
     async fn prune(&self, retention: Duration) -> Result<(), Error> {
         let Archiver { node, archive, .. } = self.archiver;
+        #[cfg(test)]
+        self.archiver.bug.reach(Activity::Retention);
         // The ranges are known even if the store denies deletions.
         if self.progress.lock().timeline.is_none() {
             self.relist(archive.timeline(self.cluster)).await?;

@@ -13,10 +13,13 @@
 //! - The store is the only record of progress, so a new leader needs nothing from the old one.
 //! - Every upload continues the archive's log, or follows a snapshot that is already in the archive. The archive's end
 //!   is therefore restorable after a crash at any point.
+//! - A panic counts as a failure of its activity, which is restarted. The other activities, and the node, continue.
 
 mod leader;
 mod schedule;
 mod status;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 use std::convert::Infallible;
@@ -34,9 +37,10 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::status::Totals;
+use self::status::{Activity, Report, State};
 pub use self::status::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
-use self::status::{Report, State};
 use crate::ServeOptions;
+use crate::supervisor::restart_on_panic;
 
 /// The name under which nodes exchange their reports.
 const SECTION: &str = "archive";
@@ -65,6 +69,9 @@ enum Error {
     SnapshotDeleted(String),
     #[error("cannot read this node's snapshot: {0}")]
     Snapshot(#[source] std::io::Error),
+    /// Without the panic's message, which may quote data.
+    #[error("the archiver panicked and is being restarted; report a bug with the log line \"panicked\"")]
+    Panicked,
 }
 
 impl Error {
@@ -81,6 +88,8 @@ pub(crate) struct Archiver {
     /// The size at which a segment is complete.
     segment_bytes: usize,
     state: Arc<Mutex<State>>,
+    #[cfg(test)]
+    bug: tests::Bug,
 }
 
 /// The archiver's thread. Dropping it stops the archiver without a last upload.
@@ -120,6 +129,8 @@ impl Archiver {
             options: options.clone(),
             segment_bytes,
             state,
+            #[cfg(test)]
+            bug: tests::Bug::default(),
         });
 
         let (finish, finishing) = oneshot::channel();
@@ -159,8 +170,8 @@ impl Archiver {
     async fn run(&self, finishing: oneshot::Receiver<()>) {
         let finished = tokio::select! {
             finished = finishing => finished,
-            never = self.follow_leadership() => match never {},
-            never = self.measure_lag() => match never {},
+            never = self.supervise(Activity::Log, || self.follow_leadership()) => match never {},
+            never = self.supervise(Activity::Log, || self.measure_lag()) => match never {},
         };
         self.state.lock().step_down();
         if finished.is_ok() {
@@ -168,7 +179,15 @@ impl Archiver {
         }
     }
 
+    /// Runs a loop, and restarts it after a panic. The status shows the panic until `activity` succeeds again.
+    async fn supervise<F: Future>(&self, activity: Activity, start: impl Fn() -> F) -> F::Output {
+        restart_on_panic("archiver", start, || self.state.lock().record(activity, Some(&Error::Panicked)))
+            .await
+    }
+
     async fn follow_leadership(&self) -> Infallible {
+        // A panic may have ended the previous run while this node was the leader.
+        self.state.lock().step_down();
         let is_serving = self.node.serving().await.is_ok();
         if let Some(mut leadership) = self.node.leadership().filter(|_| is_serving)
             && let Ok(retained) = self.node.retained()
@@ -226,13 +245,15 @@ impl Archiver {
             sleep(POLL_INTERVAL).await;
             let unarchived = self.state.lock().unarchived;
             let node = self.node.clone();
+            // Decoded on the blocking thread too: an entry that causes a panic must not hide the lag.
             let read = move |first: u64| {
-                node.read_log(first..first.saturating_add(LAG_PROBE_ENTRIES), LAG_PROBE_BYTES)
+                let entries = node.read_log(first..first.saturating_add(LAG_PROBE_ENTRIES), LAG_PROBE_BYTES);
+                entries.map(|entries| entries.iter().find_map(entry_time_ms))
             };
-            let entries = upload::blocking(move || unarchived.map(read).transpose()).await;
+            let oldest = upload::blocking(move || unarchived.map(read).transpose()).await;
             let mut state = self.state.lock();
-            state.unarchived_since_ms = match entries {
-                Ok(Some(entries)) => entries.iter().find_map(entry_time_ms),
+            state.unarchived_since_ms = match oldest {
+                Ok(Some(time_ms)) => time_ms,
                 // The entry was purged, or the store has not responded yet.
                 _ => state
                     .unarchived_since_ms

@@ -47,6 +47,8 @@ impl Archiver {
         if cursor.next >= end {
             return Ok(None);
         }
+        #[cfg(test)]
+        self.bug.reach(super::Activity::Log);
         let (node, range, bytes_max) = (self.node.clone(), cursor.next..end, self.segment_bytes);
         let (entries, bytes) = blocking(move || read_segment(&node, range, bytes_max)).await?;
         let _counted = self.node.count_archiver_bytes(segment_upload_bytes(bytes));

@@ -19,6 +19,7 @@ use super::log::{Change, FindingLog};
 use super::rules::{self, LOOKUP_TIMEOUT};
 use crate::ServeOptions;
 use crate::archiver::Archiver;
+use crate::supervisor::restart_on_panic;
 
 /// The pause between two diagnoses for the log.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
@@ -87,7 +88,11 @@ impl Observer {
 
     /// Probes the peers and logs findings, until it is dropped.
     pub(crate) async fn run(self: Arc<Self>, node: Node) {
-        tokio::join!(self.probe_paths(&node), self.probe_names(&node), self.log_findings(&node));
+        tokio::join!(
+            restart_on_panic("doctor", || self.probe_paths(&node), || ()),
+            restart_on_panic("doctor", || self.probe_names(&node), || ()),
+            restart_on_panic("doctor", || self.log_findings(&node), || ()),
+        );
     }
 
     /// Does no I/O, because it runs on the consensus thread.
@@ -247,6 +252,7 @@ pub(super) fn slow_lookup(address: &str) -> String {
 #[cfg(test)]
 mod tests {
     use quorate::metrics::PeerMetrics;
+    use tokio::sync::mpsc;
 
     use super::*;
 
@@ -274,6 +280,46 @@ mod tests {
         for (leader, reachable, expected) in cases {
             assert_eq!(raises_findings(&metrics(leader, reachable)), expected, "{leader:?} {reachable:?}");
         }
+    }
+
+    /// Makes every diagnosis panic.
+    struct Bug(mpsc::UnboundedSender<()>);
+
+    impl Reload for Bug {
+        fn name(&self) -> &str {
+            "test"
+        }
+
+        fn reload(&self) -> Result<(), quorate_tls::Error> {
+            Ok(())
+        }
+
+        fn validity(&self) -> quorate_tls::Validity {
+            self.0.send(()).unwrap();
+            panic!("a bug for the test");
+        }
+
+        fn refused(&self) -> Vec<(&'static str, u64)> {
+            Vec::new()
+        }
+
+        fn has_changed(&self) -> bool {
+            false
+        }
+    }
+
+    /// Every leader diagnoses the same facts, so the end of this critical task would stop one node after another.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_panic_in_a_diagnosis_does_not_end_the_observer() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = crate::test_node::start(dir.path()).await;
+        let (bug, mut panics) = mpsc::unbounded_channel();
+        let observer = Observer::register(&node, &ServeOptions::default(), vec![Arc::new(Bug(bug))], None);
+        tokio::select! {
+            () = observer.run(node.clone()) => panic!("the observer has ended"),
+            panicked = tokio::time::timeout(6 * DIAGNOSIS_INTERVAL, panics.recv()) => assert_eq!(panicked, Ok(Some(()))),
+        }
+        node.stop().await;
     }
 
     #[test]

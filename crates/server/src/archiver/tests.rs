@@ -1,0 +1,115 @@
+//! The archiver of a real node, with a bug that makes one of its activities panic.
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::{doctor, test_node};
+
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The activity that panics, if any.
+#[derive(Default)]
+pub(super) struct Bug(Mutex<Option<Activity>>);
+
+impl Bug {
+    pub(super) fn reach(&self, activity: Activity) {
+        assert_ne!(*self.0.lock(), Some(activity), "a bug for the test");
+    }
+}
+
+struct Fixture {
+    node: Node,
+    archiver: Arc<Archiver>,
+    thread: ArchiverThread,
+    _dir: TempDir,
+}
+
+impl Fixture {
+    async fn start() -> Fixture {
+        let dir = tempfile::tempdir().unwrap();
+        let options = ServeOptions {
+            archive: Some(dir.path().join("archive").display().to_string()),
+            archive_interval_ms: 20,
+            // Retention then runs every second.
+            archive_retention_ms: 20_000,
+            ..ServeOptions::default()
+        };
+        let node = test_node::start(&dir.path().join("data")).await;
+        let archive = options.open_archive().unwrap().unwrap();
+        let (archiver, thread) = Archiver::start(&node, archive, &options).unwrap();
+        doctor::Observer::register(&node, &options, Vec::new(), Some(&archiver));
+        let fixture = Fixture { node, archiver, thread, _dir: dir };
+        fixture.wait_archived(fixture.write().await).await;
+        fixture
+    }
+
+    fn set_bug(&self, activity: Option<Activity>) {
+        *self.archiver.bug.0.lock() = activity;
+    }
+
+    /// Returns the index of a new entry.
+    async fn write(&self) -> u64 {
+        self.node.client().set("key", "value").await.unwrap();
+        self.node.sync_applied().await.unwrap();
+        self.node.applied()
+    }
+
+    async fn wait(&self, what: &str, condition: impl Fn(&ArchiveStatus) -> bool) {
+        let met = async {
+            while !condition(&self.archiver.status()) {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        assert!(timeout(WAIT_TIMEOUT, met).await.is_ok(), "{what}: {:?}", self.archiver.status());
+    }
+
+    async fn wait_archived(&self, index: u64) {
+        self.wait("the entry is archived", |status| status.archived.is_some_and(|at| at.index >= index))
+            .await;
+    }
+
+    async fn has_finding(&self) -> bool {
+        doctor::examine(&self.node).await.findings.iter().any(|finding| finding.id == "archive-failing")
+    }
+
+    async fn stop(self) {
+        self.thread.finish().await;
+        self.node.stop().await;
+    }
+}
+
+fn has_panicked(status: &ArchiveStatus) -> bool {
+    status.error.as_ref().is_some_and(|error| error.contains("panicked"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_is_reported_with_a_growing_lag_until_uploads_resume() {
+    let fixture = Fixture::start().await;
+    fixture.set_bug(Some(Activity::Log));
+    fixture.write().await;
+    fixture.wait("the panic is reported", has_panicked).await;
+    let index = fixture.write().await;
+    fixture
+        .wait("the lag grows", |status| status.lag_ms > 1500 && fixture.archiver.totals().errors > 1)
+        .await;
+    assert!(fixture.has_finding().await);
+
+    fixture.set_bug(None);
+    fixture.wait_archived(index).await;
+    fixture.wait("the failure ends", |status| status.error.is_none() && status.gaps.is_empty()).await;
+    assert!(!fixture.has_finding().await);
+    fixture.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_of_retention_stops_no_upload() {
+    let fixture = Fixture::start().await;
+    fixture.set_bug(Some(Activity::Retention));
+    fixture.wait("the panic is reported", has_panicked).await;
+    fixture.wait_archived(fixture.write().await).await;
+    assert!(fixture.has_finding().await, "a successful upload does not hide the failure");
+
+    fixture.set_bug(None);
+    fixture.wait("retention resumes", |status| status.error.is_none()).await;
+    fixture.stop().await;
+}
