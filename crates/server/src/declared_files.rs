@@ -3,6 +3,7 @@
 //! Invariant: a new content counts only after two consecutive reads have returned it. A half-written users file is
 //! often valid, and would delete users.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -60,16 +61,11 @@ impl Watcher {
 
     /// Rereads the files periodically, until it is dropped.
     pub(crate) async fn run(mut self) {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let polled = tokio::task::spawn_blocking(move || {
-                self.poll();
-                self
-            });
-            // A panic was already reported, or the runtime is shutting down.
-            let Ok(same) = polled.await else { return };
-            self = same;
-        }
+        let check = move |_| {
+            self.poll();
+            ControlFlow::Continue(())
+        };
+        quorate_tls::poll_files(POLL_INTERVAL, None, check).await;
     }
 
     fn poll(&mut self) {

@@ -1,6 +1,7 @@
 //! The server's part of managed membership: it reads `voters-file`, derives the peers from `peer-pattern`, and restarts
 //! a node that has to look for its cluster again.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub enum Restart {
 }
 
 /// A watched `voters-file`.
+#[derive(Clone)]
 pub(crate) struct VotersFile {
     path: PathBuf,
     wanted: watch::Sender<u32>,
@@ -83,24 +85,23 @@ impl VotersFile {
 
     /// Passes changes of the file on, until it differs from the peers of a node that has no cluster yet.
     async fn follow(&self, node: &Node) {
-        let mut last_error = None;
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            let path = self.path.clone();
-            // It fails only while the runtime shuts down.
-            let Ok(result) = tokio::task::spawn_blocking(move || read(&path)).await else { continue };
+        let (file, node, mut last_error) = (self.clone(), node.clone(), None);
+        let check = move |_| {
+            let result = read(&file.path);
             match &result {
-                Ok(wanted) if *wanted == *self.wanted.borrow() => {}
-                Ok(_) if self.initial.is_some() && node.id().is_none() => return,
+                Ok(wanted) if *wanted == *file.wanted.borrow() => {}
+                Ok(_) if file.initial.is_some() && node.id().is_none() => return ControlFlow::Break(()),
                 Ok(wanted) => {
                     tracing::info!(wanted, "voters-file: the number of voters has changed");
-                    self.wanted.send_replace(*wanted);
+                    file.wanted.send_replace(*wanted);
                 }
                 Err(error) if last_error.as_ref() == Some(error) => {}
                 Err(error) => tracing::warn!("{error}; the previous number stays in use"),
             }
             last_error = result.err();
-        }
+            ControlFlow::Continue(())
+        };
+        quorate_tls::poll_files(POLL_INTERVAL, None, check).await;
     }
 }
 

@@ -3,6 +3,7 @@
 //! Every line of a file is an accepted secret. To rotate: add the new secret on every host, switch its users over, then
 //! remove the old one.
 
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,19 +97,11 @@ fn warn(name: &str, warning: Option<&str>) {
 
 /// Reloads the files periodically, until it is dropped.
 pub(crate) async fn watch(mut files: Vec<SecretFile>) {
-    while !files.is_empty() {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        // File reads may block.
-        let reloaded = tokio::task::spawn_blocking(move || {
-            files.iter_mut().for_each(SecretFile::reload);
-            files
-        });
-        match reloaded.await {
-            Ok(same) => files = same,
-            // A panic was already reported, or the runtime is shutting down.
-            Err(_) => return,
-        }
-    }
+    let check = move |_| {
+        files.iter_mut().for_each(SecretFile::reload);
+        ControlFlow::Continue(())
+    };
+    quorate_tls::poll_files(POLL_INTERVAL, None, check).await;
 }
 
 #[cfg(test)]

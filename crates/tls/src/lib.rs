@@ -7,6 +7,8 @@
 //!        changed files
 //! ```
 //!
+//! The server reads and follows its other files with [`read_text`] and [`poll_files`] too.
+//!
 //! Invariants:
 //! - Only `files` reads files. If a reload fails, the previous configuration stays in use.
 //! - A key's contents appear in no error, log line or `Debug` output.
@@ -19,6 +21,7 @@ mod files;
 mod peers;
 mod pem;
 mod pin;
+mod poll;
 mod rejections;
 mod server;
 mod watch;
@@ -33,6 +36,7 @@ pub use self::error::{Error, explain, is_rejection};
 pub use self::files::{Files, Validity, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
 pub use self::pin::Pin;
+pub use self::poll::poll_files;
 pub use self::server::{ClientCertificates, Protocols, ProtocolsError, Server, ServerOptions};
 pub use self::watch::{POLL_INTERVAL, Reload, watch};
 

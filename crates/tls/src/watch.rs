@@ -4,12 +4,13 @@
 //! certificate and its key are replaced in two steps, the first reload may fail, and the second succeeds.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::Notify;
 
-use crate::{Error, Validity};
+use crate::{Error, Validity, poll_files};
 
 /// How often the files are checked for changes.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,21 +43,15 @@ pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
         return;
     }
     let mut warned = ExpiryWarnings::default();
-    loop {
+    all.iter().for_each(|one| warned.log(&**one));
+    let check = move |forced| {
         for one in &all {
-            let lines = warned.lines(one.name(), one.validity(), unix_now());
-            lines.iter().for_each(|line| tracing::warn!(what = one.name(), "TLS: {line}"));
+            reload(&**one, forced);
+            warned.log(&**one);
         }
-        let forced = tokio::select! {
-            () = requested.notified() => true,
-            () = tokio::time::sleep(POLL_INTERVAL) => false,
-        };
-        for one in &all {
-            let one = Arc::clone(one);
-            // File reads may block. The panic hook reports any panic.
-            let _done = tokio::task::spawn_blocking(move || reload(&*one, forced)).await;
-        }
-    }
+        ControlFlow::Continue(())
+    };
+    poll_files(POLL_INTERVAL, Some(requested), check).await;
 }
 
 fn reload(one: &dyn Reload, forced: bool) {
@@ -81,6 +76,12 @@ fn reload(one: &dyn Reload, forced: bool) {
 struct ExpiryWarnings(BTreeMap<(String, &'static str), i64>);
 
 impl ExpiryWarnings {
+    fn log(&mut self, one: &dyn Reload) {
+        for line in self.lines(one.name(), one.validity(), unix_now()) {
+            tracing::warn!(what = one.name(), "TLS: {line}");
+        }
+    }
+
     /// Returns the warnings that are due for the certificates of one endpoint.
     fn lines(&mut self, name: &str, validity: Validity, now: i64) -> Vec<String> {
         let mut lines = Vec::new();
