@@ -33,4 +33,5 @@ fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     QUORATE_BLESS=1 cargo test -p quorate-commands
+    QUORATE_BLESS=1 cargo test -p quorate-server --lib doctor::table
     QUORATE_BLESS=1 cargo test -p quorate-cli --bin quorate

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::{Facts, FindingKey};
 use super::report::{Finding, Severity};
+use super::table::Kind;
 
 /// Consecutive diagnoses in which a finding must be present to be raised, and absent to be cleared.
 const RAISE_ROUNDS: u32 = 2;
 const CLEAR_ROUNDS: u32 = 3;
 /// Findings that compare all members.
-const COMPARISONS: [&str; 2] = ["mixed-versions", "settings-differ"];
+const COMPARISONS: [Kind; 2] = [Kind::MixedVersions, Kind::SettingsDiffer];
 
 /// The findings that this node has seen in its latest diagnoses.
 #[derive(Debug, Default)]
@@ -80,7 +81,7 @@ impl FindingLog {
 /// Returns whether a finding may be absent only because a member is unreachable.
 fn is_unknown((id, node): &FindingKey, facts: &Facts) -> bool {
     let mut unreachable = facts.members.keys().filter(|member| !facts.is_reachable(**member));
-    unreachable.any(|member| *node == Some(*member) || COMPARISONS.contains(&id.as_str()))
+    unreachable.any(|member| *node == Some(*member) || COMPARISONS.iter().any(|kind| kind.id() == id))
 }
 
 impl Change {
@@ -122,7 +123,7 @@ mod tests {
                 'c' => Some(Severity::Critical),
                 _ => None,
             };
-            let finding = severity.map(|severity| Finding::new("slow-fsync", severity, Some(2), ""));
+            let finding = severity.map(|severity| Finding::new(Kind::SlowFsync, severity, Some(2), ""));
             match log.update(&facts, Vec::from_iter(finding), !round.is_ascii_uppercase())[..] {
                 [] => ' ',
                 [Change::Raised(_)] => '+',
@@ -159,7 +160,7 @@ mod tests {
     fn the_last_link_to_recover_is_not_a_new_finding() {
         let mut log = FindingLog::default();
         let changes = [Some(3), Some(3), None, None, None].map(|node| {
-            let finding = Finding::new("slow-link", Severity::Warning, node, "");
+            let finding = Finding::new(Kind::SlowLink, Severity::Warning, node, "");
             log.update(&Facts::default(), vec![finding], true).len()
         });
         assert_eq!((changes, log.raised().len()), ([0, 1, 0, 0, 1], 0));

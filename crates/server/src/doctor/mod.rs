@@ -6,6 +6,8 @@
 //! a host before its first start: host ──► NodeFacts ──► the same rules ──► Report
 //! ```
 //!
+//! `table` lists the kinds of findings, with their thresholds.
+//!
 //! Invariants:
 //! - `rules` is a pure function of the facts. It does no I/O and reads no clock.
 //! - Collecting facts needs no leader and no quorum, and writes no log entry.
@@ -17,6 +19,7 @@ mod log;
 mod observer;
 mod report;
 mod rules;
+mod table;
 
 use std::time::Duration;
 

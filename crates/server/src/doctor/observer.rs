@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use super::facts::{self, Disk, Latency, Memory, NodeFacts};
 use super::log::{Change, FindingLog};
-use super::rules::{self, LOOKUP_TIMEOUT};
+use super::rules;
+use super::table::{LOOKUP_TIMEOUT, UNSUPPORTED_TIMEOUT};
 use crate::ServeOptions;
 use crate::archiver::Archiver;
 use crate::supervisor::restart_on_panic;
@@ -27,8 +28,6 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed probe of a path, so that all nodes notice a change at about the same time.
 const REPROBE_INTERVAL: Duration = Duration::from_secs(3);
-/// An unsupported command is reported for this long after its last call.
-const UNSUPPORTED_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The observations that the node's metrics lack.
 pub(crate) struct Observer {

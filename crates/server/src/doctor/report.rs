@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::table::Kind;
 use crate::ArchiveStatus;
 
 /// A verdict on a cluster or a host, and the findings behind it.
@@ -115,20 +116,25 @@ impl Report {
 impl Finding {
     /// Starts a finding, which [`Finding::evidence`] and [`Finding::remedy`] complete.
     pub(super) fn new(
-        id: &str,
+        kind: Kind,
         severity: Severity,
         node: Option<u64>,
         summary: impl Into<String>,
     ) -> Finding {
+        debug_assert!(kind.severities().contains(&severity), "the table lacks {severity:?} for {kind:?}");
         Finding {
-            id: id.to_owned(),
+            id: kind.id().to_owned(),
             severity,
             node,
             summary: summary.into(),
             evidence: String::new(),
             remedy: String::new(),
-            runbook: format!("runbook.md#{id}"),
+            runbook: kind.runbook(),
         }
+    }
+
+    pub(super) fn is(&self, kind: Kind) -> bool {
+        self.id == kind.id()
     }
 
     pub(super) fn evidence(self, evidence: impl Into<String>) -> Finding {

@@ -11,6 +11,7 @@ use quorate::metrics::Histogram;
 use super::finding;
 use crate::doctor::facts::{Disk, Latency, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::Kind;
 
 /// The measurement ends after this many fsyncs, or after the second one beyond [`MEASURE_TIMEOUT`].
 const FSYNCS: usize = 32;
@@ -36,7 +37,7 @@ pub(super) async fn check(data_dir: &Path, facts: &mut NodeFacts) -> Vec<Finding
         Err(error) => {
             let user = rustix::process::geteuid().as_raw();
             return vec![
-                finding("data-dir-unusable", Severity::Critical, "The node cannot write to its data directory.")
+                finding(Kind::DataDirUnusable, Severity::Critical, "The node cannot write to its data directory.")
                     .evidence(format!("As uid {user}: {error}"))
                     .remedy("Create `data-dir` on a writable volume with free space, owned by the user that runs the node."),
             ];
@@ -46,16 +47,20 @@ pub(super) async fn check(data_dir: &Path, facts: &mut NodeFacts) -> Vec<Finding
     let mut findings = Vec::new();
     if is_volatile {
         findings.push(
-            finding("data-dir-volatile", Severity::Warning, "The data directory does not survive a reboot.")
-                .evidence(format!("{} is on a file system in memory", data_dir.display()))
-                .remedy("Move `data-dir` to a disk. Otherwise a power failure of a majority loses all data."),
+            finding(
+                Kind::DataDirVolatile,
+                Severity::Warning,
+                "The data directory does not survive a reboot.",
+            )
+            .evidence(format!("{} is on a file system in memory", data_dir.display()))
+            .remedy("Move `data-dir` to a disk. Otherwise a power failure of a majority loses all data."),
         );
     }
     // A node creates its subdirectories for its own user only, but older versions did not.
     let is_open = |path: &Path| fs::metadata(path).is_ok_and(|found| found.mode() & 0o001 != 0);
     if is_open(data_dir) && ["log", "snapshots"].iter().any(|name| is_open(&data_dir.join(name))) {
         findings.push(
-            finding("file-permissions", Severity::Warning, "Every local user can read the data.")
+            finding(Kind::FilePermissions, Severity::Warning, "Every local user can read the data.")
                 .evidence(format!(
                     "The log or the snapshots in {} are open to other users",
                     data_dir.display()

@@ -13,6 +13,7 @@ use std::error::Error;
 use super::facts::{self, NodeFacts};
 use super::report::{Finding, Report, Severity, Status};
 use super::rules::{self, text};
+use super::table::Kind;
 use crate::declared_files::Watcher;
 use crate::secret::is_world_readable;
 use crate::serve::{Tls, secret_paths};
@@ -48,7 +49,7 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     }
     match directory::lock_holder(&options.data_dir) {
         Some(pid) => findings.push(
-            finding("node-running", Severity::Info, "A node is running on this data directory.")
+            finding(Kind::NodeRunning, Severity::Info, "A node is running on this data directory.")
                 .evidence(format!("Process {pid} holds the lock, so the ports were not checked"))
                 .remedy("To examine the running cluster, run `quorate doctor` without --config."),
         ),
@@ -70,7 +71,7 @@ pub async fn check_host(options: &ServeOptions) -> Report {
 #[must_use]
 pub fn invalid_config(error: &str) -> Report {
     report(vec![
-        finding("config-invalid", Severity::Critical, "The configuration is invalid.")
+        finding(Kind::ConfigInvalid, Severity::Critical, "The configuration is invalid.")
             .evidence(error)
             .remedy(
                 "Correct the setting, and run this check again. `quorate serve --help` lists all settings.",
@@ -89,9 +90,9 @@ fn report(findings: Vec<Finding>) -> Report {
     })
 }
 
-/// Starts a finding that only this check makes.
-fn finding(id: &str, severity: Severity, summary: impl Into<String>) -> Finding {
-    Finding { runbook: "doctor.md#check-a-host".to_owned(), ..Finding::new(id, severity, None, summary) }
+/// Starts a finding about this host.
+fn finding(kind: Kind, severity: Severity, summary: impl Into<String>) -> Finding {
+    Finding::new(kind, severity, None, summary)
 }
 
 fn secret_files(options: &ServeOptions) -> Vec<Finding> {
@@ -111,7 +112,7 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
         if is_world_readable(path) {
             findings.push(
                 finding(
-                    "file-permissions",
+                    Kind::FilePermissions,
                     Severity::Warning,
                     format!("Every local user can read `{name}`."),
                 )
@@ -125,7 +126,7 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
 
 fn unusable_file(error: &ServeError) -> Finding {
     let chain = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
-    finding("config-invalid", Severity::Critical, "A file that the configuration names is unusable.")
+    finding(Kind::ConfigInvalid, Severity::Critical, "A file that the configuration names is unusable.")
         .evidence(text::join(chain, ": "))
         .remedy("Correct the file or its path, and make it readable for the user that runs the node.")
 }

@@ -19,7 +19,8 @@ use crate::ServeOptions;
 use crate::doctor::facts::Latency;
 use crate::doctor::observer::{resolve, slow_lookup};
 use crate::doctor::report::{Finding, Severity};
-use crate::doctor::rules::{self, LOOKUP_TIMEOUT, text};
+use crate::doctor::rules::{self, text};
+use crate::doctor::table::{Kind, LOOKUP_TIMEOUT};
 
 /// How long the check waits for a name, and for a connection.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,7 +81,7 @@ fn unavailable(name: &str, address: &str, error: &io::Error) -> Finding {
         ErrorKind::PermissionDenied => "Ports below 1024 require root or CAP_NET_BIND_SERVICE.".to_owned(),
         _ => format!("Set `{name}` to an address of this host, or to 0.0.0.0."),
     };
-    finding("port-unavailable", Severity::Critical, format!("The node cannot listen on `{name}`."))
+    finding(Kind::PortUnavailable, Severity::Critical, format!("The node cannot listen on `{name}`."))
         .evidence(format!("{address}: {error}"))
         .remedy(remedy)
 }
@@ -116,7 +117,7 @@ pub(super) async fn peers(options: &ServeOptions) -> Vec<Finding> {
                 )
             };
             let unreachable =
-                finding("peer-unreachable", severity, format!("No node is reachable at {address}."));
+                finding(Kind::PeerUnreachable, severity, format!("No node is reachable at {address}."));
             findings.push(unreachable.evidence(format!("Cannot connect: {error}")).remedy(remedy));
         }
         if let Some(severity) = rules::slowness(probe.round_trip, options.election_ms) {

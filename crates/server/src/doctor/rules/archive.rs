@@ -6,10 +6,9 @@ use super::text::span;
 use crate::ArchiveStatus;
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::{ARCHIVE_LAG_SECONDS_MAX, GAP_WARNING_MINUTES, Kind};
 
-const LAG_MS_MAX: u64 = 60_000;
-/// A gap cannot be repaired, so it is a warning only for this long.
-const GAP_WARNING_MS: i64 = 3_600_000;
+const LAG_MS_MAX: u64 = ARCHIVE_LAG_SECONDS_MAX * 1000;
 
 /// Returns the status as the leader knows it, or else as the least lagging member does, with that node's cluster time.
 pub(super) fn status(facts: &Facts) -> Option<(&ArchiveStatus, i64)> {
@@ -33,7 +32,7 @@ fn failing(status: &ArchiveStatus) -> Option<Finding> {
         evidence = format!("{evidence}. {}", describe_lag(status));
     }
     Some(
-        Finding::new("archive-failing", Severity::Warning, None, "The leader cannot update the archive.")
+        Finding::new(Kind::ArchiveFailing, Severity::Warning, None, "The leader cannot update the archive.")
             .evidence(evidence)
             .remedy("Check the store, and the leader's credentials and permissions. Uploads resume by themselves."),
     )
@@ -46,7 +45,7 @@ fn behind(status: &ArchiveStatus) -> Option<Finding> {
         "Only the leader uploads. Check that the cluster has one, and that `archive` is the same on all nodes."
     };
     (status.lag_ms > LAG_MS_MAX).then(|| {
-        Finding::new("archive-behind", Severity::Warning, None, "The archive lacks recent writes.")
+        Finding::new(Kind::ArchiveBehind, Severity::Warning, None, "The archive lacks recent writes.")
             .evidence(describe_lag(status))
             .remedy(remedy)
     })
@@ -54,7 +53,7 @@ fn behind(status: &ArchiveStatus) -> Option<Finding> {
 
 fn gap(status: &ArchiveStatus, now_ms: i64) -> Option<Finding> {
     let newest = status.gaps.last()?;
-    let is_recent = now_ms.saturating_sub(newest.time_ms) < GAP_WARNING_MS;
+    let is_recent = now_ms.saturating_sub(newest.time_ms) < GAP_WARNING_MINUTES * 60_000;
     let severity = if is_recent { Severity::Warning } else { Severity::Info };
     let evidence = format!(
         "Entries {} to {} were lost before they were archived. The gap was recorded at {}",
@@ -63,7 +62,7 @@ fn gap(status: &ArchiveStatus, now_ms: i64) -> Option<Finding> {
         format_time(newest.time_ms)
     );
     Some(
-        Finding::new("archive-gap", severity, None, "Some moments cannot be restored from the archive.")
+        Finding::new(Kind::ArchiveGap, severity, None, "Some moments cannot be restored from the archive.")
             .evidence(evidence)
             .remedy("To survive a longer outage of the store, raise `log-hold-bytes-max` or grow the data volumes."),
     )

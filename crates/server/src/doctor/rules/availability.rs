@@ -3,13 +3,10 @@
 use super::text::{join, nodes, span};
 use crate::doctor::facts::{Facts, Member};
 use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::{Kind, LEARNER_MINUTES_MAX, VOTERS_MIN};
 
-/// A learner that should vote becomes a warning after this many seconds.
-const LEARNER_SECONDS_MAX: u64 = 600;
-/// The fewest voters that survive a failure.
-const VOTERS_MIN: usize = 3;
 /// Findings that explain why a node lags or is not ready.
-const CAUSES: [&str; 4] = ["slow-fsync", "disk-full", "slow-link", "large-packets-dropped"];
+const CAUSES: [Kind; 4] = [Kind::SlowFsync, Kind::DiskFull, Kind::SlowLink, Kind::LargePacketsDropped];
 
 /// Why the cluster serves no client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +57,7 @@ pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
         Vec::from_iter(outage.map(|outage| unavailable(facts, outage)).or_else(|| no_fault_tolerance(facts)));
     findings.extend(voter_change_blocked(facts));
     let is_managed = facts.checked().any(|(_, node)| node.voters_wanted > 0);
-    let causes = || causes.iter().filter(|cause| CAUSES.contains(&cause.id.as_str()));
+    let causes = || causes.iter().filter(|cause| CAUSES.iter().any(|kind| cause.is(*kind)));
     for (&id, member) in &facts.members {
         if !member.is_reachable {
             findings.push(unreachable(facts, id, member));
@@ -93,15 +90,15 @@ fn is_serving(member: &Member) -> bool {
 }
 
 fn unavailable(facts: &Facts, outage: Outage) -> Finding {
-    let finding = |id| Finding::new(id, Severity::Critical, None, outage.summary());
+    let finding = |kind| Finding::new(kind, Severity::Critical, None, outage.summary());
     let reported = format!("Node {} reports: {}", facts.answered_by, facts.trouble);
     match outage {
-        Outage::NotMember => finding("node-not-ready")
+        Outage::NotMember => finding(Kind::NodeNotReady)
             .evidence(format!("The node reports: {}", facts.trouble))
             .remedy("Check `peers` or `join`, and start the other nodes. To examine an existing cluster, query a member."),
         Outage::NoQuorum => {
             let reachable = facts.voters().filter(|(_, voter)| voter.is_reachable).count();
-            finding("no-quorum")
+            finding(Kind::NoQuorum)
                 .evidence(format!(
                     "Node {} reaches {reachable} of {} voters, and a quorum needs {}",
                     facts.answered_by,
@@ -113,11 +110,11 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
                      this node is partitioned from them: query one of them.",
                 )
         }
-        Outage::NoLeader => finding("no-leader").evidence(reported).remedy(
+        Outage::NoLeader => finding(Kind::NoLeader).evidence(reported).remedy(
             "Check that the voters reach each other in both directions, and that `election` is long enough for \
              their fsync latency and round trips.",
         ),
-        Outage::NoneReady => finding("node-not-ready")
+        Outage::NoneReady => finding(Kind::NodeNotReady)
             .evidence(reported)
             .remedy("Fix the other findings first. `quorate cluster status` shows the cause on each node."),
     }
@@ -135,7 +132,7 @@ fn no_fault_tolerance(facts: &Facts) -> Option<Finding> {
         format!("Bring {} back into service. Do not stop another voter until then.", nodes(&failed))
     };
     let finding = Finding::new(
-        "no-fault-tolerance",
+        Kind::NoFaultTolerance,
         Severity::Warning,
         None,
         "The cluster cannot survive a node failure.",
@@ -153,7 +150,7 @@ fn unreachable(facts: &Facts, id: u64, member: &Member) -> Finding {
     if !member.trouble.is_empty() {
         evidence = format!("{evidence} ({})", member.trouble);
     }
-    Finding::new("node-unreachable", Severity::Warning, Some(id), format!("Node {id} is unreachable."))
+    Finding::new(Kind::NodeUnreachable, Severity::Warning, Some(id), format!("Node {id} is unreachable."))
         .evidence(evidence)
         .remedy(
             "Start the node, or check its host and the network path to its peer port. If the host is lost, replace \
@@ -165,11 +162,11 @@ fn not_ready(id: u64, member: &Member) -> Finding {
     let (kind, summary, remedy) = if member.facts.as_ref().is_some_and(|facts| facts.is_lagging) {
         let remedy =
             "Check the node's CPU, disk and network, and look for slow commands. It catches up by itself.";
-        ("node-lagging", format!("Node {id} lags behind the leader."), remedy)
+        (Kind::NodeLagging, format!("Node {id} lags behind the leader."), remedy)
     } else {
         let remedy =
             "Wait if the node is starting; otherwise read its log. A restart does not make it ready.";
-        ("node-not-ready", format!("Node {id} is not ready to serve clients."), remedy)
+        (Kind::NodeNotReady, format!("Node {id} is not ready to serve clients."), remedy)
     };
     Finding::new(kind, Severity::Warning, Some(id), summary)
         .evidence(format!("The node reports: {}", member.trouble))
@@ -177,7 +174,7 @@ fn not_ready(id: u64, member: &Member) -> Finding {
 }
 
 fn draining(id: u64) -> Finding {
-    Finding::new("node-draining", Severity::Info, Some(id), format!("Node {id} is draining."))
+    Finding::new(Kind::NodeDraining, Severity::Info, Some(id), format!("Node {id} is draining."))
         .evidence("The node refuses new connections, and still replicates")
         .remedy(format!("Stop the node, or return it to service: quorate cluster undrain {id}"))
 }
@@ -186,7 +183,7 @@ fn voter_change_blocked(facts: &Facts) -> Option<Finding> {
     let (id, node) = facts.checked().find(|(_, node)| !node.voters_obstacle.is_empty())?;
     let summary = format!("The number of voters cannot be changed to {} yet.", node.voters_wanted);
     Some(
-        Finding::new("voter-change-blocked", Severity::Warning, None, summary)
+        Finding::new(Kind::VoterChangeBlocked, Severity::Warning, None, summary)
             .evidence(format!("Node {id} reports: {}", node.voters_obstacle))
             .remedy("Start the missing nodes, and give `voters-file` the same number on all nodes."),
     )
@@ -197,12 +194,12 @@ fn learner(facts: &Facts, id: u64, member: &Member) -> Finding {
     let seconds = facts.checked().filter_map(|(_, node)| node.learners.get(&id).copied()).max().unwrap_or(0);
     let is_listed = facts.checked().any(|(_, node)| node.listed.contains(&member.number));
     let voters = facts.voters().count();
-    let is_forgotten = seconds >= LEARNER_SECONDS_MAX && (is_listed || voters < VOTERS_MIN);
+    let is_forgotten = seconds >= LEARNER_MINUTES_MAX * 60 && (is_listed || voters < VOTERS_MIN);
     let severity = if is_forgotten { Severity::Warning } else { Severity::Info };
     let summary = format!("Node {id} is a learner and does not count towards the quorum.");
     let listed = if is_listed { ", although `peers` lists it" } else { "" };
     let all = facts.reachable().filter(|(_, member)| member.is_unpromoted).map(|(id, _)| id);
-    Finding::new("learner-not-promoted", severity, Some(id), summary)
+    Finding::new(Kind::LearnerNotPromoted, severity, Some(id), summary)
         .evidence(format!("It has been a learner for at least {}{listed}. Voters: {voters}", span(seconds)))
         .remedy(format!("Unless that is intended, run: quorate cluster promote {}", join(all, " ")))
 }

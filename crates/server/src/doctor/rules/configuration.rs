@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::text::{join, nodes, subject};
 use crate::doctor::facts::{COMPARED_SETTINGS, Facts};
 use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::Kind;
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let open_ports = facts.checked().map(|(id, node)| open_port(Some(id), &node.open_ports));
@@ -15,7 +16,7 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
 pub(in crate::doctor) fn open_port(node: Option<u64>, ports: &[String]) -> Option<Finding> {
     let summary = format!("Other hosts can use {} without credentials.", subject(node));
     (!ports.is_empty()).then(|| {
-        Finding::new("open-port", Severity::Warning, node, summary)
+        Finding::new(Kind::OpenPort, Severity::Warning, node, summary)
             .evidence(format!("The default user has no password, and these ports are open: {}", join(ports, "; ")))
             .remedy(
                 "Set a password with CONFIG SET requirepass (for a new cluster: `requirepass-file`), or bind the \
@@ -40,7 +41,7 @@ fn mixed_versions(facts: &Facts) -> Option<Finding> {
         Some((id, format!("{version} (feature level {level})")))
     });
     Some(
-        Finding::new("mixed-versions", Severity::Warning, None, "The nodes run different versions.")
+        Finding::new(Kind::MixedVersions, Severity::Warning, None, "The nodes run different versions.")
             .evidence(format!("The version is {}", difference(versions)?))
             .remedy("Finish the rolling upgrade. New features stay off until every member supports them."),
     )
@@ -59,7 +60,7 @@ fn different_settings(facts: &Facts) -> Option<Finding> {
     let values = differences.iter().map(|(setting, values)| format!("`{}` is {values}", setting.name));
     Some(
         Finding::new(
-            "settings-differ",
+            Kind::SettingsDiffer,
             severity,
             None,
             format!("Settings differ between the nodes: {names}."),
@@ -78,7 +79,7 @@ fn unsupported_commands(facts: &Facts) -> Option<Finding> {
     let summary = "Clients send commands that Quorate does not support.";
     let listed = calls.iter().map(|(name, count)| format!("{name} ({count})"));
     (!calls.is_empty()).then(|| {
-        Finding::new("unsupported-commands", Severity::Info, None, summary)
+        Finding::new(Kind::UnsupportedCommands, Severity::Info, None, summary)
             .evidence(format!("Recently rejected, with the number of calls so far: {}", join(listed, ", ")))
             .remedy(
                 "Change the application, or check that it handles the error. Quorate loads no Redis modules.",

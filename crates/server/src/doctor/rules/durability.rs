@@ -6,6 +6,7 @@ use super::availability::outage;
 use super::text::nodes;
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::Kind;
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     voters_in_doubt(facts).into_iter().chain(write_loss(facts)).collect()
@@ -24,7 +25,7 @@ fn voters_in_doubt(facts: &Facts) -> Option<Finding> {
     }
     (!absent.is_empty() && absent.len() < facts.voters().count()).then(|| {
         let (summary, absent) = ("All reachable voters are in doubt after a crash.", nodes(&absent));
-        Finding::new("voters-in-doubt", Severity::Critical, None, summary)
+        Finding::new(Kind::VotersInDoubt, Severity::Critical, None, summary)
             .evidence(format!("They wait for {absent}, which may have acknowledged writes that they lack"))
             .remedy(format!(
                 "Start {absent}. If that is impossible, start a majority of voters and run `quorate cluster \
@@ -44,7 +45,7 @@ fn write_loss(facts: &Facts) -> Option<Finding> {
         format_time(loss.reported_ms)
     );
     Some(
-        Finding::new("write-loss", Severity::Warning, None, "Acknowledged writes may have been lost.")
+        Finding::new(Kind::WriteLoss, Severity::Warning, None, "Acknowledged writes may have been lost.")
             .evidence(evidence)
             .remedy(
                 "Check the application's data from that moment, then run `CONFIG SET loss-reported-ms 0`. If the \

@@ -1,7 +1,7 @@
 //! The rules that turn facts into findings and a verdict.
 //!
 //! A cause hides its consequences: an unreachable member has no other finding, and a node that is not ready is reported
-//! as such only if no disk or link explains it. The alert rules in `packaging/` use the same thresholds.
+//! as such only if no disk or link explains it.
 
 mod archive;
 mod availability;
@@ -14,12 +14,11 @@ mod tests;
 pub(super) mod text;
 
 pub(super) use self::configuration::open_port;
-pub(super) use self::network::{LOOKUP_TIMEOUT, slow_dns, slow_link};
+pub(super) use self::network::{slow_dns, slow_link};
 use super::facts::{Facts, Latency};
 use super::report::{Report, Severity, Status};
+use super::table::{SLOW_FRACTION, SLOW_MEDIAN_FRACTION};
 
-/// A latency is slow from this fraction of the election timeout on: an election needs several fsyncs and round trips.
-const SLOW_FRACTION: u64 = 5;
 /// One observation may be an outlier.
 const OBSERVATIONS_MIN: u64 = 2;
 
@@ -67,8 +66,11 @@ fn verdict(facts: &Facts, status: Status, tolerated: u64) -> String {
 
 /// Returns how serious a latency is, given the election timeout. The median keeps a few stalls from counting.
 pub(super) fn slowness(latency: Latency, election_ms: u64) -> Option<Severity> {
+    const { assert!(SLOW_MEDIAN_FRACTION.is_multiple_of(SLOW_FRACTION)) };
     let election_us = election_ms.saturating_mul(1000);
-    let exceeds = |limit_us: u64| latency.mean_us > limit_us && latency.median_us > limit_us / 2;
+    let exceeds = |limit_us: u64| {
+        latency.mean_us > limit_us && latency.median_us > limit_us / (SLOW_MEDIAN_FRACTION / SLOW_FRACTION)
+    };
     if latency.count < OBSERVATIONS_MIN || !exceeds(election_us / SLOW_FRACTION) {
         return None;
     }
@@ -77,5 +79,6 @@ pub(super) fn slowness(latency: Latency, election_ms: u64) -> Option<Severity> {
 
 /// Describes the limit that [`slowness`] applies.
 fn latency_limit(election_ms: u64) -> String {
+    const { assert!(SLOW_FRACTION == 5, "the text says a fifth") };
     format!("the limit is {} ms, a fifth of `election`", election_ms / SLOW_FRACTION)
 }

@@ -1,15 +1,12 @@
 //! Findings about the links between nodes, and about DNS.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::text::{join, latency, subject};
 use super::{latency_limit, slowness};
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
-
-/// A name lookup that takes longer is slow.
-pub(in crate::doctor) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::doctor::table::Kind;
 
 /// Two node ids, the lower one first.
 type Link = (u64, u64);
@@ -28,7 +25,7 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         let summary = format!("The network {} drops large packets.", place(node, &links));
         let paths = join(links.into_iter().map(ends), ", and between ");
         findings.push(
-            Finding::new("large-packets-dropped", Severity::Critical, node, summary)
+            Finding::new(Kind::LargePacketsDropped, Severity::Critical, node, summary)
                 .evidence(format!("Between {paths}, pings pass but a message of 16 KiB does not"))
                 .remedy(
                     "Use the same MTU along the path, or lower it on the hosts. Firewalls must allow the ICMP \
@@ -51,7 +48,7 @@ pub(in crate::doctor) fn slow_link(
     round_trips: &str,
     election_ms: u64,
 ) -> Finding {
-    Finding::new("slow-link", severity, node, summary)
+    Finding::new(Kind::SlowLink, severity, node, summary)
         .evidence(format!("The mean round trip is {round_trips}; {}", latency_limit(election_ms)))
         .remedy(
             "Look for congestion, packet loss or a saturated CPU. If the hosts are far apart, raise `election` and \
@@ -62,7 +59,7 @@ pub(in crate::doctor) fn slow_link(
 pub(in crate::doctor) fn slow_dns(node: Option<u64>, problems: Vec<&str>) -> Option<Finding> {
     let summary = format!("Name lookups on {} are slow or fail.", subject(node));
     (!problems.is_empty()).then(|| {
-        Finding::new("slow-dns", Severity::Warning, node, summary)
+        Finding::new(Kind::SlowDns, Severity::Warning, node, summary)
             .evidence(join(problems, ". "))
             .remedy("Check the host's name servers, or give the peers as IP addresses or in /etc/hosts.")
     })

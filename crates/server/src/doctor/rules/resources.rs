@@ -4,24 +4,16 @@ use super::text::{bytes, join, latency, percent, span, subject};
 use super::{latency_limit, slowness};
 use crate::doctor::facts::{Certificate, Disk, Facts, Memory, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::{self, Kind};
 
-/// An fsync that has not finished after this many milliseconds means that the disk hangs.
-const FSYNC_PENDING_MS_MAX: u64 = 5000;
-/// Free space is low below this share of the volume, unless it is at least [`FREE_BYTES_ENOUGH`].
-const FREE_PERCENT_MIN: u64 = 10;
-const FREE_BYTES_ENOUGH: u64 = 10 << 30;
-/// The shares of the memory limit for a warning, and at which a node lowers the memory ceiling.
-const MEMORY_PERCENTS: (u64, u64) = (80, 90);
-/// A cache is meant to fill its memory, and evicts at the lowered ceiling. Near the second share, writes are paused.
-const CACHE_MEMORY_PERCENTS: (u64, u64) = (90, 95);
-/// The same for the size of the data and its limit.
-const DATA_PERCENTS: (u64, u64) = (90, 100);
+const MEMORY_PERCENTS: (u64, u64) = (table::MEMORY_WARNING_PERCENT, table::MEMORY_CRITICAL_PERCENT);
+const CACHE_MEMORY_PERCENTS: (u64, u64) = (table::CACHE_WARNING_PERCENT, table::CACHE_CRITICAL_PERCENT);
+const DATA_PERCENTS: (u64, u64) = (table::DATA_WARNING_PERCENT, table::DATA_CRITICAL_PERCENT);
 /// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
 const USED_MEMORY_BASE_BYTES: u64 = 1 << 20;
-const CLOCK_SKEW_MS_MAX: u64 = 1000;
 const DAY_SECONDS: i64 = 86_400;
-const CERTIFICATE_WARNING_SECONDS: i64 = 30 * DAY_SECONDS;
-const CERTIFICATE_CRITICAL_SECONDS: i64 = 7 * DAY_SECONDS;
+const CERTIFICATE_WARNING_SECONDS: i64 = table::CERTIFICATE_WARNING_DAYS * DAY_SECONDS;
+const CERTIFICATE_CRITICAL_SECONDS: i64 = table::CERTIFICATE_CRITICAL_DAYS * DAY_SECONDS;
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let mut findings: Vec<_> = facts.checked().flat_map(|(id, node)| of_host(Some(id), node)).collect();
@@ -44,7 +36,7 @@ pub(in crate::doctor) fn of_host(node: Option<u64>, facts: &NodeFacts) -> Vec<Fi
 }
 
 fn slow_fsync(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
-    let (severity, evidence) = if facts.fsync_pending_ms > FSYNC_PENDING_MS_MAX {
+    let (severity, evidence) = if facts.fsync_pending_ms > table::FSYNC_PENDING_SECONDS_MAX * 1000 {
         (
             Severity::Critical,
             format!("An fsync has not finished after {}", span(facts.fsync_pending_ms / 1000)),
@@ -58,17 +50,18 @@ fn slow_fsync(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
         )
     };
     let summary = format!("The disk of {} is too slow for the election timeout.", subject(node));
-    Some(Finding::new("slow-fsync", severity, node, summary).evidence(evidence).remedy(
+    Some(Finding::new(Kind::SlowFsync, severity, node, summary).evidence(evidence).remedy(
         "Stop other I/O on the volume, or move `data-dir` to a faster disk. If the disk cannot be faster, raise \
          `election` on all nodes.",
     ))
 }
 
 fn disk_space(node: Option<u64>, disk: Disk) -> Option<Finding> {
-    let is_low = disk.free < (disk.size / 100 * FREE_PERCENT_MIN).min(FREE_BYTES_ENOUGH).max(disk.reserved);
-    let (id, severity, state) = match (disk.is_full, is_low) {
-        (true, _) => ("disk-full", Severity::Critical, "is full, and the node rejects writes"),
-        (false, true) => ("disk-space-low", Severity::Warning, "is running out of space"),
+    let enough = (disk.size / 100 * table::FREE_PERCENT_MIN).min(table::FREE_GIB_ENOUGH << 30);
+    let is_low = disk.free < enough.max(disk.reserved);
+    let (kind, severity, state) = match (disk.is_full, is_low) {
+        (true, _) => (Kind::DiskFull, Severity::Critical, "is full, and the node rejects writes"),
+        (false, true) => (Kind::DiskSpaceLow, Severity::Warning, "is running out of space"),
         (false, false) => return None,
     };
     let (free, size) = (bytes(disk.free), bytes(disk.size));
@@ -76,7 +69,7 @@ fn disk_space(node: Option<u64>, disk: Disk) -> Option<Finding> {
     if disk.reserved > 0 {
         evidence = format!("{evidence}, and the next snapshot needs {}", bytes(disk.reserved));
     }
-    let finding = Finding::new(id, severity, node, format!("The disk of {} {state}.", subject(node)));
+    let finding = Finding::new(kind, severity, node, format!("The disk of {} {state}.", subject(node)));
     Some(
         finding
             .evidence(evidence)
@@ -106,7 +99,7 @@ fn process_memory(node: Option<u64>, Memory { used, limit, evicts, .. }: Memory)
     );
     let remedy =
         "`INFO memory` shows what uses it. Delete data, lower `maxmemory`, or give the node more memory.";
-    Some(Finding::new("memory-high", severity, node, summary).evidence(evidence).remedy(remedy))
+    Some(Finding::new(Kind::MemoryHigh, severity, node, summary).evidence(evidence).remedy(remedy))
 }
 
 fn data_size(memory: Memory) -> Option<Finding> {
@@ -134,7 +127,7 @@ fn data_size(memory: Memory) -> Option<Finding> {
         bytes(limit),
         percent(used, limit)
     );
-    let finding = Finding::new("memory-high", severity, None, format!("The data {state} {name}."));
+    let finding = Finding::new(Kind::MemoryHigh, severity, None, format!("The data {state} {name}."));
     Some(finding.evidence(evidence).remedy(remedy))
 }
 
@@ -151,7 +144,7 @@ fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Opt
     };
     let summary = format!("A TLS certificate of {} {state}.", subject(node));
     Some(
-        Finding::new("certificate-expiring", severity, node, summary)
+        Finding::new(Kind::CertificateExpiring, severity, node, summary)
             .evidence(join(expiring().map(describe), ". "))
             .remedy("Replace the certificate and key files. A running node reloads them without a restart."),
     )
@@ -160,8 +153,10 @@ fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Opt
 fn clock_skew(facts: &Facts) -> Vec<Finding> {
     let clocks: Vec<_> =
         facts.reachable().filter_map(|(id, member)| Some((id, member.clock_ahead_ms?))).collect();
-    let skewed: Vec<_> =
-        clocks.iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > CLOCK_SKEW_MS_MAX).collect();
+    let skewed: Vec<_> = clocks
+        .iter()
+        .filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > table::CLOCK_SKEW_SECONDS_MAX * 1000)
+        .collect();
     let describe = |(id, ahead_ms): &(u64, i64)| {
         let direction = if *ahead_ms > 0 { "ahead of" } else { "behind" };
         format!(
@@ -171,7 +166,7 @@ fn clock_skew(facts: &Facts) -> Vec<Finding> {
     };
     if skewed.len() > 1 && skewed.len() == clocks.len() {
         let finding =
-            Finding::new("clock-skew", Severity::Warning, None, "All clocks differ from cluster time.");
+            Finding::new(Kind::ClockSkew, Severity::Warning, None, "All clocks differ from cluster time.");
         return vec![finding.evidence(join(clocks.iter().map(describe), ". ")).remedy(
             "Check NTP on all hosts. If their clocks are right, cluster time corrects itself by one minute every 16 \
              minutes.",
@@ -179,7 +174,7 @@ fn clock_skew(facts: &Facts) -> Vec<Finding> {
     }
     let finding = |clock: &(u64, i64)| {
         let summary = format!("The clock of node {} is wrong.", clock.0);
-        Finding::new("clock-skew", Severity::Warning, Some(clock.0), summary)
+        Finding::new(Kind::ClockSkew, Severity::Warning, Some(clock.0), summary)
             .evidence(describe(clock))
             .remedy("Correct the host's clock, and run NTP on all hosts. No restart is needed.")
     };
