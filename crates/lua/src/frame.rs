@@ -9,6 +9,7 @@ use std::{iter, ptr};
 
 use mlua_sys::LUA_TFUNCTION;
 
+use crate::state::Raise;
 use crate::sys::{self, Pointer, clamped, lua_State};
 use crate::value::{Brand, LuaString, Object, Table, Value, canonical};
 
@@ -53,6 +54,12 @@ impl<'f> Frame<'f> {
     pub fn push(self, value: impl Into<Value<'f>>) -> Result<(), Aborted> {
         // SAFETY: see the module's invariant.
         succeeded(unsafe { sys::quorate_push(self.lua, &value.into().to_raw()) })
+    }
+
+    /// Pushes a value, and returns the failure that raises it as a Lua error.
+    #[must_use]
+    pub fn raise(self, error: impl Into<Value<'f>>) -> Raise {
+        self.push(error).map_or_else(Raise::from, |()| Raise::Pushed)
     }
 
     /// Creates a string.

@@ -27,9 +27,10 @@ pub trait Natives {
 }
 
 /// The failure of a native function.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum Raise {
-    /// A Lua error with the value that was pushed last.
+    /// A Lua error with the value that was pushed last. Only [`Frame::raise`] creates it.
+    #[non_exhaustive]
     Pushed,
     /// A Lua error with this message, after the caller's source and line.
     Message(Vec<u8>),
@@ -181,9 +182,16 @@ unsafe extern "C" fn dispatch<N: Natives>(
     // SAFETY: a native function cannot run Lua code, so no other reference to the context is in use, and no garbage is
     // collected before this function returns.
     let (context, frame) = unsafe { (&mut *context.cast::<Context<'_, N>>(), Frame::new(lua)) };
-    match panic::catch_unwind(AssertUnwindSafe(|| context.natives.call(frame, id, instance))) {
-        // SAFETY: the state is alive.
-        Ok(Ok(())) => (unsafe { sys::lua_gettop(lua) }) - frame.argument_count() as c_int,
+    // SAFETY: the state is alive.
+    let pushed = || unsafe { sys::lua_gettop(lua) } - frame.argument_count() as c_int;
+    let call = || {
+        let result = context.natives.call(frame, id, instance);
+        // `Raise` has no lifetime, so a native function could keep one from an earlier call.
+        assert!(!matches!(result, Err(Raise::Pushed)) || pushed() > 0, "the error was pushed by this call");
+        result
+    };
+    match panic::catch_unwind(AssertUnwindSafe(call)) {
+        Ok(Ok(())) => pushed(),
         Ok(Err(Raise::Pushed)) => RAISE_VALUE,
         Ok(Err(Raise::Message(message))) => match frame.string(message).and_then(|text| frame.push(text)) {
             Ok(()) => RAISE_MESSAGE,

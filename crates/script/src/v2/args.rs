@@ -83,8 +83,8 @@ impl<'f> Args<'f> {
 
     /// An error table, as the functions of `redis` raise it.
     pub(super) fn error(self, text: &str) -> Raise {
-        match error_table(self.frame, text.as_bytes()).and_then(|table| self.push(table)) {
-            Ok(()) => Raise::Pushed,
+        match error_table(self.frame, text.as_bytes()) {
+            Ok(table) => self.raise(table),
             Err(Aborted) => Raise::Abort,
         }
     }

@@ -98,15 +98,14 @@ fn command(run: &mut Run<'_>, args: Args<'_>, raises: bool) -> Result<(), Raise>
         Resp::Error(text) if raises => error_table(args.frame, text)?.into(),
         reply => to_lua(args.frame, reply, run.resp3)?,
     };
-    args.push_result(value)?;
     if let (Resp::Error(_), Value::Table(error)) = (reply, value) {
         // `INFO errorstats` has counted this error already.
         error.tag();
         if raises {
-            return Err(Raise::Pushed);
+            return Err(args.raise(error));
         }
     }
-    Ok(())
+    args.push_result(value)
 }
 
 /// Copies the arguments into `run.command`, with numbers as Redis 7.2 writes them. Returns their size, or Redis' error.
