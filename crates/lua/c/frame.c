@@ -5,6 +5,7 @@
 ** reports an abort by its result.
 */
 
+#include <stddef.h>
 #include <string.h>
 
 #define LUA_CORE
@@ -19,6 +20,15 @@
 #include "lstring.h"
 #include "ltable.h"
 #include "lvm.h"
+
+/* src/sys.rs asserts the same of `RawValue'. */
+_Static_assert(sizeof(Value) == 8, "the size of the payload");
+_Static_assert(_Generic(((Value *)0)->n, double: 1, default: 0), "the type of a number");
+_Static_assert(_Generic(((TValue *)0)->tt, int: 1, default: 0), "the type of the tag");
+_Static_assert(offsetof(TValue, value) == 0, "the offset of the payload");
+_Static_assert(offsetof(TValue, tt) == 8, "the offset of the tag");
+_Static_assert(_Alignof(TValue) == _Alignof(double), "the alignment of a value");
+_Static_assert(sizeof(TValue) == 8 + _Alignof(double), "the size of a value");
 
 /* Results of a Dispatch other than a number of values. Mirrored in src/state.rs. */
 enum { RAISE_VALUE = -1, RAISE_MESSAGE = -2, RAISE_ABORT = -3 };

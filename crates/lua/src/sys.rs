@@ -1,6 +1,7 @@
 //! Declarations of the C functions in `c/run.c` and `c/frame.c`, and of the two of Lua's own that are needed.
 
 use std::ffi::{c_char, c_int, c_uint, c_void};
+use std::mem::offset_of;
 
 pub(crate) use mlua_sys::{lua_State, lua_close, lua_gettop, lua_settop};
 
@@ -26,6 +27,15 @@ pub(crate) union Payload {
     pub(crate) number: f64,
     pub(crate) boolean: c_int,
 }
+
+// `c/frame.c` asserts the same of `TValue`.
+const _: () = {
+    assert!(size_of::<Payload>() == 8);
+    assert!(offset_of!(RawValue, payload) == 0);
+    assert!(offset_of!(RawValue, tag) == 8);
+    assert!(align_of::<RawValue>() == align_of::<f64>());
+    assert!(size_of::<RawValue>() == 8 + align_of::<f64>());
+};
 
 pub(crate) type Allocate = unsafe extern "C" fn(*mut c_void, *mut c_void, usize, usize) -> *mut c_void;
 pub(crate) type Dispatch = unsafe extern "C" fn(*mut c_void, *mut lua_State, c_uint, c_uint) -> c_int;
