@@ -8,7 +8,7 @@ root=$(cd "$compat/../.." && pwd)
 # The format needs RUSTC_BOOTSTRAP, which makes Cargo rebuild dependencies, so TARGET is not the usual directory.
 describe() {
     local name packages=()
-    for name in node commands keyspace raft resp settings storage tls; do
+    for name in node commands engine keyspace machine raft raft-types recovery resp settings storage tls; do
         [ ! -d "$1/crates/$name" ] || packages+=(--package "quorate-$name")
     done
     (cd "$1" && RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="-Z unstable-options --output-format json --document-hidden-items" \

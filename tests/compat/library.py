@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from rustdoc import LIBRARY, Crate, Json, Key, Renderer, Workspace, is_hidden, tagged
+from rustdoc import LIBRARY, OWN_CRATES, Crate, Json, Key, Renderer, Workspace, is_hidden, tagged
 
 # Unstable, or useless as a bound.
 IGNORED_TRAITS = {"Drop", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
@@ -207,7 +207,7 @@ class Program:
             else:
                 line = self.constant(renderer, name, detail["type"])
             # Of other crates' types, only constructors and error kinds pull further types into the program.
-            if key[0] == LIBRARY or path in OPAQUE or member["name"] in ("kind", "new"):
+            if key[0] in OWN_CRATES or path in OPAQUE or member["name"] in ("kind", "new"):
                 self.add(renderer, line)
             else:
                 self.optional.append((line, renderer.mentioned))

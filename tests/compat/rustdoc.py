@@ -14,6 +14,8 @@ Key = tuple[str, ...]
 # The version of rustdoc's format that this was written for.
 FORMAT = 57
 LIBRARY = "quorate"
+# The crates whose types the library presents as its own.
+OWN_CRATES = (LIBRARY, "quorate_engine", "quorate_recovery")
 
 PRELUDE = {
     *("Option", "Result", "String", "Vec", "Box", "Clone", "Copy", "Send", "Sync", "Sized", "Unpin", "Default"),

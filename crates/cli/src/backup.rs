@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use quorate::admin::Backup;
-use quorate::backup::{self, BackupError, Contents};
+use quorate_engine::admin::Backup;
+use quorate_recovery::backup::{self, BackupError, Contents};
 use serde_json::{Value, json};
 
 use crate::credentials::CredentialArgs;

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Args;
-use quorate::replay::{Call, Cause, Data, Key, Observer, Position, Replay, Step};
+use quorate_recovery::replay::{Call, Cause, Data, Key, Observer, Position, Replay, Step};
 use serde_json::json;
 
 use crate::credentials::CredentialArgs;

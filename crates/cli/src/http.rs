@@ -7,7 +7,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use quorate::admin::ClusterStatus;
+use quorate_engine::admin::ClusterStatus;
 use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind, StatusResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

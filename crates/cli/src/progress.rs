@@ -6,7 +6,7 @@
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use quorate::backup::RestoreReport;
+use quorate_recovery::RestoreReport;
 
 use crate::output;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-use quorate::backup::{RecoverError, Recovered, Recovery};
+use quorate_recovery::{RecoverError, Recovered, Recovery};
 use serde_json::json;
 
 use crate::backup::{check_target, print_contents, publish, with_suffix};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorate::CriticalTasks;
+use quorate_engine::CriticalTasks;
 use quorate_server::{Hooks, ServeError};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;

@@ -11,7 +11,7 @@ use std::io::Read;
 use std::ops::{ControlFlow, Range};
 
 use anyhow::anyhow;
-use quorate::replay::{Entry, Replay, is_state_check};
+use quorate_recovery::replay::{Entry, Replay, is_state_check};
 use serde_json::json;
 
 use crate::exit::{Code, Failure};

@@ -10,7 +10,7 @@ use crate::output;
 pub(crate) fn print(json: bool) {
     let version = env!("CARGO_PKG_VERSION");
     let platform = format!("{}-{}", std::env::consts::ARCH, std::env::consts::OS);
-    let formats = quorate::FORMATS.into_iter().chain([("archive", quorate_archive::FORMAT_VERSION)]);
+    let formats = quorate_engine::FORMATS.into_iter().chain([("archive", quorate_archive::FORMAT_VERSION)]);
     if json {
         let formats: BTreeMap<_, _> = formats.collect();
         let object = json!({ "version": version, "platform": platform, "formats": formats });

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate_engine::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
 use quorate_server::Secret;
 use quorate_server::admin::{AdminBackend, AdminOptions, BackupPart, Limits, router, run};
 use quorate_tls::{ClientCertificates, Protocols, Server, ServerOptions};
@@ -84,7 +84,7 @@ impl AdminBackend for Fake {
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         no_report().boxed()
     }
-    fn slow_requests(&self) -> BoxFuture<'_, quorate::metrics::SlowRequests> {
+    fn slow_requests(&self) -> BoxFuture<'_, quorate_engine::metrics::SlowRequests> {
         async { Default::default() }.boxed()
     }
     fn metrics_text(&self) -> String {
@@ -93,7 +93,7 @@ impl AdminBackend for Fake {
     fn live(&self) -> bool {
         true
     }
-    fn ready(&self) -> Result<(), quorate::NotReady> {
+    fn ready(&self) -> Result<(), quorate_engine::NotReady> {
         Ok(())
     }
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {

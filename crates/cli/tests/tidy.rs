@@ -19,25 +19,46 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("mutations", &[]),
     ("fuzzing", &[]),
     ("settings", &[]),
-    ("storage", &["mutations", "settings"]),
+    ("raft-types", &[]),
+    ("storage", &["mutations", "raft-types", "settings"]),
     ("tls", &[]),
     ("client", &["resp", "tls"]),
     ("archive", &["tls"]),
-    ("raft", &["mutations", "settings", "storage", "tls"]),
-    ("node", &["commands", "keyspace", "mutations", "raft", "resp", "settings", "storage", "tls"]),
+    ("raft", &["mutations", "raft-types", "settings", "storage", "tls"]),
+    ("machine", &["commands", "keyspace", "mutations", "raft-types", "resp"]),
+    ("recovery", &["commands", "keyspace", "machine", "raft-types", "resp", "storage"]),
+    (
+        "engine",
+        &[
+            "commands",
+            "keyspace",
+            "machine",
+            "mutations",
+            "raft",
+            "recovery",
+            "resp",
+            "settings",
+            "storage",
+            "tls",
+        ],
+    ),
+    ("node", &["commands", "engine", "keyspace", "raft", "recovery", "resp", "settings", "storage"]),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
-    ("server", &["archive", "client", "commands", "keyspace", "node", "resp", "settings", "tls"]),
+    (
+        "server",
+        &["archive", "client", "commands", "engine", "keyspace", "recovery", "resp", "settings", "tls"],
+    ),
     ("load", &["client", "resp", "tls"]),
     ("chaos", &["client", "history", "resp", "tls"]),
     (
         "cli",
         &[
-            "archive", "chaos", "client", "history", "load", "migrate", "node", "resp", "server", "settings",
-            "tls",
+            "archive", "chaos", "client", "engine", "history", "load", "migrate", "recovery", "resp",
+            "server", "settings", "tls",
         ],
     ),
     ("conformance", &["commands", "keyspace", "resp"]),
-    ("testkit", &["cli", "client", "commands", "keyspace", "node", "raft", "resp", "server", "storage"]),
+    ("testkit", &["cli", "client", "commands", "engine", "keyspace", "raft", "resp", "server", "storage"]),
 ];
 
 /// The only crates that may depend on each of these external libraries.
@@ -45,7 +66,7 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("openraft-rt-tokio", &["raft"]),
     ("sled", &["storage"]),
-    ("bincode", &["raft", "storage"]),
+    ("bincode", &["raft-types", "storage"]),
     ("object_store", &["archive"]),
     ("reqwest", &["archive"]),
     ("axum", &["server"]),
@@ -63,19 +84,14 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
 ];
 
 /// Within a crate, the only paths that may use a library.
-const ALLOWED_PATHS: &[(&str, &str, &[&str])] = &[
-    ("raft", "bincode::", &["src/wire/"]),
-    ("server", "axum::", &["src/admin/"]),
-    ("storage", "sled::", &["src/durable_sled.rs", "src/error.rs"]),
-];
+const ALLOWED_PATHS: &[(&str, &str, &[&str])] =
+    &[("server", "axum::", &["src/admin/"]), ("storage", "sled::", &["src/durable_sled.rs", "src/error.rs"])];
 
-/// The layers of `node`, lowest first. A layer may use only those before it; tests are exempt. A new layer also belongs
+/// The layers of `engine`, lowest first. A layer may use only those before it; tests are exempt. A new layer also belongs
 /// in `docs/architecture.md`.
 const LAYERS: &[&str] = &[
     "membership",
     "metrics",
-    "log",
-    "state",
     "host",
     "clients",
     "requests",
@@ -234,8 +250,8 @@ fn no_shipped_crate_enables_mutations() {
 }
 
 #[test]
-fn node_layers_use_only_lower_layers() {
-    let source = "crates/node/src/";
+fn engine_layers_use_only_lower_layers() {
+    let source = "crates/engine/src/";
     let mut found = Vec::new();
     for file in files(source, ".rs") {
         let Some((layer, rest)) = file[source.len()..].split_once('/') else {
@@ -261,6 +277,19 @@ fn node_layers_use_only_lower_layers() {
         }
     }
     assert_none("imports from a higher layer or from the crate root", &found);
+}
+
+/// Only Raft and tools drive them, so they must not depend on a runtime.
+#[test]
+fn the_state_machine_and_recovery_need_no_async_runtime() {
+    let (mut open, mut found) = (vec!["machine".to_owned(), "recovery".to_owned()], Vec::new());
+    while let Some(krate) = open.pop() {
+        for name in dependencies(&krate) {
+            open.extend(name.strip_prefix("quorate-").map(str::to_owned));
+            found.extend(name.starts_with("tokio").then(|| format!("{krate} -> {name}")));
+        }
+    }
+    assert_none("dependencies on an async runtime", &found);
 }
 
 /// The protocol takes the time and its inputs as arguments. Only its tests may read a clock.

@@ -1,7 +1,7 @@
 //! The table of feature levels: every feature that older binaries cannot apply, and the level that enables it.
 //!
 //! Each row is a constant of [`State`], and its description is a row of the list in `docs/formats.md`, to which its links
-//! are relative. `quorate-node` raises the cluster's level.
+//! are relative. `quorate-engine` raises the cluster's level.
 //!
 //! Invariant: a released level never changes. A new feature belongs to a level that no release has.
 

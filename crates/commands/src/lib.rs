@@ -1,7 +1,7 @@
 //! The command table and the implementation of Redis' commands over the replicated [`State`].
 //!
 //! The apply task runs writes, and connection tasks run reads. Commands that need the connection or the cluster
-//! (`Route::Session`) are implemented by `quorate-node`.
+//! (`Route::Session`) are implemented by `quorate-engine`.
 //!
 //! # Invariants
 //!

@@ -44,7 +44,7 @@ mutations! {
     // Reads.
     StaleRead "stale-read" "a leader answers reads without asking a quorum"
     ReadAhead "read-ahead" "a read does not wait until its node has applied the read index"
-    JoinedBarrier "joined-barrier" "a read uses a read index that was requested before it began"
+    JoinedReadIndex "joined-read-index" "a read uses a read index that was requested before it began"
     EarlierTerm "earlier-term" "a new leader serves reads from a commit index of an earlier term"
     ConfirmedAnybody "confirmed-anybody" "a follower confirms any node that claims to be the leader"
     LateAnswer "late-answer" "a leader takes a delayed response as proof that it still leads"

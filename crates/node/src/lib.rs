@@ -30,54 +30,106 @@
 //! [`admin`] changes the membership, and [`backup`] saves and restores the data. Only the items in this documentation
 //! are meant for applications.
 
-mod apply;
-mod clients;
-mod cluster;
-mod compat;
-#[cfg(any(test, fuzzing))]
-pub mod fuzzing;
-mod host;
-mod log;
-mod membership;
-#[doc(hidden)]
-pub mod metrics;
+pub mod admin;
+pub mod backup;
 mod node;
-mod replication;
-mod requests;
-#[doc(hidden)]
-pub mod session;
-mod state;
+mod released;
 
+#[doc(inline)]
+pub use quorate_engine::{
+    Bottleneck, Client, ClientError, Components, Error, FirstPassword, Limits, Membership, NodeOptions,
+    NotReady, Phase, Watch, belongs_to_cluster,
+};
 pub use quorate_raft::{NodeId, Secrets};
 pub use quorate_resp::Value;
 pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
 
-pub use self::apply::first_password::FirstPassword;
-pub use self::membership::admin;
-pub use self::node::backup;
-pub use self::node::client::{Client, ClientError, Watch};
-pub use self::node::options::{Components, Membership, NodeOptions, belongs_to_cluster};
-pub use self::node::{Error, Node, Phase};
-pub use self::replication::health::{Bottleneck, NotReady};
-pub use self::requests::batcher::Limits;
+pub use self::node::Node;
 
-// Internals that our other crates need, and their released names. `tests/compat/surface.txt` lists every public item.
+// The rest are internals that earlier releases exported. `tests/compat/surface.txt` lists every public item.
+
 #[doc(hidden)]
 pub use {
-    self::host::allocator::{Allocator, ProcessMemory},
-    self::host::clock,
-    self::membership::level,
-    self::node::binding::{BindAddress, Unbound, listen_at},
-    self::node::declared::DeclaredFiles,
-    self::node::formats::FORMATS,
-    self::node::managed::ManagedMembership,
-    self::node::options::Extensions,
-    self::node::replay,
-    self::node::retained,
-    self::node::{LogStats, LogStats as LogFigures},
-    self::node::{cluster_log, undo},
-    self::requests::{batcher::Gauges, group},
+    quorate_engine::{
+        Allocator, BindAddress, DeclaredFiles, Extensions, FORMATS, Gauges, LogStats, LogStats as LogFigures,
+        ManagedMembership, ProcessMemory, Unbound, check_writable, listen_at,
+    },
     quorate_raft::{CriticalTasks, CriticalTasks as Essential, Ended, ExitReason, ExitReason as How},
-    quorate_storage::disk::check_writable,
 };
+
+#[doc(hidden)]
+pub mod clock {
+    pub use quorate_engine::clock::{APART_MAX, GRANT, LeaderClock, SharedClock, SystemClock, WallClock};
+}
+
+#[doc(hidden)]
+pub mod cluster_log {
+    pub use quorate_engine::cluster_log::{
+        LogRange, MalformedEntries, SnapshotFile, decode_entries, encode_entries,
+    };
+}
+
+#[doc(hidden)]
+pub mod group {
+    pub use quorate_engine::group::{
+        Act, BlockedClientHandle, Failure, Group, Queued, RequestGroup, Seat, Slot, Style, Transaction, Wake,
+        Watched,
+    };
+}
+
+#[doc(hidden)]
+pub mod level {
+    pub use quorate_engine::level::LEVEL;
+}
+
+#[doc(hidden)]
+pub mod metrics {
+    pub use quorate_engine::metrics::{
+        DiskMetrics, ElectionCause, Event, EventKind, Histogram, Latencies, MemoryMetrics, MemoryParts,
+        MissingReport, NodeMetrics, PeerMetrics, Reports, SlowRequest, SlowRequests, Stages,
+    };
+}
+
+#[doc(hidden)]
+pub mod replay {
+    pub use quorate_recovery::replay::{
+        Call, Cause, Data, Dataset, Entry, Key, LogId, Observer, OwnedCall, Position, Replay, ReplayError,
+        Step, entry_time_ms, is_state_check, may_flush,
+    };
+}
+
+#[doc(hidden)]
+pub mod retained {
+    pub use quorate_engine::retained::{
+        Entry, Holds, LeaderId, LogId, Retained, StoredSnapshot, entry_time_ms,
+    };
+}
+
+#[doc(hidden)]
+pub mod session {
+    pub use quorate_engine::session::{
+        Answers, BufferUsage, COUNTED_CHUNK_BYTES_MIN, ClientAccount, ClientOrigin, ClientRegistry,
+        ClusterEmulation, CommandStats, ConnectedClient, Flow, GROUP_BYTES_MAX, GROUP_READS_MAX,
+        GROUP_REQUESTS_MAX, HISTOGRAM_BUCKETS, LatencyMonitor, Log, Lost, MemberFacts, Names, NodeFacts,
+        OUTPUT_BYTES_PAUSE, OUTPUT_BYTES_UNCOUNTED, OutputLimits, PUSH_BYTES_MAX, Pause, PauseScope,
+        REDIS_VERSION, Rate, ReadMode, Reader, Registration, ServerContext, Session, SlowEntry, Slowlog,
+        Stats, StatsIndex, TRANSACTION_BYTES_MAX, Target, Targets, Tunables,
+    };
+
+    pub use quorate_engine::compat::{Admission, Backend};
+
+    pub use self::{
+        ConnectedClient as Client, InMemoryBackend as Solo, LatencyMonitor as Delays,
+        PUSH_BYTES_MAX as MAIL_BYTES_MAX, ServerContext as Front,
+    };
+    pub use crate::released::InMemoryBackend;
+}
+
+#[doc(hidden)]
+pub mod undo {
+    pub use quorate_recovery::undo::{
+        Batch, FailedRestore, Fate, KeyRestore, MalformedRestores, Plan, PlannedKey, REQUEST_BYTES_MAX,
+        REQUEST_KEYS_MAX, RestoreOutcome, Scope, Target, decode_restores,
+    };
+}

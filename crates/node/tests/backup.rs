@@ -8,7 +8,7 @@ use quorate::backup::{BackupError, Contents, Counts, Restore, verify};
 
 /// A backup of a small cluster: seven keys of all kinds, a user beside `default`, a script and a library.
 fn fixture() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/v1/backup")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/fixtures/v1/backup")
 }
 
 /// Returns an empty directory.

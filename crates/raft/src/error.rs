@@ -1,5 +1,6 @@
 //! The crate's errors, classified by how the caller should react.
 
+use quorate_raft_types::FormatError;
 use quorate_storage::NodeId;
 
 /// Why a cluster operation failed, or has an unknown outcome.
@@ -95,6 +96,12 @@ impl Error {
             Self::Unsafe(_) | Self::AlreadyFormed | Self::Option { .. } => ErrorKind::Fix,
             Self::Stopped(_) | Self::Machine(_) | Self::Storage(_) | Self::Format { .. } => ErrorKind::Fault,
         }
+    }
+}
+
+impl From<FormatError> for Error {
+    fn from(FormatError { what, reason }: FormatError) -> Self {
+        Self::Format { what, reason }
     }
 }
 

@@ -34,7 +34,6 @@ mod error;
 pub mod fuzzing;
 mod instruments;
 mod machine;
-mod members;
 mod metrics;
 mod options;
 mod protocol;
@@ -44,6 +43,8 @@ pub mod transport;
 mod types;
 mod wire;
 
+pub use quorate_raft_types::membership::VERSION as MEMBERSHIP_VERSION;
+pub use quorate_raft_types::{Committed, Members, NodeInfo, Payload};
 pub use quorate_storage::{Entry, Executor, LeaderId, Log, LogId, LogMemory, NodeId, SnapshotStore, Vote};
 
 pub use self::{
@@ -52,8 +53,7 @@ pub use self::{
     critical_tasks::{CriticalTasks, Ended, ExitReason},
     error::{Error, ErrorKind, LeaderRejection},
     instruments::{Campaign, EntryTimes, Instruments},
-    machine::{Capture, Committed, Fault, Payload, StateMachine},
-    members::{Members, NodeInfo},
+    machine::{Capture, Fault, StateMachine},
     metrics::{FullDisk, Leadership, Metrics, Role, SnapshotStats},
     options::RaftOptions,
     protocol::lease::{Lease, LeaseRead},
@@ -65,7 +65,4 @@ pub use self::{
         PeerService, Secrets, ServiceError, TcpNet, Transport, TransportOptions,
     },
     wire::handshake::VERSION_MAX as PROTOCOL_VERSION,
-    wire::membership::VERSION as MEMBERSHIP_VERSION,
-    wire::membership::decode_stored as decode_snapshot_membership,
-    wire::membership::encode_stored as snapshot_membership,
 };

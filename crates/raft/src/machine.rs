@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_storage::{Entry, LogId};
-
-use crate::{Error, Members, types};
+use quorate_raft_types::{Committed, LogId, Members};
 
 /// The replicated state machine, implemented by the node.
 ///
@@ -43,35 +41,6 @@ pub trait Capture: Send {
     fn cluster_time_ms(&self) -> u64 {
         0
     }
-}
-
-/// A committed entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
-    /// Its position in the log.
-    pub id: LogId,
-    /// Its content.
-    pub payload: Payload,
-}
-
-/// For tools that read a log without running Raft.
-impl TryFrom<Entry> for Committed {
-    type Error = Error;
-
-    fn try_from(entry: Entry) -> Result<Self, Error> {
-        types::o_entry(entry).map(crate::adapters::machine::committed)
-    }
-}
-
-/// The content of an entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Payload {
-    /// The no-op entry that starts a leader's term.
-    Blank,
-    /// A new membership.
-    Members(Members),
-    /// Proposed bytes, shared with the log and the network.
-    Data(Bytes),
 }
 
 /// A fatal error of the state machine or the log: a broken invariant, corruption or an I/O error. It stops the node.

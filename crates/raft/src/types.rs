@@ -11,7 +11,9 @@ use openraft::{
 };
 use quorate_storage::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 
-use crate::{Error, LeaderRejection, Members, NodeInfo, adapters::runtime::Runtime, wire::membership};
+use crate::{
+    Error, LeaderRejection, Members, NodeInfo, Payload, adapters::runtime::Runtime, wire::membership,
+};
 
 /// openraft's type configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -167,17 +169,11 @@ pub(crate) fn is_membership(entry: &Entry) -> bool {
 
 /// Converts an entry for openraft.
 pub(crate) fn o_entry(entry: Entry) -> Result<OEntry, Error> {
-    let payload = match EntryKind::from_byte(entry.kind) {
-        Some(EntryKind::Blank) => EntryPayload::Blank,
-        Some(EntryKind::Batch) => EntryPayload::Normal(Data(entry.payload)),
-        Some(EntryKind::Membership) => {
-            EntryPayload::Membership(o_membership(&membership::decode(&entry.payload)?)?)
-        }
-        None => {
-            // Skipping it would make this node diverge.
-            let reason = format!("unknown kind {} of entry {}; upgrade this node", entry.kind, entry.id);
-            return Err(Error::Format { what: "a log entry", reason });
-        }
+    let log_id = o_log_id(entry.id);
+    let payload = match Payload::try_from(entry)? {
+        Payload::Blank => EntryPayload::Blank,
+        Payload::Data(bytes) => EntryPayload::Normal(Data(bytes)),
+        Payload::Members(members) => EntryPayload::Membership(o_membership(&members)?),
     };
-    Ok(OEntry { log_id: o_log_id(entry.id), payload })
+    Ok(OEntry { log_id, payload })
 }

@@ -7,8 +7,8 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate::DeclaredFiles;
 use quorate_commands::declared::{Declaration, FileKind};
+use quorate_engine::DeclaredFiles;
 
 use crate::{ServeError, ServeOptions};
 

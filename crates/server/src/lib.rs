@@ -34,8 +34,8 @@ pub use options::{
     Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerPattern, PeerTls, ReadMode,
     Roles, ServeOptions, TlsAuthClients,
 };
-pub use quorate::session::Log;
-pub use quorate::{Allocator, ProcessMemory};
+pub use quorate_engine::session::Log;
+pub use quorate_engine::{Allocator, ProcessMemory};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};
 pub use secret_file::Secrets;
 pub use serve::{Hooks, ServeError, serve};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::admin::Call;
-use quorate::{Node, Phase};
+use quorate_engine::admin::Call;
+use quorate_engine::{Node, Phase};
 
 use crate::serve::StatusHook;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::{ManagedMembership, Membership, Node, Phase};
+use quorate_engine::{ManagedMembership, Membership, Node, Phase};
 use tokio::sync::watch;
 
 use crate::{OptionsError, ServeOptions};
@@ -117,7 +117,7 @@ pub(crate) async fn until_restart(file: Option<&VotersFile>, node: &Node) -> Res
 }
 
 /// Prepares the data directory of a stopped node for its restart.
-pub(crate) async fn prepare_restart(restart: Restart, node: Node) -> Result<(), quorate::Error> {
+pub(crate) async fn prepare_restart(restart: Restart, node: Node) -> Result<(), quorate_engine::Error> {
     if restart != Restart::Removed {
         return Ok(());
     }

@@ -17,8 +17,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
-use quorate::Node;
-use quorate::session::Backend;
+use quorate_engine::Node;
+use quorate_engine::session::Backend;
 use quorate_tls::Reload;
 
 use crate::Hooks;
@@ -86,7 +86,7 @@ impl Collector for Scrape {
         let facts = self.node.facts();
         let pipeline = self.node.pipeline_gauges();
         let log = self.node.log_stats();
-        let stats = &self.node.front().stats;
+        let stats = &self.node.context().stats;
         let leads = facts.leader == Some(facts.node) && facts.node != 0;
 
         w.gauge("ready", "1 if the node is ready to serve clients, otherwise 0", None, report.ready.into())?;

@@ -9,14 +9,16 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, stream};
-use quorate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind};
-use quorate::cluster_log::LogRange;
-use quorate::metrics::SlowRequests;
-use quorate::session::{Backend as _, ReadMode};
-use quorate::undo::{KeyRestore, RestoreOutcome};
-use quorate::{Client, ClientError, Node, NotReady, Phase};
 use quorate_commands::Users;
 use quorate_commands::settings::{Scope, Setting, settings};
+use quorate_engine::admin::{
+    Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind,
+};
+use quorate_engine::cluster_log::LogRange;
+use quorate_engine::metrics::SlowRequests;
+use quorate_engine::session::{Backend as _, ReadMode};
+use quorate_engine::{Client, ClientError, Node, NotReady, Phase};
+use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
 use quorate_resp::Value;
 use quorate_tls::Reload;
 
@@ -206,7 +208,7 @@ impl AdminBackend for NodeAdmin {
                 return Err(unknown());
             }
             let users = || self.node.with_state(|state| state.users.clone());
-            let read_index = self.node.barrier(ReadMode::Index);
+            let read_index = self.node.confirm_read(ReadMode::Index);
             if is_open(&users()) {
                 // A lagging or partitioned node may have missed the first password.
                 read_index.await.map_err(|_| unknown())?;

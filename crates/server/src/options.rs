@@ -9,7 +9,7 @@
 
 use std::net::SocketAddr;
 
-use quorate::admin::Addresses;
+use quorate_engine::admin::Addresses;
 use quorate_settings as settings;
 pub use quorate_settings::{DebugAccess, HostPort, LogEngine, PeerTls, ReadMode, Roles, TlsAuthClients};
 
@@ -81,7 +81,7 @@ impl ServeOptions {
     /// There is no cluster, so the node would wait forever.
     pub fn check_cluster(&self) -> Result<(), OptionsError> {
         // Startup reports an unreadable directory.
-        let is_known = || quorate::belongs_to_cluster(&self.data_dir).unwrap_or(true);
+        let is_known = || quorate_engine::belongs_to_cluster(&self.data_dir).unwrap_or(true);
         if !self.peers.is_empty() || !self.join.is_empty() || self.peer_pattern.is_some() || is_known() {
             return Ok(());
         }

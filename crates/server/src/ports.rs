@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::Unbound;
-use quorate::admin::Addresses;
+use quorate_engine::Unbound;
+use quorate_engine::admin::Addresses;
 use quorate_tls::Server;
 
 use crate::descriptors::ConnectionLimit;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use quorate::admin::{Addresses, Call};
-use quorate::session::Backend as _;
-use quorate::{
+use quorate_commands::Settings;
+use quorate_engine::admin::{Addresses, Call};
+use quorate_engine::session::Backend as _;
+use quorate_engine::{
     Allocator, Components, CriticalTasks, Extensions, FirstPassword, Limits, Membership, Node, NodeOptions,
     Phase, session,
 };
-use quorate_commands::Settings;
 use quorate_settings::Choice as _;
 use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
@@ -109,7 +109,7 @@ pub struct Hooks {
     /// Called every second with a line about the node's state, for as long as the node is live.
     pub status: Option<StatusHook>,
     /// The source of the state with which the cluster starts if all of its nodes are blank.
-    pub restore: Option<quorate::backup::RestoreSource>,
+    pub restore: Option<quorate_recovery::RestoreSource>,
     /// The absolute path of the file from which the options were read, for `INFO`.
     pub config_file: Option<PathBuf>,
 }
@@ -155,7 +155,8 @@ fn boxed(
 async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -> Result<(), ServeError> {
     options.check_cluster()?;
     options.check()?;
-    quorate::check_writable(&options.data_dir).map_err(|error| ServeError::DataDirectory(Box::new(error)))?;
+    quorate_engine::check_writable(&options.data_dir)
+        .map_err(|error| ServeError::DataDirectory(Box::new(error)))?;
     let declared_files = declared_files::Watcher::open(&options)?;
     let voters_file = VotersFile::open(&options)?;
     let tls = Tls::load(&options)?;
@@ -166,7 +167,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let cluster_tls = cluster_tls_port(&options, &ports, &announce);
     let mut secret_files = Vec::new();
     let admin_options = admin_options(&options, &mut secret_files)?;
-    let shared = quorate::Secrets::default();
+    let shared = quorate_engine::Secrets::default();
     if let Some(path) = options.secret_file.clone() {
         let nodes = shared.clone();
         let bytes = |secret: &Secret| secret.expose().as_bytes().to_vec();
@@ -195,22 +196,23 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         .map_err(|error| start_error(&options, error))?;
     let started = archive.map(|archive| Archiver::start(&node, archive, &options)).transpose();
     let (archiver, archiver_thread) = started.map_err(|error| ServeError::Fault(Box::new(error)))?.unzip();
-    node.front().set_migrate_targets(Arc::new(Connections::default()));
+    node.context().set_migrate_targets(Arc::new(Connections::default()));
     if let Some(log) = hooks.log.clone() {
-        node.front().set_log(log);
+        node.context().set_log(log);
     }
     (hooks.bound)(ports.bound(node.peer_addr()));
 
     let [clients, sentinel, admin, others] = std::array::from_fn(|_| TaskGroup::of(&node));
     let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), options.roles, cluster_tls));
     if let Some(emulation) = &emulation {
-        node.front().set_cluster_emulation(emulation);
+        node.context().set_cluster_emulation(emulation);
         if cluster_tls.is_some() {
             others.run("peer TLS ports", emulation.clone().poll_tls_ports());
         }
     }
     if let Some(listener) = ports.resp {
-        let serving = listener.serve(Arc::new(node.clone()), node.essential().clone(), clients.stop.clone());
+        let serving =
+            listener.serve(Arc::new(node.clone()), node.critical_tasks().clone(), clients.stop.clone());
         clients.tasks.spawn("clients", serving);
     }
     if let Some(sockets) = ports.sentinel {
@@ -309,7 +311,7 @@ struct TaskGroup {
 impl TaskGroup {
     fn of(node: &Node) -> TaskGroup {
         let (stop, running) = (CancellationToken::new(), TaskTracker::new());
-        TaskGroup { tasks: node.essential().until(&stop, &running), stop, running }
+        TaskGroup { tasks: node.critical_tasks().until(&stop, &running), stop, running }
     }
 
     /// Spawns a future that does not watch for shutdown itself; it is dropped when the group stops.
@@ -364,7 +366,7 @@ async fn wait_for_stop(
     node: &Node,
     shutdown: &CancellationToken,
     delay: Duration,
-) -> Result<(), quorate::Error> {
+) -> Result<(), quorate_engine::Error> {
     let mut phase = node.phase();
     let over = phase.wait_for(|phase| matches!(phase, Phase::Stopped | Phase::Failed(_)));
     let requested = async {
@@ -443,7 +445,7 @@ fn warn_of_readable_secrets(options: &ServeOptions) {
 fn node_options(
     options: &ServeOptions,
     announce: Addresses,
-    secrets: quorate::Secrets,
+    secrets: quorate_engine::Secrets,
     ports: &Ports,
 ) -> NodeOptions {
     let membership = match options.node {
@@ -535,17 +537,17 @@ struct InDirectory {
     source: Box<dyn std::error::Error + Send + Sync>,
 }
 
-fn start_error(options: &ServeOptions, error: quorate::Error) -> ServeError {
+fn start_error(options: &ServeOptions, error: quorate_engine::Error) -> ServeError {
     if let Some(what) = error.damage() {
         return ServeError::Corrupt { path: options.data_dir.clone(), what: what.to_string() };
     }
     match error {
-        quorate::Error::Bind { address, source } => ServeError::Bind {
+        quorate_engine::Error::Bind { address, source } => ServeError::Bind {
             name: "peer-bind",
             address,
             source: std::io::Error::new(source.kind(), source.to_string()),
         },
-        quorate::Error::Storage(source) => ServeError::DataDirectory(Box::new(InDirectory {
+        quorate_engine::Error::Storage(source) => ServeError::DataDirectory(Box::new(InDirectory {
             path: options.data_dir.clone(),
             source: Box::new(source),
         })),

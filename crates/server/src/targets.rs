@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate::session::{Answers, Lost, Target, Targets};
 use quorate_client::{AsyncConnection, Codec, Handshake};
+use quorate_engine::session::{Answers, Lost, Target, Targets};
 use quorate_resp::{Value, ValueLimits};
 use tokio::time::{Instant, timeout};
 

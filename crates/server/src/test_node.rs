@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate::{Components, Membership, Node, NodeOptions};
+use quorate_engine::{Components, Membership, Node, NodeOptions};
 
 /// Starts the node, and waits until it serves.
 pub(crate) async fn start(data_dir: &Path) -> Node {

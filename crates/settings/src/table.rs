@@ -7,7 +7,7 @@
 //!
 //! - `field: Type` is the setting's field in `quorate_server::ServeOptions`.
 //! - `as Kind` names its parser in `crates/cli/src/settings/kind.rs`. Numbers, switches and choices need none.
-//! - `engine` also makes it a field of [`EngineSettings`], which `quorate-node` and `quorate-raft` read.
+//! - `engine` also makes it a field of [`EngineSettings`], which `quorate-engine` and `quorate-raft` read.
 
 use crate::Unit::{Bytes, Count, Millis};
 use crate::choices::*;

@@ -23,7 +23,6 @@ mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod histogram;
-mod id;
 mod identity;
 mod ledger;
 mod lineage;
@@ -55,6 +54,7 @@ pub use log::{
     Done, Executor, Later, Log, LogEngineKind, LogMemory, LogMetrics, LogOptions, LogSpace, LogState,
     Recovered, WhenFull,
 };
+use quorate_raft_types as id;
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{
     BLOCK_BYTES_MAX, Hold, Manifest, SnapshotEncoder, SnapshotId, SnapshotInfo, SnapshotReader,

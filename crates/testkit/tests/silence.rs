@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::{Node, Phase};
+use quorate_engine::{Node, Phase};
 use quorate_storage::disk::sim::SimDisk;
 use rand::SeedableRng;
 use rand::rngs::StdRng;

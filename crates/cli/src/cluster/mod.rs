@@ -12,8 +12,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use quorate::admin::{Addresses, Done};
-use quorate::metrics::SlowRequests;
+use quorate_engine::admin::{Addresses, Done};
+use quorate_engine::metrics::SlowRequests;
 use quorate_server::admin::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 use serde::Serialize;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! Renders the slow requests of all nodes as a text table.
 
-use quorate::metrics::{SlowRequest, SlowRequests};
+use quorate_engine::metrics::{SlowRequest, SlowRequests};
 
 use super::table::aligned;
 

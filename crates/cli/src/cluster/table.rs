@@ -1,8 +1,8 @@
 //! Renders the cluster status as a text table.
 
-use quorate::admin::{ClusterStatus, Durability, NodeReport, NodeStatus, Role};
-use quorate::clock::APART_MAX;
 use quorate_archive::format_time;
+use quorate_engine::admin::{ClusterStatus, Durability, NodeReport, NodeStatus, Role};
+use quorate_engine::clock::APART_MAX;
 use quorate_server::admin::StatusResponse;
 
 const COLUMNS: [&str; 12] =

@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use quorate::admin::ClusterStatus;
+use quorate_engine::admin::ClusterStatus;
 use serde::Serialize;
 
 use super::child::ExitReason;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use quorate::replay::{Entry, LogId};
 use quorate_archive::{
     Archive, Catalog, ClusterId, Credentials, Error, Location, LogReader, Options, SegmentFile,
     SnapshotReader, Target, Timeline,
 };
+use quorate_recovery::replay::{Entry, LogId};
 use tokio::runtime::Runtime;
 
 use super::{Snapshot, Source, Span, Stop};

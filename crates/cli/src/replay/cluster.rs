@@ -7,8 +7,8 @@ use std::io::Read;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use quorate::cluster_log::{LogRange, decode_entries};
-use quorate::replay::Entry;
+use quorate_engine::cluster_log::{LogRange, decode_entries};
+use quorate_recovery::replay::Entry;
 use quorate_server::admin::ProblemKind;
 
 use super::{Snapshot, Source, Span};

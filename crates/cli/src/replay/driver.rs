@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::ops::{ControlFlow, RangeInclusive};
 
 use anyhow::anyhow;
-use quorate::replay::{Entry, Observer, Replay, entry_time_ms};
+use quorate_recovery::replay::{Entry, Observer, Replay, entry_time_ms};
 
 use super::flush::{Flush, last_flush};
 use super::{Moment, Snapshot, Source, Span, Stop, format_time};

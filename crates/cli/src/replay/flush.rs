@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::ControlFlow;
 
 use anyhow::anyhow;
-use quorate::replay::{Cause, Data, Observer, Position, Step, may_flush};
+use quorate_recovery::replay::{Cause, Data, Observer, Position, Step, may_flush};
 
 use super::driver::load_any;
 use super::{Snapshot, Source, Span, for_each_entry, format_time};

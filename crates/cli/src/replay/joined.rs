@@ -4,7 +4,7 @@
 use std::io::Read;
 
 use anyhow::anyhow;
-use quorate::replay::Entry;
+use quorate_recovery::replay::Entry;
 
 use super::{ClusterSource, Snapshot, Source, Span};
 use crate::exit::{Code, Failure};

@@ -4,7 +4,7 @@
 //! Moment ──locate──► Target (a span and a stop) ──load──► Replay at a snapshot ──advance──► Replay at the stop
 //! ```
 //!
-//! A [`Source`] supplies snapshots and log entries, and [`quorate::replay`] applies them. Every call blocks.
+//! A [`Source`] supplies snapshots and log entries, and [`quorate_recovery::replay`] applies them. Every call blocks.
 
 mod archive;
 mod cluster;

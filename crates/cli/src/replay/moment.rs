@@ -9,7 +9,7 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use jiff::civil;
 use jiff::tz::{Offset, TimeZone};
-use quorate::replay::Position;
+use quorate_recovery::replay::Position;
 
 use crate::output;
 

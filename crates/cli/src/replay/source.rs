@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::Read;
 
 use anyhow::anyhow;
-use quorate::replay::{Entry, Position};
+use quorate_recovery::replay::{Entry, Position};
 
 use super::format_time;
 use crate::exit::Failure;

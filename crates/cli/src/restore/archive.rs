@@ -7,8 +7,9 @@ use std::io::BufReader;
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
-use quorate::backup::{Contents, Lineage, Stage};
-use quorate::replay::Replay;
+use quorate_recovery::backup::Contents;
+use quorate_recovery::replay::Replay;
+use quorate_recovery::{Lineage, Stage};
 use quorate_server::ServeOptions;
 
 use super::checkpoint::Checkpoints;

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate::replay::Replay;
+use quorate_recovery::replay::Replay;
 
 use super::archive::load_file;
 use crate::progress::Progress;
@@ -41,7 +41,7 @@ impl Checkpoints {
 
     /// Loads the checkpoint, if it precedes the stop and the span has no later snapshot to start from.
     pub(super) fn load(&self, span: &Span, stop: Stop, progress: &mut Progress) -> Option<Replay> {
-        let found = quorate::backup::verify(&self.file, true).ok()?;
+        let found = quorate_recovery::backup::verify(&self.file, true).ok()?;
         let checkpoint =
             Snapshot { id: found.id, index: found.index, time_ms: found.time_ms, bytes: found.bytes };
         if !is_useful(&checkpoint, span, stop) {
@@ -86,7 +86,7 @@ fn is_useful(checkpoint: &Snapshot, span: &Span, stop: Stop) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use quorate::replay::Position;
+    use quorate_recovery::replay::Position;
 
     use super::*;
 

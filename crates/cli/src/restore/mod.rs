@@ -1,6 +1,6 @@
 //! `quorate restore`, and the source of the setting `restore-from`.
 //!
-//! Both stage a state in an empty data directory, from which the node forms a new cluster ([`quorate::backup::Stage`]).
+//! Both stage a state in an empty data directory, from which the node forms a new cluster ([`quorate_recovery::Stage`]).
 //! Only `quorate restore FILE` without `--stage` writes a complete node.
 
 mod archive;
@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use quorate::backup::{Contents, Lineage, Restore, RestoreReport, RestoreSource, Stage};
+use quorate_recovery::backup::Contents;
+use quorate_recovery::{Lineage, Restore, RestoreReport, RestoreSource, Stage};
 use quorate_server::{LogEngine, ServeOptions};
 use serde_json::{Value, json};
 
@@ -158,8 +159,8 @@ fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure>
         users: !args.without_users,
         settings: !args.without_settings,
         log_engine: match options.log_engine {
-            LogEngine::Wal => quorate::LogEngineKind::Segments,
-            LogEngine::Sled => quorate::LogEngineKind::Sled,
+            LogEngine::Wal => quorate_engine::LogEngineKind::Segments,
+            LogEngine::Sled => quorate_engine::LogEngineKind::Sled,
         },
         segment_bytes: options.segment_bytes,
     };

@@ -12,11 +12,13 @@ use super::error::{ValueError, invalid};
 const REDIS_LEVELS: [(&str, &str); 4] =
     [("verbose", "debug"), ("notice", "info"), ("warning", "warn"), ("nothing", "off")];
 /// The log targets that can be selected alone.
-const TARGETS: [&str; 8] = [
+const TARGETS: [&str; 10] = [
     "openraft",
     "quorate",
     "quorate_commands",
+    "quorate_engine",
     "quorate_raft",
+    "quorate_recovery",
     "quorate_server",
     "quorate_storage",
     "quorate_tls",
@@ -58,7 +60,12 @@ pub(crate) fn effective(stored: &str) -> String {
             format!("{directive}={STATIC_MAX_LEVEL}")
         }
     };
-    let filter = stored.split(',').map(with_level).collect::<Vec<_>>().join(",");
+    // Until 0.3.0, the engine's modules logged as `quorate::MODULE`, as those of the command line still do.
+    let with_engine = |directive: String| match directive.strip_prefix("quorate::") {
+        Some(module) => format!("{directive},quorate_engine::{module}"),
+        None => directive,
+    };
+    let filter = stored.split(',').map(with_level).map(with_engine).collect::<Vec<_>>().join(",");
     if stored.split(',').any(may_silence_others) { filter } else { format!("info,{filter}") }
 }
 
@@ -94,6 +101,7 @@ mod tests {
             ("quorat=debug", "info,quorat=debug"),
             ("level=info", "info,level=info"),
             ("quorate_raft::adapters=debug", "quorate_raft::adapters=debug"),
+            ("quorate::cluster=debug", "quorate::cluster=debug,quorate_engine::cluster=debug"),
             ("off,hyper=debug", "off,hyper=debug"),
         ] {
             assert_eq!(effective(&parse(text).expect(text)), expected, "{text:?}");

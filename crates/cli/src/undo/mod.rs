@@ -1,7 +1,7 @@
 //! `quorate undo`: brings back destroyed keys on a running cluster.
 //!
 //! It replays the cluster's history in this process, shows what it would change, and then restores the keys while it
-//! follows the live log. [`quorate::undo`] decides the fate of each key.
+//! follows the live log. [`quorate_recovery::undo`] decides the fate of each key.
 //!
 //! Invariant: nothing is written before the preview has been confirmed.
 
@@ -12,8 +12,8 @@ use std::io::{self, IsTerminal};
 
 use anyhow::anyhow;
 use clap::Args;
-use quorate::replay::{Position, Replay};
-use quorate::undo::{Plan, Scope};
+use quorate_recovery::replay::{Position, Replay};
+use quorate_recovery::undo::{Plan, Scope};
 
 use self::report::Report;
 use crate::credentials::CredentialArgs;

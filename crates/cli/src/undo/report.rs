@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::anyhow;
-use quorate::undo::{Fate, Plan, PlannedKey};
+use quorate_recovery::undo::{Fate, Plan, PlannedKey};
 use serde_json::{Value, json};
 
 use super::UndoArgs;

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use quorate::admin::Done;
-use quorate::replay::Replay;
-use quorate::undo::{Plan, REQUEST_KEYS_MAX, RestoreOutcome};
+use quorate_engine::admin::Done;
+use quorate_recovery::replay::Replay;
+use quorate_recovery::undo::{Plan, REQUEST_KEYS_MAX, RestoreOutcome};
 use serde_json::json;
 
 use super::report::Report;

@@ -242,7 +242,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
 }
 
 /// Converts an entry for the state machine.
-pub(crate) fn committed(entry: OEntry) -> Committed {
+fn committed(entry: OEntry) -> Committed {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
         EntryPayload::Normal(Data(bytes)) => Payload::Data(bytes),

@@ -337,11 +337,11 @@ impl Transport {
             outbound_rejections: logged_reasons::LoggedReasons::default(),
         });
         let listening_guard = Arc::new(inner.listeners_closed.clone().drop_guard());
-        let essential = inner.options.critical_tasks.until(&inner.closed, &TaskTracker::new());
+        let tasks = inner.options.critical_tasks.until(&inner.closed, &TaskTracker::new());
         for listener in listeners {
             let (listening, listening_guard) =
                 (listener::listen(Arc::clone(&inner), listener), Arc::clone(&listening_guard));
-            essential.spawn("peer port", async move {
+            tasks.spawn("peer port", async move {
                 listening.await;
                 drop(listening_guard);
             });

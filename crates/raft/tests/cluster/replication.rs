@@ -58,15 +58,16 @@ async fn a_killed_leader_loses_nothing_that_was_applied_and_comes_back() {
     cluster.kill(killed).await;
 
     let next = cluster.leader().await;
-    let barrier = retry("a barrier of the new leader", || async {
+    let read_index = retry("a read index of the new leader", || async {
         next.raft.read_index().await.map_err(|_| Error::InProgress)
     })
     .await;
-    next.until("what the barrier asks for", |now| now.applied.is_some_and(|id| id.index >= barrier)).await;
+    next.until("what the read index asks for", |now| now.applied.is_some_and(|id| id.index >= read_index))
+        .await;
     assert_eq!(
         (next.seen().count, next.seen().digest),
         (2000, digest),
-        "the barrier covers all that was applied"
+        "the read index covers all that was applied"
     );
 
     next.propose(2000, 1000).await;
@@ -129,7 +130,7 @@ async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
             cluster.boot(id).await;
         }
         // Check the very first read index, from any node.
-        let first = retry("a barrier of any node", || async {
+        let first = retry("a read index of any node", || async {
             for node in cluster.running() {
                 if let Ok(index) = node.raft.read_index().await {
                     return Ok(index);
@@ -138,7 +139,7 @@ async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
             Err(quorate_raft::Error::InProgress)
         })
         .await;
-        assert!(first >= acknowledged, "a barrier at {first}, when {acknowledged} was acknowledged");
+        assert!(first >= acknowledged, "a read index at {first}, when {acknowledged} was acknowledged");
         cluster.agree((round + 1) * 200).await;
     }
     cluster.shutdown().await;
@@ -177,10 +178,10 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
     let alone = cluster.node(leader);
     let (told, refused) = rejections();
     alone.raft.propose(data(0), refused()).await.expect("Raft runs");
-    let barrier = alone.raft.read_index().await;
+    let read_index = alone.raft.read_index().await;
     assert!(
-        matches!(barrier, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })),
-        "{barrier:?}"
+        matches!(read_index, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })),
+        "{read_index:?}"
     );
     assert_eq!(alone.seen().count, 0);
 
@@ -285,10 +286,10 @@ async fn read_indexes_succeed_during_bulk_replication() {
     });
     let mut last = 0;
     for _ in 0..50 {
-        let barriers = (0..20).map(|_| leader.raft.read_index());
-        for barrier in futures_util::future::join_all(barriers).await {
-            let index = barrier.expect("a quorum answers");
-            assert!(index >= last, "barriers never go back");
+        let read_indexes = (0..20).map(|_| leader.raft.read_index());
+        for read_index in futures_util::future::join_all(read_indexes).await {
+            let index = read_index.expect("a quorum answers");
+            assert!(index >= last, "read indexes never go back");
             last = index;
         }
     }

@@ -169,7 +169,7 @@ async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_goes
         let metrics = cluster.node(leader).raft.metrics();
         assert_eq!(metrics.term, term, "an election while a snapshot streams");
         slowest = slowest.max(metrics.since_quorum_ack.unwrap_or_default());
-        cluster.node(leader).raft.read_index().await.expect("barriers are answered meanwhile");
+        cluster.node(leader).raft.read_index().await.expect("read indexes are answered meanwhile");
         assert!(
             tokio::time::Instant::now() < deadline + Duration::from_secs(30),
             "the snapshot does not get there"

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use quorate::admin::Done;
+use quorate_engine::admin::Done;
 
 use super::SharedBackend;
 use super::schema::doc;

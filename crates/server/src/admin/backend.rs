@@ -10,12 +10,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use quorate::NotReady;
-use quorate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind};
-use quorate::cluster_log::LogRange;
-use quorate::metrics::SlowRequests;
-use quorate::undo::{KeyRestore, RestoreOutcome};
 use quorate_commands::Users;
+use quorate_engine::NotReady;
+use quorate_engine::admin::{
+    Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind,
+};
+use quorate_engine::cluster_log::LogRange;
+use quorate_engine::metrics::SlowRequests;
+use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
 
 use crate::inspect::clients::{ClientFilter, ClientList};
 use crate::inspect::keys::KeyBrowser;
@@ -52,7 +54,7 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Runs an operation, on this node or on the leader.
     ///
     /// # Errors
-    /// Nothing changed, except after [`Timeout`](quorate::admin::RefusalKind::Timeout), when the outcome is unknown.
+    /// Nothing changed, except after [`Timeout`](quorate_engine::admin::RefusalKind::Timeout), when the outcome is unknown.
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>>;
 
     /// Creates a backup on this node that includes every write acknowledged before the call.
@@ -126,13 +128,13 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// The replicated settings by name, as `CONFIG GET *` shows them; secrets are masked.
     ///
     /// # Errors
-    /// [`Unavailable`](quorate::admin::RefusalKind::Unavailable) while they cannot be read.
+    /// [`Unavailable`](quorate_engine::admin::RefusalKind::Unavailable) while they cannot be read.
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>>;
 
     /// Changes replicated settings, all or none.
     ///
     /// # Errors
-    /// [`Invalid`](quorate::admin::RefusalKind::Invalid) for an unknown name or a wrong value, and as
+    /// [`Invalid`](quorate_engine::admin::RefusalKind::Invalid) for an unknown name or a wrong value, and as
     /// for [`Self::call`].
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>>;
 

@@ -8,7 +8,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, VARY};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use quorate::admin::{Call, Done, NodeReport};
+use quorate_engine::admin::{Call, Done, NodeReport};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use quorate::metrics::SlowRequests;
+use quorate_engine::metrics::SlowRequests;
 
 use super::SharedBackend;
 

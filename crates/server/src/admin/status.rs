@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::admin::{ClusterStatus, Durability};
+use quorate_engine::admin::{ClusterStatus, Durability};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

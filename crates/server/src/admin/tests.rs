@@ -10,11 +10,11 @@ use axum::http::{HeaderMap, Request};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
-use quorate::admin::{
+use quorate_commands::Users;
+use quorate_engine::admin::{
     Addresses, Backup, Call, ClusterStatus, Done, NodeReport, NodeStatus, Refusal, RefusalKind, Role,
 };
-use quorate::undo::{KeyRestore, RestoreOutcome};
-use quorate_commands::Users;
+use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -84,7 +84,7 @@ impl AdminBackend for Fake {
     fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
         async move { undo::backup_part(&id, offset) }.boxed()
     }
-    fn log_range(&self) -> BoxFuture<'_, Result<quorate::cluster_log::LogRange, Refusal>> {
+    fn log_range(&self) -> BoxFuture<'_, Result<quorate_engine::cluster_log::LogRange, Refusal>> {
         async { Ok(undo::log_range()) }.boxed()
     }
     fn log_entries(&self, from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>> {
@@ -96,7 +96,7 @@ impl AdminBackend for Fake {
     fn report(&self) -> BoxFuture<'_, NodeReport> {
         async { report() }.boxed()
     }
-    fn slow_requests(&self) -> BoxFuture<'_, quorate::metrics::SlowRequests> {
+    fn slow_requests(&self) -> BoxFuture<'_, quorate_engine::metrics::SlowRequests> {
         let slow =
             json!({"requests": [{}], "missing": {"3": {"reason": "unreachable", "detail": "refused"}}});
         async { serde_json::from_value(slow).expect("slow requests") }.boxed()
@@ -113,14 +113,14 @@ impl AdminBackend for Fake {
     fn key_browser(&self) -> Option<&KeyBrowser> {
         Some(
             self.key_browser
-                .get_or_init(|| KeyBrowser::new(Arc::<quorate::session::InMemoryBackend>::default())),
+                .get_or_init(|| KeyBrowser::new(Arc::<quorate_engine::session::InMemoryBackend>::default())),
         )
     }
     fn live(&self) -> bool {
         !self.unhealthy
     }
-    fn ready(&self) -> Result<(), quorate::NotReady> {
-        if self.unhealthy { Err(quorate::NotReady::Starting("catching up".into())) } else { Ok(()) }
+    fn ready(&self) -> Result<(), quorate_engine::NotReady> {
+        if self.unhealthy { Err(quorate_engine::NotReady::Starting("catching up".into())) } else { Ok(()) }
     }
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {
         let settings = BTreeMap::from([("maxmemory".to_owned(), "0".to_owned())]);

@@ -8,8 +8,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::metrics::MissingReport;
 use quorate_archive::{ClusterId, End, Gap, Moment, SegmentFile, SnapshotFile, Timeline};
+use quorate_engine::metrics::MissingReport;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 

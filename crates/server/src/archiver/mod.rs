@@ -28,11 +28,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use quorate::Node;
-use quorate::admin::{Refusal, RefusalKind};
-use quorate::metrics::Reports;
-use quorate::retained::entry_time_ms;
 use quorate_archive::{Archive, ClusterId};
+use quorate_engine::Node;
+use quorate_engine::admin::{Refusal, RefusalKind};
+use quorate_engine::metrics::Reports;
+use quorate_engine::retained::entry_time_ms;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 

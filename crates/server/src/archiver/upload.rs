@@ -4,14 +4,14 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate::Node;
-use quorate::admin::{Refusal, RefusalKind};
-use quorate::backup::BackupFile;
-use quorate::retained::{StoredSnapshot, entry_time_ms};
 use quorate_archive::{
     ClusterId, Digest, End, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes,
     snapshot_upload_bytes,
 };
+use quorate_engine::Node;
+use quorate_engine::admin::{Refusal, RefusalKind};
+use quorate_engine::backup::BackupFile;
+use quorate_engine::retained::{StoredSnapshot, entry_time_ms};
 use tokio::time::sleep;
 
 use super::{Archiver, Error};

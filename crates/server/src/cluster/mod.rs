@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use quorate::session::{Admission, Backend as _, ClientOrigin, ClusterEmulation, NodeFacts};
-use quorate::{Node, NotReady};
 use quorate_commands::{Args, Error};
+use quorate_engine::session::{Admission, Backend as _, ClientOrigin, ClusterEmulation, NodeFacts};
+use quorate_engine::{Node, NotReady};
 use quorate_resp::Reply;
 
 use self::shard::Shard;

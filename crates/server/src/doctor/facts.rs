@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use quorate::admin::{ClusterStatus, Durability, NodeStatus, Role};
-use quorate::metrics::Histogram;
+use quorate_engine::admin::{ClusterStatus, Durability, NodeStatus, Role};
+use quorate_engine::metrics::Histogram;
 use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
 use serde::{Deserialize, Serialize};

@@ -23,8 +23,8 @@ mod table;
 
 use std::time::Duration;
 
-use quorate::Node;
-use quorate::admin::ClusterStatus;
+use quorate_engine::Node;
+use quorate_engine::admin::ClusterStatus;
 
 use self::facts::Facts;
 pub use self::host::{check_host, invalid_config};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use quorate::metrics::NodeMetrics;
-use quorate::session::Backend as _;
-use quorate::{Node, NotReady};
+use quorate_engine::metrics::NodeMetrics;
+use quorate_engine::session::Backend as _;
+use quorate_engine::{Node, NotReady};
 use quorate_tls::Reload;
 use tokio::time::{Instant, sleep};
 
@@ -96,7 +96,7 @@ impl Observer {
 
     /// Does no I/O, because it runs on the consensus thread.
     fn facts(&self, node: &Node) -> NodeFacts {
-        let (metrics, readiness, tunables) = (node.metrics(), node.readiness(), node.front().tunables());
+        let (metrics, readiness, tunables) = (node.metrics(), node.readiness(), node.context().tunables());
         // A starting node does not know the cluster's password yet.
         let has_no_password = !node.admission().is_unsettled() && tunables.default_is_open;
         let open_ports =
@@ -250,7 +250,7 @@ pub(super) fn slow_lookup(address: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate::metrics::PeerMetrics;
+    use quorate_engine::metrics::PeerMetrics;
     use tokio::sync::mpsc;
 
     use super::*;

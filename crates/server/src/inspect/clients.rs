@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate::Node;
-use quorate::session::{Backend as _, ServerContext};
+use quorate_engine::Node;
+use quorate_engine::session::{Backend as _, ServerContext};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -98,7 +98,7 @@ pub(crate) fn register(node: &Node) {
         async move {
             let filter = serde_json::from_value(argument).unwrap_or_default();
             // Formatting thousands of clients takes milliseconds, and this runs on Raft's runtime.
-            let list = tokio::task::spawn_blocking(move || local(node.front(), &filter)).await;
+            let list = tokio::task::spawn_blocking(move || local(node.context(), &filter)).await;
             list.ok().and_then(|list| serde_json::to_value(list).ok()).unwrap_or_default()
         }
         .boxed()

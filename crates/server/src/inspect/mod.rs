@@ -18,7 +18,7 @@ pub(crate) mod viewer;
 
 use std::collections::BTreeMap;
 
-use quorate::metrics::Reports;
+use quorate_engine::metrics::Reports;
 
 /// Splits the members' reports into those that arrived, and the reasons why the others did not.
 fn split_reports<T>(reports: Reports<T>) -> (BTreeMap<u64, T>, BTreeMap<String, String>) {

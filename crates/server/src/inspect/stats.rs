@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::metrics::{Event, Histogram, NodeMetrics, Reports};
+use quorate_engine::metrics::{Event, Histogram, NodeMetrics, Reports};
 use serde::Serialize;
 use utoipa::ToSchema;
 

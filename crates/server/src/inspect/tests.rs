@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorate::session::{Backend, ClientOrigin, InMemoryBackend, Session};
+use quorate_engine::session::{Backend, ClientOrigin, InMemoryBackend, Session};
 use quorate_resp::Request;
 
 use super::clients::{ClientFilter, local};
@@ -183,9 +183,9 @@ async fn the_acl_of_a_user_applies() {
 async fn clients_are_filtered_and_counted() {
     let fixture = Fixture::new(&["CLIENT SETNAME Web=<b>"]).await;
     let _second = Session::new(Arc::clone(&fixture.backend), ClientOrigin::default());
-    let all = local(fixture.backend.front(), &ClientFilter::new("", 1));
+    let all = local(fixture.backend.context(), &ClientFilter::new("", 1));
     assert_eq!((all.total, all.clients.len()), (2, 1));
-    let named = local(fixture.backend.front(), &ClientFilter::new("web", 10));
+    let named = local(fixture.backend.context(), &ClientFilter::new("web", 10));
     let [client] = &named.clients[..] else { panic!("{named:?}") };
     assert_eq!([&client.name, &client.user, &client.command], ["Web=<b>", "default", "client|setname"]);
     assert!(client.memory_bytes > 0);

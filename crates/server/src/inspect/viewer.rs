@@ -16,7 +16,7 @@ pub(crate) enum ViewError {
     #[error("the ACL of this Redis user does not allow {0} for this request")]
     Denied(&'static str),
     #[error("this node cannot read keys now: {0}")]
-    Unavailable(#[from] quorate::group::Failure),
+    Unavailable(#[from] quorate_engine::group::Failure),
 }
 
 impl ViewError {

@@ -7,8 +7,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
-use quorate::admin::{Acknowledge, Durability};
-use quorate::metrics::{ElectionCause, Histogram, Latencies, NodeMetrics, PeerMetrics};
+use quorate_engine::admin::{Acknowledge, Durability};
+use quorate_engine::metrics::{ElectionCause, Histogram, Latencies, NodeMetrics, PeerMetrics};
 
 use super::Writer;
 

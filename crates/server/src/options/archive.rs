@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::retained::Holds;
 use quorate_archive::{Archive, Credentials, Location};
+use quorate_engine::retained::Holds;
 
 use super::{OptionsError, ServeOptions};
 

@@ -1,6 +1,6 @@
 //! The validated list of a port's bind addresses. `quorate` defines the list syntax and binds the sockets.
 
-use quorate::BindAddress;
+use quorate_engine::BindAddress;
 
 use super::{HostPort, OptionsError};
 

@@ -21,7 +21,9 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use quorate::session::{Backend, ConnectedClient, Flow, OUTPUT_BYTES_UNCOUNTED, ServerContext, Session};
+use quorate_engine::session::{
+    Backend, ConnectedClient, Flow, OUTPUT_BYTES_UNCOUNTED, ServerContext, Session,
+};
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Sleep;
@@ -268,7 +270,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             let Connection { session, requests, input, output, reader, writer, input_ended, meter, .. } =
                 self;
             let (client, over_soft_limit) = (&*self.client, &mut self.over_soft_limit);
-            let context = backend.front();
+            let context = backend.context();
             let stats = &context.stats;
             let mut execute = pin!(session.execute(requests));
             loop {
@@ -555,5 +557,5 @@ fn ack_deliveries(
 }
 
 fn server_context<B: Backend>(session: &Session<B>) -> &ServerContext {
-    session.backend().front()
+    session.backend().context()
 }

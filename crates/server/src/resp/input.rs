@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
-use quorate::session::{ConnectedClient, Tunables};
+use quorate_engine::session::{ConnectedClient, Tunables};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 /// Input that is read ahead while requests execute. For a blocked client the limit is the maximum request size instead,

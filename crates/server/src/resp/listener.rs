@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use quorate::CriticalTasks;
-use quorate::session::{Admission, Backend, ClientOrigin, Session, Tunables};
+use quorate_engine::CriticalTasks;
+use quorate_engine::session::{Admission, Backend, ClientOrigin, Session, Tunables};
 use quorate_tls::{Server, Stream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
@@ -87,7 +87,7 @@ impl Listener {
             protected_mode: options.protected_mode,
             connection_limit: options.connection_limit,
         };
-        shared.backend.front().limit_clients(shared.connection_limit.max());
+        shared.backend.context().limit_clients(shared.connection_limit.max());
         let running = TaskTracker::new();
         let loops = tasks.until(&shutdown, &running);
         for socket in plain.into_sockets() {
@@ -145,14 +145,14 @@ impl<B: Backend> Shared<B> {
     fn acquire_permit(&self) -> Option<ConnectionPermit> {
         let permit = self.connection_limit.try_acquire();
         if permit.is_none() {
-            self.backend.front().stats.connections_rejected.fetch_add(1, Relaxed);
+            self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
         }
         permit
     }
 
     /// Admits a client, or returns the error to send it.
     fn admit(&self, tunables: &Tunables, local: bool, is_tls: bool) -> Result<(), &'static str> {
-        let context = self.backend.front();
+        let context = self.backend.context();
         let is_full = context.clients.len() >= context.clients_max(tunables)
             || !context.fits_connection(meter::fixed_bytes(is_tls));
         let rejection = if is_full {
@@ -181,7 +181,7 @@ impl<B: Backend> Shared<B> {
             let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
-        let tunables = self.backend.front().tunables();
+        let tunables = self.backend.context().tunables();
         let local = is_local(peer.ip());
         if let Err(reason) = self.admit(&tunables, local, false) {
             // The write is best effort.
@@ -205,7 +205,7 @@ impl<B: Backend> Shared<B> {
     fn spawn_tls(&self, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
         let Some(permit) = self.acquire_permit() else { return };
         let Some(handshake) = acceptor.permit() else {
-            self.backend.front().stats.connections_rejected.fetch_add(1, Relaxed);
+            self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
             return;
         };
         let (shared, acceptor) = (self.clone(), acceptor.clone());
@@ -222,7 +222,7 @@ impl<B: Backend> Shared<B> {
     }
 
     async fn serve_tls(self, mut stream: Stream<TcpStream>, peer: SocketAddr) {
-        let tunables = self.backend.front().tunables();
+        let tunables = self.backend.context().tunables();
         if let Err(reason) = self.admit(&tunables, is_local(peer.ip()), true) {
             let refuse = async {
                 stream.write_all(reason.as_bytes()).await?;
@@ -247,7 +247,7 @@ impl<B: Backend> Shared<B> {
             let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
-        let tunables = self.backend.front().tunables();
+        let tunables = self.backend.context().tunables();
         if let Err(reason) = self.admit(&tunables, true, false) {
             let _written = stream.try_write(reason.as_bytes());
             return;
@@ -306,13 +306,13 @@ async fn back_off(error: &io::Error) {
 async fn deliver_messages<B: Backend>(shared: Shared<B>) {
     tokio::select! {
         () = shared.stop.drain.cancelled() => {}
-        () = shared.backend.front().deliver_pushes() => {}
+        () = shared.backend.context().deliver_pushes() => {}
     }
 }
 
 /// Refreshes changed settings and samples rates.
 async fn tick<B: Backend>(shared: Shared<B>) {
-    let context = shared.backend.front();
+    let context = shared.backend.context();
     let mut pause = REFRESH_INTERVAL;
     loop {
         tokio::select! {

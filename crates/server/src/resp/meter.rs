@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use quorate::session::{
+use quorate_engine::session::{
     BufferUsage, ClientAccount, ConnectedClient, GROUP_REQUESTS_MAX, ServerContext, Tunables,
 };
 use quorate_resp::Request;

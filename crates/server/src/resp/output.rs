@@ -7,7 +7,7 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 
 use bytes::{Buf, Bytes};
-use quorate::session::COUNTED_CHUNK_BYTES_MIN;
+use quorate_engine::session::COUNTED_CHUNK_BYTES_MIN;
 use quorate_tls::Stream;
 use socket2::SockRef;
 use tokio::io::{AsyncWrite, AsyncWriteExt, WriteHalf};

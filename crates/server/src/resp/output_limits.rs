@@ -4,7 +4,7 @@ use std::future;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use quorate::session::{ConnectedClient, OUTPUT_BYTES_UNCOUNTED, ServerContext, Tunables};
+use quorate_engine::session::{ConnectedClient, OUTPUT_BYTES_UNCOUNTED, ServerContext, Tunables};
 
 use super::connection::End;
 use super::output::Output;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use quorate::session::Tunables;
 use quorate_commands::{Args, DEFAULT_USER, Error, User, glob};
+use quorate_engine::session::Tunables;
 use quorate_resp::{Protocol, Reply};
 
 use super::events::Event;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate::session::Backend;
 use quorate_commands::Args;
+use quorate_engine::session::Backend;
 use quorate_resp::{Decoder, Limits, Protocol, Reply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast::Receiver;
@@ -48,7 +48,7 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
     let started = tokio::time::Instant::now();
     loop {
         let unauthenticated =
-            connection.client.must_authenticate(&connection.facade.backend.front().tunables());
+            connection.client.must_authenticate(&connection.facade.backend.context().tunables());
         let event = tokio::select! {
             biased;
             () = stop.cancelled() => Wakeup::Stop,
@@ -134,7 +134,7 @@ impl<B: Backend> Connection<B> {
                     }
                     // Check admission before reading the users: once the node has caught up, they are current.
                     self.client.login_error = self.facade.backend.admission().refusal();
-                    let tunables = self.facade.backend.front().tunables();
+                    let tunables = self.facade.backend.context().tunables();
                     match self.client.execute(Args::new(&args), &tunables, &mut self.reply) {
                         Action::Continue => {}
                         Action::Failover => (self.facade.failover)(),
@@ -176,7 +176,7 @@ impl<B: Backend> Connection<B> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::session::InMemoryBackend;
+    use quorate_engine::session::InMemoryBackend;
 
     use super::super::SentinelOptions;
     use super::*;

@@ -118,7 +118,7 @@ fn describe_replica(name: &str, master: &Member, replica: &Member) -> String {
 mod tests {
     use std::time::Duration;
 
-    use quorate::session::{Admission, NodeFacts};
+    use quorate_engine::session::{Admission, NodeFacts};
 
     use super::super::view::DOWN_TIMEOUT;
     use super::super::view::tests::facts;

@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
-use quorate::session::{Backend, Names};
+use quorate_engine::session::{Backend, Names};
 use quorate_tls::Server;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, broadcast};
@@ -176,7 +176,7 @@ impl<B: Backend> Sentinel<B> {
     /// Refreshes the view, and publishes the changes to subscribers.
     fn refresh(&self, leaderless: &mut Option<Instant>) {
         let feature_level = self.backend.with_state(|state| {
-            self.backend.front().refresh(state);
+            self.backend.context().refresh(state);
             state.feature_level
         });
         let facts = self.backend.facts();

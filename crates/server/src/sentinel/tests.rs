@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-use quorate::session::{Admission, ClientOrigin, InMemoryBackend, NodeFacts, Session};
 use quorate_client::{AsyncConnection, Codec};
 use quorate_commands::Settings;
 use quorate_conformance::golden::render;
+use quorate_engine::session::{Admission, ClientOrigin, InMemoryBackend, NodeFacts, Session};
 use quorate_resp::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use quorate::NotReady;
-use quorate::session::{Admission, MemberFacts, NodeFacts};
+use quorate_engine::NotReady;
+use quorate_engine::session::{Admission, MemberFacts, NodeFacts};
 
 use crate::{HostPort, Roles};
 
@@ -225,7 +225,7 @@ pub(crate) mod tests {
             (&facts, Admission::Open, Roles::Any, None, Some(2)),
             (&leaderless, Admission::Open, Roles::Any, None, Some(2)),
             (&facts, Admission::OutOfMemory, Roles::Any, None, Some(2)),
-            (&facts, Admission::Cramped { runs_scripts: false }, Roles::Any, None, Some(2)),
+            (&facts, Admission::MemoryPressure { runs_scripts: false }, Roles::Any, None, Some(2)),
             (&facts, Admission::Draining, Roles::Any, Some(2), Some(1)),
             (&leaderless, Admission::Loading, Roles::Any, Some(2), Some(1)),
             (&facts, Admission::Open, Roles::Leader, None, Some(1)),
@@ -244,7 +244,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_node_that_is_not_ready_sends_no_client_to_itself() {
-        let lagging = NotReady::Lagging { entries: 9, bottleneck: quorate::Bottleneck::Disk };
+        let lagging = NotReady::Lagging { entries: 9, bottleneck: quorate_engine::Bottleneck::Disk };
         let mut alone = facts();
         alone.members.iter_mut().for_each(|member| member.closed = true);
         let leading = NodeFacts { leader: Some(2), ..facts() };

@@ -6,8 +6,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate::admin::Call;
-use quorate::{Node, Phase};
+use quorate_engine::admin::Call;
+use quorate_engine::{Node, Phase};
 
 use crate::clients;
 use crate::plan::{Death, Fault, Victim};

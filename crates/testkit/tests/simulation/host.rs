@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::{Extensions, Node, Phase};
+use quorate_engine::{Extensions, Node, Phase};
 use quorate_storage::Identity;
 use quorate_storage::disk::sim::SimDisk;
 use tokio::sync::Notify;

@@ -127,12 +127,12 @@ fn fail(seed: u64, why: &str) -> ! {
 
 /// Prints the nodes' logs, filtered by `RUST_LOG`, with the simulated time and the node.
 fn print_logs() {
-    let stamp: fn(&mut Writer<'_>) -> std::fmt::Result =
+    let timestamp: fn(&mut Writer<'_>) -> std::fmt::Result =
         |line| write!(line, "{} node {}", sim::now().as_millis(), sim::here());
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "quorate=info".to_owned());
     // Other filters create hash maps as they run, which would change the hash keys of the run itself.
     let filter: Targets = filter.parse().expect("RUST_LOG is a list of TARGET=LEVEL");
     let lines =
-        tracing_subscriber::fmt::layer().with_timer(stamp).with_ansi(false).with_writer(std::io::stderr);
+        tracing_subscriber::fmt::layer().with_timer(timestamp).with_ansi(false).with_writer(std::io::stderr);
     tracing_subscriber::registry().with(filter).with(lines).init();
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::session::Backend;
+use quorate_engine::session::Backend;
 
 use crate::liveness::scenario::{self, Theme};
 use crate::outages::Outage;

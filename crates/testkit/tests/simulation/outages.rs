@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate::{Client, Node, Phase, Value};
+use quorate_engine::{Client, Node, Phase, Value};
 
 use crate::liveness::scenario::FOREVER;
 use crate::plan::{Death, Fault, Victim};

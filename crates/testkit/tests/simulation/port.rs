@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate::Node;
-use quorate::session::{Admission, Backend, ClientOrigin};
+use quorate_engine::Node;
+use quorate_engine::session::{Admission, Backend, ClientOrigin};
 use quorate_server::resp::serve_stream;
 use tokio_util::sync::CancellationToken;
 
@@ -23,13 +23,13 @@ pub(crate) async fn listen(node: Node, record: SharedRecord, drain: Cancellation
     let backend = Arc::new(node);
     let listener = Listener::bind(CLIENT_PORT);
     let messages = Arc::clone(&backend);
-    tokio::spawn(async move { messages.front().deliver_pushes().await });
+    tokio::spawn(async move { messages.context().deliver_pushes().await });
     let settings = Arc::clone(&backend);
     tokio::spawn(async move {
         loop {
             tokio::time::sleep(TICK).await;
-            settings.with_state(|state| settings.front().refresh(state));
-            settings.front().tick(Instant::now());
+            settings.with_state(|state| settings.context().refresh(state));
+            settings.context().tick(Instant::now());
         }
     });
     loop {

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use quorate::admin::NodeReport;
-use quorate::session::{Backend, ReadMode};
-use quorate::{Error, Node, Phase};
 use quorate_chaos::{SharedState, Workload};
+use quorate_engine::admin::NodeReport;
+use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::{Error, Node, Phase};
 use quorate_history::History;
 
 use crate::clients::{self, Clients};

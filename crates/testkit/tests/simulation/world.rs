@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate::clock::WallClock;
-use quorate::{Components, Membership, NodeOptions};
+use quorate_engine::clock::WallClock;
+use quorate_engine::{Components, Membership, NodeOptions};
 use quorate_keyspace::Millis;
 use quorate_raft::Net;
 use quorate_raft::transport::{Connection, Listener};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate::session::{Backend, ClientOrigin, Flow, InMemoryBackend, Session};
+use quorate_engine::session::{Backend, ClientOrigin, Flow, InMemoryBackend, Session};
 
 use super::*;
 

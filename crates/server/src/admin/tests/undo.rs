@@ -1,6 +1,6 @@
 //! The routes that serve backups and the log, and the route that restores keys.
 
-use quorate::cluster_log::LogRange;
+use quorate_engine::cluster_log::LogRange;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate::metrics::Histogram;
+use quorate_engine::metrics::Histogram;
 
 use super::finding;
 use crate::doctor::facts::{Disk, Latency, NodeFacts};

@@ -58,7 +58,8 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     findings.extend(network::peers(options).await);
     findings.extend(rules::resources::of_host(None, &facts));
     // The password of an existing cluster is in its replicated state.
-    let is_new = options.join.is_empty() && !quorate::belongs_to_cluster(&options.data_dir).unwrap_or(false);
+    let is_new =
+        options.join.is_empty() && !quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
     let has_password =
         options.requirepass_file.is_some() || declared.is_ok_and(|files| files.shared().requires_login());
     if is_new && !has_password {

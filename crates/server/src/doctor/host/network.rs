@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate::metrics::Histogram;
-use quorate::{Unbound, listen_at};
+use quorate_engine::metrics::Histogram;
+use quorate_engine::{Unbound, listen_at};
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, timeout};

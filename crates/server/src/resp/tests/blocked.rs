@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate::session::{Backend, ClientOrigin, Session};
+use quorate_engine::session::{Backend, ClientOrigin, Session};
 use quorate_resp::Request;
 
 use super::{TestClient, TestServer, until};
@@ -15,12 +15,13 @@ fn message(text: &str) -> String {
 }
 
 async fn until_blocked(served: &TestServer, wanted: usize) {
-    let blocked = || served.backend.front().clients.all().iter().filter(|client| client.is_blocked()).count();
+    let blocked =
+        || served.backend.context().clients.all().iter().filter(|client| client.is_blocked()).count();
     until("as many wait", || blocked() == wanted).await;
 }
 
 async fn until_gone(served: &TestServer, left: usize) {
-    until("it is gone", || served.backend.front().clients.len() == left).await;
+    until("it is gone", || served.backend.context().clients.len() == left).await;
 }
 
 /// Connects a RESP3 client that subscribes to `news` and tracks the key `k`.
@@ -84,7 +85,8 @@ async fn a_client_in_wait_or_paused_gets_pushes_too() {
     until_blocked(&served, 1).await;
     other.check("SET k v", "+OK\r\n").await;
     waiting.expect(INVALID).await;
-    let id = served.backend.front().clients.all().iter().find(|client| client.is_blocked()).expect("one").id;
+    let id =
+        served.backend.context().clients.all().iter().find(|client| client.is_blocked()).expect("one").id;
     other.check(&format!("CLIENT UNBLOCK {id}"), ":1\r\n").await;
     waiting.expect(":0\r\n").await;
 
@@ -92,11 +94,11 @@ async fn a_client_in_wait_or_paused_gets_pushes_too() {
     waiting.send("ECHO before\r\nSET other v\r\n").await;
     waiting.expect("$6\r\nbefore\r\n").await;
     until_blocked(&served, 1).await;
-    let clients = served.backend.front().clients.all();
+    let clients = served.backend.context().clients.all();
     let client = clients.iter().find(|client| client.is_blocked()).expect("one");
-    assert!(client.send(message("one").into(), &served.backend.front().tunables().output_limits));
+    assert!(client.send(message("one").into(), &served.backend.context().tunables().output_limits));
     waiting.expect(&message("one")).await;
-    served.backend.front().pause.end();
+    served.backend.context().pause.end();
     waiting.expect("+OK\r\n").await;
     served.stop().await;
 }
@@ -113,7 +115,7 @@ async fn a_blocked_client_that_does_not_read_is_disconnected() {
     for _ in 0..100 {
         other.send(super::encoded(&["PUBLISH", "news", &message])).await;
         other.line().await;
-        if served.backend.front().clients.len() == 1 {
+        if served.backend.context().clients.len() == 1 {
             break;
         }
     }
@@ -153,7 +155,7 @@ async fn a_disconnect_is_noticed_behind_pipelined_input() {
     until_blocked(&served, 1).await;
     let chunk = "SET gone x\r\n".repeat(10_000);
     while tokio::io::AsyncWriteExt::write_all(&mut waiting.stream, chunk.as_bytes()).await.is_ok()
-        && served.backend.front().clients.len() == 2
+        && served.backend.context().clients.len() == 2
     {}
     until_gone(&served, 1).await;
     other.check("EXISTS gone", ":0\r\n").await;
@@ -170,7 +172,7 @@ async fn a_killed_client_takes_its_pipeline_with_it() {
         waiting.expect("+OK\r\n").await;
         until_blocked(&served, 1).await;
         let id =
-            served.backend.front().clients.all().iter().find(|client| client.is_blocked()).expect("one").id;
+            served.backend.context().clients.all().iter().find(|client| client.is_blocked()).expect("one").id;
         other.check(&format!("CLIENT KILL ID {id}"), ":1\r\n").await;
         assert_eq!(waiting.read_to_end().await, "", "{wait}");
         until_gone(&served, 1).await;
@@ -187,7 +189,9 @@ async fn a_blocked_client_does_not_delay_shutdown() {
         let (solo, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
         let is_paused = wait.starts_with("SET");
         if is_paused {
-            solo.front().pause.begin(quorate::session::PauseScope::All, std::time::Duration::from_secs(600));
+            solo.context()
+                .pause
+                .begin(quorate_engine::session::PauseScope::All, std::time::Duration::from_secs(600));
         }
         waiting.send(format!("{wait}\r\n")).await;
         until_blocked(&served, 1).await;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate::Node;
-use quorate::session::{Admission, Backend, Session};
+use quorate_engine::Node;
+use quorate_engine::session::{Admission, Backend, Session};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 use super::super::connection::{Stop, serve};
@@ -24,9 +24,9 @@ async fn too_many_clients_are_refused() {
     let mut three = served.connect().await;
     assert_eq!(three.read_to_end().await, "-ERR max number of clients reached\r\n");
     drop(two);
-    until("there is room", || served.backend.front().clients.len() == 1).await;
+    until("there is room", || served.backend.context().clients.len() == 1).await;
     served.connect().await.check("PING", "+PONG\r\n").await;
-    assert_eq!(served.backend.front().stats.connections_rejected.load(Relaxed), 1);
+    assert_eq!(served.backend.context().stats.connections_rejected.load(Relaxed), 1);
     served.stop().await;
 }
 
@@ -38,7 +38,7 @@ async fn clients_leave_descriptors_to_the_node() {
     assert_eq!(served.connect().await.read_to_end().await, "-ERR max number of clients reached\r\n");
     one.check("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$1\r\n2\r\n").await;
     drop(two);
-    until("there is room", || served.backend.front().clients.len() == 1).await;
+    until("there is room", || served.backend.context().clients.len() == 1).await;
     served.stop().await;
 }
 
@@ -91,10 +91,10 @@ async fn an_unauthenticated_client_has_a_low_output_limit() {
             break;
         }
     }
-    until("the client is cut off", || served.backend.front().clients.is_empty()).await;
+    until("the client is cut off", || served.backend.context().clients.is_empty()).await;
     let mut rest = Vec::new();
     let _end = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
-    assert_eq!(served.backend.front().output_bytes(), 0);
+    assert_eq!(served.backend.context().output_bytes(), 0);
     served.stop().await;
 }
 
@@ -125,11 +125,11 @@ async fn a_client_that_does_not_read_holds_bounded_memory() {
             break;
         }
     }
-    until("the client is cut off", || served.backend.front().clients.is_empty()).await;
+    until("the client is cut off", || served.backend.context().clients.is_empty()).await;
     let mut rest = Vec::new();
     let _end = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
     assert!(rest.len() < 2000 * 60_000, "{}", rest.len());
-    assert_eq!(served.backend.front().output_bytes(), 0);
+    assert_eq!(served.backend.context().output_bytes(), 0);
     served.stop().await;
 }
 
@@ -138,8 +138,8 @@ async fn pushes_reach_an_idle_client_after_its_replies() {
     let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.check("PING", "+PONG\r\n").await;
-    let client = served.backend.front().clients.all().remove(0);
-    let limits = served.backend.front().tunables().output_limits;
+    let client = served.backend.context().clients.all().remove(0);
+    let limits = served.backend.context().tunables().output_limits;
     for i in 0..3 {
         assert!(client.send(format!(">2\r\n+a\r\n:{i}\r\n").into(), &limits));
         assert!(client.send(">1\r\n+b\r\n".into(), &limits));
@@ -155,13 +155,13 @@ async fn a_client_that_does_not_read_its_pushes_is_disconnected() {
     served.backend.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
     let mut wire = served.connect().await;
     wire.check("PING", "+PONG\r\n").await;
-    let client = served.backend.front().clients.all().remove(0);
-    let limits = served.backend.front().tunables().output_limits;
+    let client = served.backend.context().clients.all().remove(0);
+    let limits = served.backend.context().tunables().output_limits;
     let piece = bytes::Bytes::from(vec![b'x'; 60_000]);
     let sent = (0..2000).take_while(|_| client.send(piece.clone(), &limits)).count();
     assert!(sent < 2000, "the limit holds");
-    until("the client is cut off", || served.backend.front().clients.is_empty()).await;
-    assert_eq!(served.backend.front().output_bytes(), 0);
+    until("the client is cut off", || served.backend.context().clients.is_empty()).await;
+    assert_eq!(served.backend.context().output_bytes(), 0);
     assert!(wire.read_to_end().await.len() <= 2000 * 60_000);
     served.stop().await;
 }
@@ -172,13 +172,13 @@ async fn pushes_are_bounded_without_any_setting() {
         let served = TestServer::new().await;
         let mut wire = served.connect().await;
         wire.check("PING", "+PONG\r\n").await;
-        let clients = &served.backend.front().clients;
+        let clients = &served.backend.context().clients;
         if waits {
             wire.send("BLPOP q 0\r\n").await;
             until("it waits", || clients.all()[0].is_blocked()).await;
         }
         let client = clients.all().remove(0);
-        let limits = served.backend.front().tunables().output_limits;
+        let limits = served.backend.context().tunables().output_limits;
         let piece = bytes::Bytes::from(vec![b'x'; 1 << 20]);
         let mut sent = 0;
         while sent < 2000 && client.send(piece.clone(), &limits) {
@@ -188,7 +188,7 @@ async fn pushes_are_bounded_without_any_setting() {
         }
         assert!(sent < 1000, "{sent} MiB are kept for a client that does not read (waits: {waits})");
         until("the client is cut off", || clients.is_empty()).await;
-        assert_eq!(served.backend.front().output_bytes(), 0);
+        assert_eq!(served.backend.context().output_bytes(), 0);
         served.stop().await;
     }
 }
@@ -209,7 +209,7 @@ async fn idle_clients_hold_no_buffers_and_end_by_the_timeout() {
     let mut wire = served.connect().await;
     wire.send("GET a\r\n".repeat(500)).await;
     wire.expect(&"$-1\r\n".repeat(500)).await;
-    let client = served.backend.front().clients.all().remove(0);
+    let client = served.backend.context().clients.all().remove(0);
     let held =
         || [&client.input_bytes, &client.input_free_bytes, &client.room_bytes].map(|b| b.load(Relaxed));
     until("what it has needed is shown", || held()[2] > 0).await;

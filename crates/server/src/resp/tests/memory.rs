@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate::session::{Backend, ClientOrigin};
+use quorate_engine::session::{Backend, ClientOrigin};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 
@@ -89,7 +89,7 @@ impl TestServer {
     }
 
     fn client_bytes(&self) -> usize {
-        self.backend.front().client_bytes()
+        self.backend.context().client_bytes()
     }
 
     /// Samples the total whenever the other tasks have had their turn.
@@ -98,7 +98,7 @@ impl TestServer {
         let watched = Arc::downgrade(&peak);
         tokio::spawn(async move {
             while let Some(peak) = watched.upgrade() {
-                peak.fetch_max(backend.front().client_bytes(), Relaxed);
+                peak.fetch_max(backend.context().client_bytes(), Relaxed);
                 tokio::task::yield_now().await;
             }
         });
@@ -276,7 +276,7 @@ async fn connections_that_fill_the_share_are_kept_and_new_ones_refused() {
     }
     assert_eq!(served.evicted_clients().await, 0);
     clients.truncate(5);
-    until("they have left", || served.backend.front().clients.len() == 5).await;
+    until("they have left", || served.backend.context().clients.len() == 5).await;
     served.connect().await.check("PING", "+PONG\r\n").await;
     drop(clients);
     served.stop_empty().await;
@@ -288,7 +288,7 @@ async fn idle_and_blocked_connections_cost_little() {
     let (_silent, mut used, mut blocked) = (served.pipe(), served.pipe(), served.pipe());
     used.check(&["PING"], "+PONG\r\n").await;
     blocked.send("BLPOP q 0\r\n").await;
-    until("it is blocked", || served.backend.front().clients.all().iter().any(|each| each.is_blocked()))
+    until("it is blocked", || served.backend.context().clients.all().iter().any(|each| each.is_blocked()))
         .await;
     until("the buffers are freed", || served.client_bytes() <= 3 * fixed_bytes(false) + 2 * KIB).await;
     served.pipe().check(&["RPUSH", "q", "x"], ":1\r\n").await;
@@ -348,7 +348,7 @@ async fn the_element_of_an_evicted_client_is_put_back() {
     let (mut worker, mut other, job) = (served.pipe(), served.pipe(), "j".repeat(MIB));
     other.check(&["RPUSH", "q", &job], ":1\r\n").await;
     worker.send("BLPOP q 0\r\n").await;
-    until("its reply is being written", || served.backend.front().output_bytes() > 0).await;
+    until("its reply is being written", || served.backend.context().output_bytes() > 0).await;
     served.backend.configure(&[("maxmemory-clients", "512kb")]);
     until("it is evicted", || worker.is_closed()).await;
     served.backend.configure(&[("maxmemory-clients", "0")]);

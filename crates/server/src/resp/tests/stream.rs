@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate::session::Backend;
+use quorate_engine::session::Backend;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{TestServer, bind, encoded, options, until, within};
@@ -50,7 +50,7 @@ async fn a_half_closed_client_gets_its_replies() {
     wire.send("SET a 1\r\nGET a\r\nGET ").await;
     wire.stream.shutdown().await.expect("it is open");
     assert_eq!(wire.read_to_end().await, "+OK\r\n$1\r\n1\r\n");
-    until("the client is gone", || served.backend.front().clients.is_empty()).await;
+    until("the client is gone", || served.backend.context().clients.is_empty()).await;
     served.stop().await;
 }
 
@@ -85,7 +85,7 @@ async fn a_client_is_unregistered_before_quit_closes_it() {
         }
         assert_eq!((tracking.as_str(), other.line().await.as_str()), ("0\r\n", "\r\n"));
     }
-    until("only the other is left", || served.backend.front().clients.len() == 1).await;
+    until("only the other is left", || served.backend.context().clients.len() == 1).await;
     served.stop().await;
 }
 
@@ -135,7 +135,7 @@ async fn a_client_that_writes_all_before_it_reads_is_served() {
     within(wire.stream.read_exact(&mut got)).await.expect("all replies come");
     assert!(got == expected);
     expected.clear();
-    until("nothing waits", || served.backend.front().output_bytes() == 0).await;
+    until("nothing waits", || served.backend.context().output_bytes() == 0).await;
     served.stop().await;
 }
 
@@ -171,7 +171,7 @@ async fn killed_clients_are_closed_at_once() {
     one.check("CLIENT KILL ID 1 SKIPME no", ":1\r\n").await;
     assert_eq!(one.read_to_end().await, "");
     drop((one, two));
-    until("they are gone", || served.backend.front().clients.is_empty()).await;
+    until("they are gone", || served.backend.context().clients.is_empty()).await;
     // Even while a request is under way.
     let (mut one, mut three) = (served.connect().await, served.connect().await);
     one.check("PING", "+PONG\r\n").await;

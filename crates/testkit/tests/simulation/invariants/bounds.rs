@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use quorate::NodeOptions;
-use quorate::admin::NodeReport;
+use quorate_engine::NodeOptions;
+use quorate_engine::admin::NodeReport;
 
 use super::Sample;
 use crate::world::{self, Quotas};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::admin::NodeReport;
+use quorate_engine::admin::NodeReport;
 use quorate_storage::{LeaderId, LogId};
 
 use super::Sample;

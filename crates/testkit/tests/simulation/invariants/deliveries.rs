@@ -6,8 +6,8 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use quorate::Node;
-use quorate::session::Backend;
+use quorate_engine::Node;
+use quorate_engine::session::Backend;
 use quorate_history::{Action, History, Outcome, Reply};
 use tokio::io::AsyncWrite;
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate::{Node, Phase};
+use quorate_engine::{Node, Phase};
 use quorate_history::Operation;
 use quorate_raft::MEMORY_COMMIT_BOUND;
 use quorate_storage::{LeaderId, LogId};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use quorate::Node;
-use quorate::admin::Call;
+use quorate_engine::Node;
+use quorate_engine::admin::Call;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

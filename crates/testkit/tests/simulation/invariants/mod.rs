@@ -21,9 +21,9 @@ mod time;
 
 use std::collections::BTreeMap;
 
-use quorate::admin::NodeReport;
-use quorate::session::Backend;
-use quorate::{Gauges, Node};
+use quorate_engine::admin::NodeReport;
+use quorate_engine::session::Backend;
+use quorate_engine::{Gauges, Node};
 use quorate_storage::{Identity, LogId};
 
 use crate::history::Trace;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::{Client, Node};
+use quorate_engine::{Client, Node};
 use tokio::time::sleep;
 
 use crate::sim;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::Phase;
+use quorate_engine::Phase;
 use quorate_storage::Identity;
 
 use crate::host::Host;

@@ -40,8 +40,8 @@ impl Time {
         let (Action::Lend { ttl_ms, .. } | Action::Acquire { ttl_ms, .. }) = set.action else { return false };
         let [called, over, seen] =
             [set.called, set.completed(), gone.completed()].map(|micros| u128::from(micros / 1_000));
-        let Some((_, stamp)) = self.latest.range(..=over).next_back() else { return false };
-        let behind = EPOCH + over as i64 - stamp;
+        let Some((_, timestamp)) = self.latest.range(..=over).next_back() else { return false };
+        let behind = EPOCH + over as i64 - timestamp;
         let lost = (ttl_ms - ttl_ms / DRIFT) as i64 - (seen - called) as i64;
         let started = self.starts.iter().filter(|(at, _)| (called..=seen).contains(at));
         let started: BTreeSet<u32> = started.map(|(_, number)| *number).collect();

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate::session::ReadMode;
+use quorate_engine::session::ReadMode;
 
 use super::scenario::Scenario;
 use super::{DRAIN, WARM_UP};

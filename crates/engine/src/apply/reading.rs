@@ -1,0 +1,106 @@
+//! Evaluates reads and read-only transactions: after a read index on the connection's task, or after a write at its
+//! position in the log. They run only on this node and never change the state.
+
+use quorate_commands::{
+    Args, Command, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, work_bytes,
+};
+use quorate_keyspace::{DbIndex, Millis};
+use quorate_mutations::Mutation;
+use quorate_resp::Reply;
+
+use super::memory_gate;
+use crate::clients::call_stats::{CallContext, error_text};
+use crate::requests::group::Slot;
+use quorate_machine::log::batch::RequestArgs;
+use quorate_machine::state::execution::is_unchanged;
+
+/// The context in which reads are evaluated.
+pub(crate) struct ReadContext<'a> {
+    pub(crate) state: &'a State,
+    /// The time that decides expiry.
+    pub(crate) now: Millis,
+    /// This node's estimate of the time, which replies show. It decides nothing.
+    pub(crate) shown: Millis,
+    /// Seeds reads with random results.
+    pub(crate) seed: &'a mut u64,
+    pub(crate) asked: &'a CallContext<'a>,
+}
+
+impl ReadContext<'_> {
+    /// Runs a slot and records its statistics.
+    pub(crate) fn run_slot(&mut self, slot: &mut Slot, reply: &mut Reply) {
+        let start = reply.len();
+        match slot {
+            Slot::Read { db, command, request, style, caller } => {
+                reply.set_protocol(style.protocol);
+                let args: RequestArgs<'_> = request.args().collect();
+                let args = Args::new(&args);
+                self.read(*db, caller.as_deref(), command, args, reply);
+                if style.silent {
+                    reply.truncate(start);
+                }
+            }
+            Slot::Transaction(transaction) => {
+                let began = self.asked.last_end();
+                let unchanged = is_unchanged(self.state, self.now, transaction.watched());
+                transaction.write_reply(unchanged, reply, |queued, args, reply| {
+                    self.read(queued.db, transaction.user_of(queued), queued.command, args, reply);
+                });
+                let took = self.asked.last_end().saturating_duration_since(began);
+                self.asked.count(transaction.command, took, &reply.as_bytes()[start..]);
+            }
+            Slot::Ready(bytes) => reply.raw(bytes),
+            // On the read path, a callback only registers tracked keys and emits no notifications.
+            Slot::Act(act) => act.0.run(&mut Vec::new()),
+            _ => unreachable!("a replicated request never runs on the read path"),
+        }
+    }
+
+    /// Runs a read and records its statistics.
+    pub(crate) fn read(
+        &mut self,
+        db: DbIndex,
+        user: Option<&User>,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) {
+        let start = reply.len();
+        self.read_uncounted(db, user, command, args, reply);
+        self.asked.record_call(command, args.from(0), &reply.as_bytes()[start..]);
+    }
+
+    /// Runs a read without recording it, because its reply may be discarded.
+    pub(crate) fn read_uncounted(
+        &mut self,
+        db: DbIndex,
+        user: Option<&User>,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) {
+        *self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let CallContext { context, .. } = self.asked;
+        let (state, now, seed, start) = (self.state, self.now, *self.seed, reply.len());
+        let now = if Mutation::TimeBackwards.is_on() { self.shown.max(now) } else { now };
+        let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&context.stats.lookups));
+        let shown = ReplyTime::new(self.shown, now);
+        let memory_limit = context.memory.limit();
+        let read = Read { state, db, now, reply_time: shown, seed, node, lookups, user, memory_limit };
+        let may_be_large =
+            !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
+        let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;
+        let make_room = || {
+            if may_allocate_much {
+                memory_gate::purge_for(context, state);
+            }
+        };
+        make_room();
+        let bytes_max = context.memory.read_reply_bytes_max(state, start);
+        quorate_commands::read_within(bytes_max, &read, command, args, reply);
+        make_room();
+        if error_text(&reply.as_bytes()[start..]).is_none() {
+            context.key_accesses.record(&read, command, args);
+        }
+    }
+}

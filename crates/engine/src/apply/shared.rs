@@ -1,0 +1,322 @@
+//! The lock around this node's replicated state, and the values that can be read without it. Only the apply task
+//! changes the state.
+//!
+//! Invariants: the published applied index is never ahead of the state. The lock never blocks the consensus thread,
+//! neither for a task that reads during a long command, nor for apply behind a long read
+//! ([`crate::apply::long_commands`]).
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use quorate_commands::State;
+use quorate_keyspace::{Keyspace, Millis};
+use quorate_raft::{LeaderId, LogId, NodeId, Payload};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use crate::apply::durability::AppliedDurability;
+use crate::apply::long_commands::run_blocking;
+use quorate_machine::log::batch::Origin;
+use quorate_machine::state::effects::EntryStats;
+use quorate_machine::state::machine::Replicated;
+
+/// Only a long read holds the lock for longer than this.
+const WRITE_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
+/// How long a task waits for the next entry before it retries the lock.
+const READ_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How often a blocked reader checks whether it waits for a whole snapshot.
+const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A node is busy once it has been applying entries for this long without a break.
+const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
+pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
+
+/// The leaders whose entries were applied last.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Proposers {
+    /// The leader of the last entry.
+    pub(crate) last: LeaderId,
+    /// The leader before that one.
+    pub(crate) before: LeaderId,
+    /// The leader of the newest timestamp.
+    pub(crate) timestamped: LeaderId,
+}
+
+/// A callback that gets the log index, origin and sequence number of each executed batch.
+pub(crate) type BatchObserver = Box<dyn Fn(u64, Origin, u64) + Send + Sync>;
+/// A callback that gets each entry before it is applied.
+pub(crate) type EntryObserver = Box<dyn Fn(LogId, &Payload) + Send + Sync>;
+
+/// This node's copy of the replicated state, shared by the apply task and all readers.
+pub(crate) struct SharedState {
+    replicated: RwLock<Replicated>,
+    pub(crate) applied: watch::Sender<u64>,
+    /// The members after the last applied entry.
+    pub(crate) members: Mutex<BTreeSet<NodeId>>,
+    pub(crate) durability: AppliedDurability,
+    proposers: Mutex<Proposers>,
+    clock: AtomicI64,
+    next_due: AtomicI64,
+    level: AtomicU32,
+    keys: AtomicU64,
+    memory_bytes: AtomicU64,
+    /// Signals an earlier due time, or more keys to evict.
+    due_moved: Notify,
+    writes: AtomicU64,
+    expired: AtomicU64,
+    evicted: AtomicU64,
+    out_of_memory: AtomicBool,
+    has_more_to_evict: AtomicBool,
+    /// The state was dropped for a snapshot that is not loaded yet. The write lock is held meanwhile.
+    is_loading: AtomicBool,
+    /// When the apply task took the entries that it is applying now.
+    applying_since: Mutex<Option<Instant>>,
+    pub(crate) batch_observer: OnceLock<BatchObserver>,
+    pub(crate) entry_observer: OnceLock<EntryObserver>,
+}
+
+impl SharedState {
+    pub(crate) fn new() -> Arc<SharedState> {
+        Arc::new(SharedState {
+            replicated: RwLock::new(Replicated::new()),
+            applied: watch::Sender::new(0),
+            members: Mutex::default(),
+            durability: AppliedDurability::default(),
+            proposers: Mutex::default(),
+            clock: AtomicI64::new(0),
+            next_due: AtomicI64::new(NEVER_DUE.0),
+            level: AtomicU32::new(0),
+            keys: AtomicU64::new(0),
+            memory_bytes: AtomicU64::new(0),
+            due_moved: Notify::new(),
+            writes: AtomicU64::new(0),
+            expired: AtomicU64::new(0),
+            evicted: AtomicU64::new(0),
+            out_of_memory: AtomicBool::new(false),
+            has_more_to_evict: AtomicBool::new(false),
+            is_loading: AtomicBool::new(false),
+            applying_since: Mutex::default(),
+            batch_observer: OnceLock::new(),
+            entry_observer: OnceLock::new(),
+        })
+    }
+
+    /// Reads the state, blocking while an entry is applied. For connection tasks. Keep it short, because apply waits.
+    pub(crate) fn read<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
+        let replicated = loop {
+            if let Some(replicated) = self.replicated.try_read_for(LOADING_POLL_INTERVAL) {
+                break replicated;
+            }
+            if self.is_loading() || self.is_busy() {
+                // Health checks and heartbeats share this thread.
+                break run_blocking(|| self.replicated.read());
+            }
+        };
+        assert!(!self.is_loading(), "nothing is read after a snapshot has failed to load");
+        reader(&replicated)
+    }
+
+    /// Replaces the state by the one that `load` returns, and returns with the write lock. The old state is dropped before
+    /// `load` is called, so that the two are never in memory together. Readers wait meanwhile. After an error there is no
+    /// state, and the node has to stop.
+    pub(crate) fn replace<E>(
+        &self,
+        load: impl FnOnce() -> Result<Replicated, E>,
+    ) -> Result<RwLockWriteGuard<'_, Replicated>, E> {
+        if self.applied() == 0 {
+            // There is nothing to drop.
+            let loaded = load()?;
+            let mut replicated = self.write();
+            *replicated = loaded;
+            return Ok(replicated);
+        }
+        let mut replicated = self.write();
+        self.is_loading.store(true, Ordering::Relaxed);
+        *replicated = Replicated::new();
+        *replicated = load()?;
+        self.is_loading.store(false, Ordering::Relaxed);
+        Ok(replicated)
+    }
+
+    /// Whether a snapshot is replacing the state.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.is_loading.load(Ordering::Relaxed)
+    }
+
+    /// Runs `apply`, which applies entries. Meanwhile the node may become [busy](SharedState::is_busy).
+    pub(crate) fn applying<R>(&self, apply: impl FnOnce() -> R) -> R {
+        *self.applying_since.lock() = Some(Instant::now());
+        let result = apply();
+        *self.applying_since.lock() = None;
+        result
+    }
+
+    /// Whether a script or another long command keeps all later entries waiting.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.applying_since.lock().is_some_and(|since| since.elapsed() >= BUSY_TIMEOUT)
+    }
+
+    /// Reads the state without blocking the thread, for tasks on the consensus thread.
+    pub(crate) async fn read_async<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
+        let mut applied = self.applied.subscribe();
+        loop {
+            if let Some(replicated) = self.replicated.try_read().filter(|_| !self.is_loading()) {
+                return reader(&replicated);
+            }
+            // A failed entry publishes no index, hence the timeout.
+            let _next = tokio::time::timeout(READ_RETRY_INTERVAL, applied.changed()).await;
+        }
+    }
+
+    /// Takes the write lock, for the apply task. Behind a long read, it gives up its thread to other tasks.
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Replicated> {
+        if let Some(replicated) = self.replicated.try_write_for(WRITE_LOCK_TIMEOUT) {
+            return replicated;
+        }
+        run_blocking(|| self.replicated.write())
+    }
+
+    /// Runs a short step that moves data in memory without changing it. Returns `None` if the lock is in use: behind a
+    /// long read, waiting for it would block all other readers.
+    pub(crate) fn try_change_layout<R>(&self, step: impl FnOnce(&mut Keyspace) -> R) -> Option<R> {
+        let mut replicated = self.replicated.try_write_for(WRITE_LOCK_TIMEOUT)?;
+        let result = step(&mut replicated.state.keyspace);
+        RwLockWriteGuard::unlock_fair(replicated);
+        Some(result)
+    }
+
+    /// Publishes the values that are read without the lock. Called before the write lock is released.
+    pub(crate) fn publish(&self, replicated: &Replicated) {
+        let State { keyspace, waiters, clock, .. } = &replicated.state;
+        self.note_due(keyspace.next_expiry().into_iter().chain(waiters.next_deadline()).min());
+        self.level.store(replicated.level, Ordering::Relaxed);
+        let keys: usize = keyspace.dbs().map(|(_, db)| db.len()).sum();
+        self.keys.store(keys as u64, Ordering::Relaxed);
+        self.memory_bytes.store(keyspace.memory_bytes() as u64, Ordering::Relaxed);
+        self.clock.store(clock.0, Ordering::Release);
+    }
+
+    /// The last applied log index.
+    pub(crate) fn applied(&self) -> u64 {
+        *self.applied.borrow()
+    }
+
+    /// Publishes an entry as applied.
+    pub(crate) fn publish_index(&self, id: LogId, has_timestamp: bool) {
+        self.note_proposer(id.leader, has_timestamp);
+        let before = self.applied.send_replace(id.index);
+        assert!(before < id.index || id.index == 0, "entries are applied in the order of the log");
+    }
+
+    /// Returns whether a node is a member, and an applied index. With `true`, the index is no earlier than the entry
+    /// that added the node. With `false`, it is no later than the membership that was checked.
+    pub(crate) fn membership_of(&self, node: NodeId) -> (bool, u64) {
+        let before = self.applied();
+        let is_member = self.members.lock().contains(&node);
+        // An entry's members are published before its index.
+        (is_member, if is_member { self.applied() } else { before })
+    }
+
+    /// Records an entry's leader. Called after its timestamp is published, and before its index is.
+    pub(crate) fn note_proposer(&self, leader: LeaderId, is_timestamped: bool) {
+        let mut proposers = self.proposers.lock();
+        if proposers.last != leader {
+            proposers.before = std::mem::replace(&mut proposers.last, leader);
+        }
+        if is_timestamped {
+            proposers.timestamped = leader;
+        }
+    }
+
+    pub(crate) fn proposers(&self) -> Proposers {
+        *self.proposers.lock()
+    }
+
+    /// Returns the timestamp of the last applied entry.
+    pub(crate) fn clock(&self) -> Millis {
+        Millis(self.clock.load(Ordering::Acquire))
+    }
+
+    /// Returns when the next key expires or the next waiter times out; [`NEVER_DUE`] if none does.
+    pub(crate) fn next_due(&self) -> Millis {
+        Millis(self.next_due.load(Ordering::Relaxed))
+    }
+
+    /// Resolves when the next due time has moved earlier.
+    pub(crate) async fn due_moved(&self) {
+        self.due_moved.notified().await;
+    }
+
+    fn note_due(&self, next: Option<Millis>) {
+        let next = next.unwrap_or(NEVER_DUE).0;
+        if next < self.next_due.swap(next, Ordering::Relaxed) {
+            self.due_moved.notify_one();
+        }
+    }
+
+    /// The cluster's feature level.
+    pub(crate) fn level(&self) -> u32 {
+        self.level.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of keys, including expired ones that are not yet removed.
+    pub(crate) fn keys(&self) -> u64 {
+        self.keys.load(Ordering::Relaxed)
+    }
+
+    /// Returns the accounted size of the data.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Write commands applied since the start, for metrics.
+    pub(crate) fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
+    }
+
+    /// Expired keys removed since the start, for metrics.
+    pub(crate) fn expired(&self) -> u64 {
+        self.expired.load(Ordering::Relaxed)
+    }
+
+    /// Keys evicted since the start, for metrics.
+    pub(crate) fn evicted(&self) -> u64 {
+        self.evicted.load(Ordering::Relaxed)
+    }
+
+    /// Adds an entry's counters. If eviction must continue, another entry is due.
+    pub(crate) fn record_stats(&self, stats: &EntryStats) {
+        self.writes.fetch_add(stats.writes, Ordering::Relaxed);
+        self.expired.fetch_add(stats.expired_keys, Ordering::Relaxed);
+        self.evicted.fetch_add(stats.evicted.keys, Ordering::Relaxed);
+        self.out_of_memory.store(stats.evicted.is_full, Ordering::Relaxed);
+        let has_more = stats.evicted.has_more;
+        if !self.has_more_to_evict.swap(has_more, Ordering::Relaxed) && has_more {
+            self.due_moved.notify_one();
+        }
+    }
+
+    /// Returns whether the data exceeds `maxmemory` and the next entry continues to evict.
+    pub(crate) fn has_more_to_evict(&self) -> bool {
+        self.has_more_to_evict.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the data exceeds `maxmemory` and nothing can be evicted, so commands that add data are rejected.
+    pub(crate) fn out_of_memory(&self) -> bool {
+        self.out_of_memory.load(Ordering::Relaxed)
+    }
+
+    /// Waits until this index has been applied.
+    pub(crate) async fn wait_applied(&self, index: u64) {
+        if self.applied() >= index {
+            return;
+        }
+        let mut applied = self.applied.subscribe();
+        // The sender lives in `self`, so the wait cannot fail.
+        let _ = applied.wait_for(|applied| *applied >= index).await;
+    }
+}

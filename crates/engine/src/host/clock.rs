@@ -1,0 +1,372 @@
+//! The clocks behind cluster time, the monotonic time that expiry follows on all nodes.
+//!
+//! - [`WallClock`] is the operating system's clock. It may be wrong, and may jump.
+//! - [`SharedClock`] holds samples of the voters' wall clocks, so one wrong clock among three has no effect. The leader
+//!   uses it only with samples from a quorum: a node that has just started knows only its own clock.
+//! - [`LeaderClock`] is cluster time itself. It follows the monotonic clock and slews towards the voters' median.
+//!
+//! Invariant: a [`LeaderClock`] never runs backwards, and its rate is within 1/16 of the monotonic clock's, whatever
+//! the wall clocks say. `replication` carries cluster time across leader changes.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use quorate_keyspace::Millis;
+use quorate_mutations::Mutation;
+use quorate_raft::NodeId;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::membership::rules;
+
+/// How far a read's time may run ahead of the newest applied timestamp. Shorter than the shortest election, and longer
+/// than the largest gap between two timestamps (see `leader.rs`).
+pub const GRANT: Duration = Duration::from_millis(450);
+
+/// The clock skew above which the operator is warned.
+pub const APART_MAX: Duration = Duration::from_secs(1);
+
+/// How long a sample of another node's clock stays valid.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(30);
+/// Cluster time slews by at most 1 / this of the elapsed time.
+const SLEW_DIVISOR: i128 = 16;
+const NANOS_PER_MILLI: i128 = 1_000_000;
+/// Smaller offsets are not corrected, because the samples are no more precise.
+const TOLERANCE_NANOS: i128 = 10 * NANOS_PER_MILLI;
+
+/// A source of wall-clock time. Tests and simulations inject their own.
+pub trait WallClock: Send + Sync + 'static {
+    /// Milliseconds since the Unix epoch.
+    fn now(&self) -> Millis;
+}
+
+/// The operating system's clock.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SystemClock;
+
+impl WallClock for SystemClock {
+    #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
+    fn now(&self) -> Millis {
+        let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        Millis(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+    }
+}
+
+/// A node's samples of the voters' wall clocks.
+pub struct SharedClock {
+    wall: Box<dyn WallClock>,
+    base: Millis,
+    started: Instant,
+    samples: Mutex<BTreeMap<NodeId, Sample>>,
+    sampled: Notify,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    /// The other node's wall clock minus our monotonic time, in milliseconds.
+    offset: i64,
+    taken: Instant,
+}
+
+impl SharedClock {
+    /// Starts from the wall clock; other nodes' clocks come in by [`sample`](SharedClock::sample).
+    pub fn new(wall: Box<dyn WallClock>) -> SharedClock {
+        let base = wall.now();
+        SharedClock { wall, base, started: Instant::now(), samples: Mutex::default(), sampled: Notify::new() }
+    }
+
+    /// Returns this node's wall clock, for peers to sample.
+    pub fn wall(&self) -> Millis {
+        self.wall.now()
+    }
+
+    fn monotonic(&self) -> i64 {
+        self.base.0.saturating_add(i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX))
+    }
+
+    /// Records another voter's wall clock, as reported in an RPC that took `round_trip`.
+    pub fn sample(&self, node: NodeId, reported: Millis, round_trip: Duration) {
+        let half = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
+        let offset = reported.0.saturating_add(half).saturating_sub(self.monotonic());
+        let mut samples = self.samples.lock();
+        // A host that lost its disk returns under a new id, with the same clock.
+        samples.retain(|other, _| rules::number_of(*other) != rules::number_of(node));
+        samples.insert(node, Sample { offset, taken: Instant::now() });
+        drop(samples);
+        self.sampled.notify_waiters();
+    }
+
+    /// How many voters other than this node have a fresh sample.
+    pub fn sampled(&self) -> usize {
+        self.samples.lock().values().filter(|sample| sample.taken.elapsed() < SAMPLE_AGE_MAX).count()
+    }
+
+    /// Waits until `others` other voters have a fresh sample.
+    pub(crate) async fn until_sampled(&self, others: usize) {
+        self.until(|| self.sampled() >= others).await;
+    }
+
+    /// Waits until `others` other voters have a fresh sample, or the two median clocks differ by at most `apart`.
+    pub(crate) async fn until_certain(&self, others: usize, apart: Duration) {
+        let agree = || {
+            let (least, most) = self.median_range();
+            most.0.saturating_sub(least.0) <= apart.as_millis() as i64
+        };
+        self.until(|| agree() || self.sampled() >= others).await;
+    }
+
+    async fn until(&self, reached: impl Fn() -> bool) {
+        loop {
+            let sampled = self.sampled.notified();
+            if reached() {
+                return;
+            }
+            sampled.await;
+        }
+    }
+
+    /// Returns the other voters' clocks, extrapolated from the fresh samples.
+    fn others(&self) -> BTreeMap<NodeId, Millis> {
+        let monotonic = self.monotonic();
+        let samples = self.samples.lock();
+        let fresh = samples.iter().filter(|(_, sample)| sample.taken.elapsed() < SAMPLE_AGE_MAX);
+        fresh.map(|(node, sample)| (*node, Millis(monotonic.saturating_add(sample.offset)))).collect()
+    }
+
+    /// How many milliseconds each known clock is ahead of `time`, this node's own among them.
+    pub(crate) fn ahead_of(&self, time: Millis, me: NodeId) -> BTreeMap<NodeId, i64> {
+        let mut clocks = self.others();
+        clocks.insert(me, self.wall.now());
+        clocks.into_iter().map(|(node, clock)| (node, clock.0.saturating_sub(time.0))).collect()
+    }
+
+    /// Returns the lower and upper median of the known clocks. While fewer clocks are wrong than right, the true time
+    /// lies between them.
+    pub(crate) fn median_range(&self) -> (Millis, Millis) {
+        let mut clocks: Vec<Millis> = self.others().into_values().collect();
+        clocks.push(self.wall.now());
+        clocks.sort_unstable();
+        (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2])
+    }
+
+    /// Clamps `time` to the median range. Prefers this node's own clock if that is within tolerance of the result,
+    /// because it is more precise than the samples.
+    pub(crate) fn clamp_to_median(&self, time: Millis) -> Millis {
+        let (least, most) = self.median_range();
+        let (own, middle) = (self.wall.now(), time.clamp(least, most));
+        let is_right =
+            i128::from(own.0).abs_diff(i128::from(middle.0)) * 1_000_000 <= TOLERANCE_NANOS as u128;
+        if is_right { own } else { middle }
+    }
+
+    /// Returns the time that a clock showing `time` should slew towards, if `others` other voters have a fresh sample.
+    /// With two median clocks either may be wrong, so any time between them is left as it is.
+    pub(crate) fn slew_target(&self, others: usize, time: Millis) -> Option<Millis> {
+        let (least, most) = self.median_range();
+        (self.sampled() >= others).then(|| time.clamp(least, most))
+    }
+
+    /// Returns the (lower) median of the voters' clocks, including this node's.
+    pub fn now(&self) -> Millis {
+        self.median_range().0
+    }
+}
+
+/// Cluster time, as the leader runs it and as other nodes extrapolate it.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaderClock {
+    /// Nanoseconds since the Unix epoch, so that frequent updates lose nothing to rounding.
+    nanos: i128,
+    /// When the clock showed `nanos`.
+    at: Instant,
+}
+
+impl LeaderClock {
+    /// Creates the clock of a leader that knows only the newest timestamp. It starts above any time given to a read.
+    pub fn new(applied: Millis) -> LeaderClock {
+        LeaderClock::new_at(plus_grant(applied), Instant::now())
+    }
+
+    /// Creates a clock that showed `time` at `at`.
+    pub(crate) fn new_at(time: Millis, at: Instant) -> LeaderClock {
+        LeaderClock { nanos: i128::from(time.0) * NANOS_PER_MILLI, at }
+    }
+
+    fn elapsed(&self, now: Instant) -> i128 {
+        i128::try_from(now.saturating_duration_since(self.at).as_nanos()).unwrap_or(i128::MAX / 2)
+    }
+
+    /// Returns the time without slewing.
+    pub(crate) fn now(&self) -> Millis {
+        millis(self.nanos + self.elapsed(Instant::now()))
+    }
+
+    /// Returns the next entry's timestamp, slewed towards `now`. With `None`, it follows the monotonic clock.
+    pub fn timestamp(&mut self, now: Option<Millis>) -> Millis {
+        let at = Instant::now();
+        let elapsed = self.elapsed(at) / if Mutation::TimeLost.is_on() { 2 } else { 1 };
+        let (even, correction) = (self.nanos + elapsed, elapsed / SLEW_DIVISOR);
+        let target = now.map(|now| i128::from(now.0) * NANOS_PER_MILLI);
+        let target = target.filter(|wish| (wish - even).abs() > TOLERANCE_NANOS).unwrap_or(even);
+        self.nanos = target.clamp(even - correction, even + correction);
+        self.at = at;
+        millis(self.nanos)
+    }
+
+    /// Returns the time for a read index. `applied` is the newest applied timestamp.
+    pub fn read_time(&mut self, now: Option<Millis>, applied: Millis) -> Millis {
+        self.timestamp(now).min(plus_grant(applied))
+    }
+
+    /// Follows a recent reading of the leader's clock. A reading below this clock's slowest rate was delayed in
+    /// transit, so that rate is the lower bound.
+    pub(crate) fn observe(&mut self, time: Millis) {
+        let now = Instant::now();
+        let elapsed = self.elapsed(now);
+        let heard = LeaderClock::new_at(time, now);
+        *self =
+            LeaderClock { nanos: heard.nanos.max(self.nanos + elapsed - elapsed / SLEW_DIVISOR), at: now };
+    }
+
+    /// Advances the clock to at least `least`.
+    pub(crate) fn raise(&mut self, least: Millis) {
+        if self.now() < least {
+            *self = LeaderClock::new_at(least, Instant::now());
+        }
+    }
+}
+
+fn millis(nanos: i128) -> Millis {
+    let millis = nanos.div_euclid(NANOS_PER_MILLI);
+    Millis(i64::try_from(millis).unwrap_or(if millis < 0 { i64::MIN } else { i64::MAX }))
+}
+
+pub(crate) fn plus_grant(time: Millis) -> Millis {
+    Millis(time.0.saturating_add(GRANT.as_millis() as i64))
+}
+
+/// Returns this node's wall-clock time, for display only.
+#[expect(clippy::disallowed_methods, reason = "nothing that is replicated follows from it")]
+pub(crate) fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicI64, Ordering};
+
+    use tokio::time::advance;
+
+    use super::*;
+
+    struct ManualClock(Arc<AtomicI64>);
+
+    impl WallClock for ManualClock {
+        fn now(&self) -> Millis {
+            Millis(self.0.load(Ordering::Relaxed))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_wrong_clock_moves_nothing() {
+        let own = Arc::new(AtomicI64::new(1_000_000));
+        let clock = SharedClock::new(Box::new(ManualClock(own.clone())));
+        clock.sample(NodeId(2), Millis(1_000_002), Duration::ZERO);
+        clock.sample(NodeId(3), Millis(999_999), Duration::ZERO);
+        assert_eq!(clock.now(), Millis(1_000_000));
+
+        own.store(1_000_005, Ordering::Relaxed);
+        assert_eq!(clock.clamp_to_median(Millis(0)), Millis(1_000_005), "our own clock is right");
+
+        own.store(99_000_000, Ordering::Relaxed);
+        assert_eq!(clock.now(), Millis(1_000_002), "our own clock leapt");
+        assert_eq!(clock.clamp_to_median(Millis(0)), Millis(1_000_002));
+        own.store(5, Ordering::Relaxed);
+        assert_eq!(clock.now(), Millis(999_999), "our own clock fell back");
+        own.store(1_000_000, Ordering::Relaxed);
+        clock.sample(NodeId(2), Millis(99_000_000), Duration::ZERO);
+        assert_eq!(clock.now(), Millis(1_000_000), "another node's clock leapt");
+        assert_eq!(clock.sampled(), 2);
+        assert_eq!(
+            (clock.slew_target(2, Millis(7)), clock.slew_target(3, Millis(7))),
+            (Some(Millis(1_000_000)), None)
+        );
+
+        advance(Duration::from_secs(31)).await;
+        own.store(1_031_000, Ordering::Relaxed);
+        assert_eq!((clock.sampled(), clock.now()), (0, Millis(1_031_000)), "old samples do not count");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_under_two_ids_has_one_clock() {
+        let clock = SharedClock::new(Box::new(ManualClock(Arc::new(AtomicI64::new(1_000)))));
+        clock.sample(NodeId(2), Millis(9_000), Duration::ZERO);
+        clock.sample(NodeId(1002), Millis(9_000), Duration::ZERO);
+        assert_eq!((clock.sampled(), clock.now()), (1, Millis(1_000)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn between_two_clocks_any_time_is_as_good() {
+        let clock = SharedClock::new(Box::new(ManualClock(Arc::new(AtomicI64::new(5_000)))));
+        clock.sample(NodeId(2), Millis(1_000), Duration::ZERO);
+        let wishes = [500, 1_500, 7_000].map(|time| clock.slew_target(1, Millis(time)));
+        assert_eq!(wishes, [Some(Millis(1_000)), Some(Millis(1_500)), Some(Millis(5_000))]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_is_corrected_by_a_sixteenth_at_most() {
+        let cases = [
+            (None, 1_600),
+            (Some(0), 1_500),
+            (Some(i64::MIN), 1_500),
+            (Some(i64::MAX), 1_700),
+            (Some(1_605), 1_600),
+            (Some(1_650), 1_650),
+        ];
+        for (wish, expected) in cases {
+            let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
+            advance(Duration::from_millis(1_600)).await;
+            assert_eq!(clock.timestamp(wish.map(Millis)), Millis(expected), "towards {wish:?}");
+        }
+        // Frequent updates lose nothing to rounding.
+        let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
+        for _ in 0..10_000 {
+            advance(Duration::from_micros(100)).await;
+            clock.timestamp(Some(Millis(i64::MAX)));
+        }
+        assert!((1_061..=1_063).contains(&clock.now().0), "{:?}", clock.now());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_time_stays_within_the_grant_and_below_later_timestamps() {
+        let mut clock = LeaderClock::new(Millis(0));
+        let timestamp = clock.timestamp(None);
+        assert_eq!(timestamp, plus_grant(Millis(0)), "earlier reads may have seen this time");
+        advance(Duration::from_millis(200)).await;
+        let read_index = clock.read_time(None, timestamp);
+        assert_eq!(read_index, Millis(timestamp.0 + 200));
+        assert!(clock.timestamp(Some(Millis(0))) >= read_index);
+        advance(Duration::from_secs(5)).await;
+        assert_eq!(clock.read_time(None, timestamp), plus_grant(timestamp), "no timestamp gets through");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_clock_stays_near_the_leader_clock() {
+        // At its slowest, at its fastest, and with messages that take from 1 to 40 ms.
+        for rate in [15, 16, 17] {
+            let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
+            for count in 1..1_000 {
+                let (late, shown) = (1 + count * 7 % 40, count * 256 * rate / 16);
+                advance(Duration::from_millis(256)).await;
+                clock.observe(Millis(shown - late));
+                let behind = shown - clock.now().0;
+                assert!(
+                    (0..=40).contains(&behind),
+                    "at {rate}/16, {behind} ms behind after {count} timestamps"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! A node: sessions, batching, replication and membership around the state machine.
+//!
+//! The server, the tools and the simulator use this crate. It has no API guarantee: applications use the library
+//! `quorate`, which wraps [`Node`] and re-exports the released types. `tests/compat/` fails to compile if one of those
+//! changes; give the library its own copy then.
+
+mod apply;
+mod clients;
+mod cluster;
+pub mod compat;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
+mod host;
+mod membership;
+pub mod metrics;
+mod node;
+mod replication;
+mod requests;
+pub mod session;
+
+pub use quorate_machine::level;
+pub use quorate_raft::{CriticalTasks, NodeId, Secrets};
+pub use quorate_resp::Value;
+pub use quorate_settings::ReadMode;
+pub use quorate_storage::LogEngineKind;
+pub use quorate_storage::disk::check_writable;
+
+pub use self::apply::first_password::FirstPassword;
+pub use self::host::allocator::{Allocator, ProcessMemory};
+pub use self::host::clock;
+pub use self::membership::admin;
+pub use self::node::binding::{BindAddress, Unbound, listen_at};
+pub use self::node::client::{Client, ClientError, Watch};
+pub use self::node::declared::DeclaredFiles;
+pub use self::node::formats::FORMATS;
+pub use self::node::managed::ManagedMembership;
+pub use self::node::options::{Components, Extensions, Membership, NodeOptions, belongs_to_cluster};
+pub use self::node::{Error, LogStats, Node, Phase, backup, cluster_log, retained};
+pub use self::replication::health::{Bottleneck, NotReady};
+pub use self::requests::batcher::{Gauges, Limits};
+pub use self::requests::group;

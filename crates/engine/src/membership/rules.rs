@@ -1,0 +1,382 @@
+//! Safety rules for membership changes, as pure functions. [`crate::cluster`] carries the changes out.
+//!
+//! The number of voters stays odd, a majority of them stays alive, a promoted node has caught up, and no node id is
+//! used twice. `force` overrides the first three.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) use quorate_machine::ids::{first_id, number_of, rejoin_id};
+use quorate_raft::{Members, NodeId, NodeInfo};
+
+use crate::membership::admin::{Refusal, RefusalKind};
+
+/// The largest number that a node may have.
+pub(crate) const NUMBER_MAX: u32 = 999;
+/// A learner that lacks no more entries than this has caught up.
+pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
+
+/// The leader's knowledge of the members, beyond the membership itself.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LeaderView {
+    /// How many entries each member lags; absent if it is unreachable.
+    pub lag: BTreeMap<NodeId, u64>,
+    /// The highest id that each number ever had, members or not.
+    pub highest_ids: BTreeMap<u32, NodeId>,
+}
+
+impl LeaderView {
+    pub(crate) fn alive(&self, id: NodeId) -> bool {
+        self.lag.contains_key(&id)
+    }
+
+    fn caught_up(&self, id: NodeId) -> bool {
+        self.lag.get(&id).is_some_and(|lag| *lag <= LAG_ENTRIES_MAX)
+    }
+}
+
+pub(crate) fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
+    Refusal { kind, detail: detail.into() }
+}
+
+/// All voters of a membership, both sides of a joint one.
+pub(crate) fn voters(members: &Members) -> BTreeSet<NodeId> {
+    members.voters.iter().flatten().copied().collect()
+}
+
+/// Returns how many other voters a quorum needs besides this node.
+pub(crate) fn others_in_quorum(members: &Members) -> usize {
+    members.voters.iter().map(|set| set.len() / 2).max().unwrap_or(0)
+}
+
+pub(crate) fn check_not_joint(members: &Members) -> Result<(), Refusal> {
+    if members.voters.len() > 1 {
+        return Err(reject(RefusalKind::Busy, "another membership change is in progress; try again later"));
+    }
+    Ok(())
+}
+
+fn check_member(members: &Members, id: NodeId) -> Result<(), Refusal> {
+    if members.nodes.contains_key(&id) {
+        return Ok(());
+    }
+    let ids: Vec<_> = members.nodes.keys().map(|id| id.0.to_string()).collect();
+    Err(reject(
+        RefusalKind::NotFound,
+        format!("node {} is not a member of the cluster; members: {}", id.0, ids.join(", ")),
+    ))
+}
+
+/// Rejects a voter set that is even or has no live majority.
+pub(crate) fn check_voters(target: &BTreeSet<NodeId>, view: &LeaderView) -> Result<(), Refusal> {
+    if target.is_empty() {
+        return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
+    }
+    if target.len().is_multiple_of(2) {
+        let detail = format!(
+            "the change would leave {} voters, an even number, which tolerates no more failures than {}; \
+             keep the number odd, or force the change if this is an intermediate step",
+            target.len(),
+            target.len() - 1
+        );
+        return Err(reject(RefusalKind::Unsafe, detail));
+    }
+    check_live_majority(target, view)
+}
+
+fn check_live_majority(target: &BTreeSet<NodeId>, view: &LeaderView) -> Result<(), Refusal> {
+    let alive = target.iter().filter(|id| view.alive(**id)).count();
+    if alive <= target.len() / 2 {
+        let detail = format!(
+            "the change would lose the quorum: only {alive} of the {} voters would be reachable; \
+                 start the other nodes first",
+            target.len()
+        );
+        return Err(reject(RefusalKind::Unsafe, detail));
+    }
+    Ok(())
+}
+
+/// Returns the voters after promoting `nodes`; `None` if they are voters already.
+pub(crate) fn promote(
+    members: &Members,
+    view: &LeaderView,
+    nodes: &[NodeId],
+    force: bool,
+) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
+    check_not_joint(members)?;
+    let mut target = voters(members);
+    for id in nodes {
+        check_member(members, *id)?;
+        if target.insert(*id) && !force {
+            check_caught_up(*id, view)?;
+        }
+    }
+    if target == voters(members) {
+        return Ok(None);
+    }
+    if !force {
+        check_voters(&target, view)?;
+    }
+    Ok(Some(target))
+}
+
+pub(crate) fn check_caught_up(id: NodeId, view: &LeaderView) -> Result<(), Refusal> {
+    let detail = || format!("node {} has not caught up with the log yet; try again later", id.0);
+    if view.caught_up(id) { Ok(()) } else { Err(reject(RefusalKind::Busy, detail())) }
+}
+
+/// Returns the voters after demoting or removing `nodes`; `None` if none of them is a voter.
+pub(crate) fn without(
+    members: &Members,
+    view: &LeaderView,
+    nodes: &[NodeId],
+    force: bool,
+) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
+    check_not_joint(members)?;
+    for id in nodes {
+        check_member(members, *id)?;
+    }
+    let before = voters(members);
+    let target: BTreeSet<_> = before.iter().filter(|id| !nodes.contains(id)).copied().collect();
+    if target == before {
+        return Ok(None);
+    }
+    if target.is_empty() {
+        return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
+    }
+    if !force {
+        check_voters(&target, view)?;
+    }
+    Ok(Some(target))
+}
+
+/// Returns the voters after replacing `old` with `new`; `None` if that has been done already.
+pub(crate) fn replace(
+    members: &Members,
+    view: &LeaderView,
+    old: NodeId,
+    new: NodeId,
+    force: bool,
+) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
+    check_not_joint(members)?;
+    check_member(members, new)?;
+    let before = voters(members);
+    if !members.nodes.contains_key(&old) && before.contains(&new) {
+        return Ok(None);
+    }
+    check_member(members, old)?;
+    if !before.contains(&old) {
+        return Err(reject(RefusalKind::Invalid, format!("node {} is not a voter", old.0)));
+    }
+    if !force {
+        check_caught_up(new, view)?;
+    }
+    let mut target = before;
+    target.remove(&old);
+    target.insert(new);
+    if !force && number_of(old) == number_of(new) {
+        // A node gets its own vote back even if the operator has forced an even number of voters.
+        check_live_majority(&target, view)?;
+    } else if !force {
+        check_voters(&target, view)?;
+    }
+    Ok(Some(target))
+}
+
+/// Returns the id for a node that is being added, and whether it is a member already.
+///
+/// A member with the same number and peer address keeps its id, unless `disk_lost`. The number of a live node is never
+/// given to another address: that would be a second host with a copy of its settings, and the reconciler would let it
+/// replace the first.
+pub(crate) fn admit(
+    members: &Members,
+    view: &LeaderView,
+    number: Option<u32>,
+    peer: &str,
+    disk_lost: bool,
+) -> Result<(NodeId, bool), Refusal> {
+    check_not_joint(members)?;
+    if peer.is_empty() {
+        return Err(reject(RefusalKind::Invalid, "the node's peer address is missing: expected HOST:PORT"));
+    }
+    let same = |info: &NodeInfo| info.peer == peer && number.is_none_or(|number| number == info.number);
+    if let Some((id, info)) = members.nodes.iter().rev().find(|(_, info)| same(info)) {
+        if !disk_lost {
+            return Ok((*id, true));
+        }
+        return Ok((next_id(members, view, info.number), false));
+    }
+    let number = match number {
+        Some(number) if (1..=NUMBER_MAX).contains(&number) => number,
+        Some(number) => {
+            let detail = format!("invalid node number {number}: expected 1 to {NUMBER_MAX}");
+            return Err(reject(RefusalKind::Invalid, detail));
+        }
+        None => free_number(members, view)?,
+    };
+    let other = members.nodes.iter().find(|(id, info)| info.number == number && view.alive(**id));
+    if let Some((id, info)) = other {
+        let detail = format!(
+            "node number {number} is in use by node {} at {}, which is running; choose another number, or \
+             stop that node first",
+            id.0, info.peer
+        );
+        return Err(reject(RefusalKind::Invalid, detail));
+    }
+    Ok((next_id(members, view, number), false))
+}
+
+fn next_id(members: &Members, view: &LeaderView, number: u32) -> NodeId {
+    let member = members.nodes.keys().filter(|id| number_of(**id) == number).max().copied();
+    let ever = view.highest_ids.get(&number).copied();
+    member.max(ever).map_or(first_id(number), rejoin_id)
+}
+
+fn free_number(members: &Members, view: &LeaderView) -> Result<u32, Refusal> {
+    let taken = |number: &u32| {
+        view.highest_ids.contains_key(number) || members.nodes.keys().any(|id| number_of(*id) == *number)
+    };
+    (1..=NUMBER_MAX)
+        .find(|number| !taken(number))
+        .ok_or_else(|| reject(RefusalKind::Invalid, "cannot assign a node number: all numbers are in use"))
+}
+
+/// Returns `(old, new)` for the members that rejoined with an empty disk and have yet to replace their former ids,
+/// newest first. They may be voters already, if an operator has promoted them.
+pub(crate) fn pending_replacements(members: &Members) -> Vec<(NodeId, NodeId)> {
+    members.nodes.keys().rev().filter_map(|new| Some((former_voter(members, *new)?, *new))).collect()
+}
+
+/// The id under which a node voted before it lost its disk, for as long as that id still is a voter.
+pub(crate) fn former_voter(members: &Members, node: NodeId) -> Option<NodeId> {
+    voters(members).into_iter().find(|old| number_of(*old) == number_of(node) && *old < node)
+}
+
+/// Learners that stay learners until an operator promotes them: their number votes under no id.
+pub(crate) fn unpromoted(members: &Members) -> BTreeSet<NodeId> {
+    let voting: BTreeSet<u32> = voters(members).into_iter().map(number_of).collect();
+    members.nodes.keys().copied().filter(|id| !voting.contains(&number_of(*id))).collect()
+}
+
+/// Returns the former ids of nodes that lost their disks. They no longer vote, and are to be removed.
+pub(crate) fn obsolete_ids(members: &Members) -> BTreeSet<NodeId> {
+    let voters = voters(members);
+    let newest = |id: &NodeId| {
+        members.nodes.keys().filter(|other| number_of(**other) == number_of(*id)).max().copied() == Some(*id)
+    };
+    members.nodes.keys().filter(|id| !voters.contains(id) && !newest(id)).copied().collect()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(crate) fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().map(|id| NodeId(*id)).collect()
+    }
+
+    pub(crate) fn members(voting: &[u64], learning: &[u64]) -> Members {
+        let nodes = voting.iter().chain(learning).map(|id| {
+            let number = number_of(NodeId(*id));
+            let info = NodeInfo { number, peer: format!("host{number}:1"), ..NodeInfo::default() };
+            (NodeId(*id), info)
+        });
+        Members { voters: vec![ids(voting)], learners: ids(learning), nodes: nodes.collect() }
+    }
+
+    pub(crate) fn view(alive: &[(u64, u64)]) -> LeaderView {
+        LeaderView {
+            lag: alive.iter().map(|(id, lag)| (NodeId(*id), *lag)).collect(),
+            ..LeaderView::default()
+        }
+    }
+
+    fn kind<T: std::fmt::Debug>(result: Result<T, Refusal>) -> RefusalKind {
+        result.expect_err("it is refused").kind
+    }
+
+    #[test]
+    fn promotions_keep_the_number_of_voters_odd() {
+        let members = members(&[1, 2, 3], &[4, 5]);
+        let view = view(&[(1, 0), (2, 0), (3, 0), (4, 10), (5, 5000)]);
+        let n = |id| NodeId(id);
+        assert_eq!(kind(promote(&members, &view, &[n(4)], false)), RefusalKind::Unsafe);
+        assert_eq!(kind(promote(&members, &view, &[n(4), n(5)], false)), RefusalKind::Busy);
+        assert_eq!(promote(&members, &view, &[n(4), n(5)], true), Ok(Some(ids(&[1, 2, 3, 4, 5]))));
+        assert_eq!(promote(&members, &view, &[n(2)], false), Ok(None));
+        assert_eq!(kind(promote(&members, &view, &[n(9)], false)), RefusalKind::NotFound);
+    }
+
+    #[test]
+    fn removals_keep_a_living_majority() {
+        let members = members(&[1, 2, 3, 4, 5], &[]);
+        let view = view(&[(1, 0), (2, 0), (3, 0)]);
+        let n = |id| NodeId(id);
+        assert_eq!(without(&members, &view, &[n(4), n(5)], false), Ok(Some(ids(&[1, 2, 3]))));
+        assert_eq!(kind(without(&members, &view, &[n(1), n(2)], false)), RefusalKind::Unsafe);
+        assert_eq!(kind(without(&members, &view, &[n(5)], false)), RefusalKind::Unsafe);
+        assert_eq!(without(&members, &view, &[n(5)], true), Ok(Some(ids(&[1, 2, 3, 4]))));
+        let all = [n(1), n(2), n(3), n(4), n(5)];
+        assert_eq!(kind(without(&members, &view, &all, true)), RefusalKind::Invalid);
+    }
+
+    #[test]
+    fn a_change_waits_for_the_one_before() {
+        let mut joint = members(&[1, 2, 3], &[4]);
+        joint.voters.push(ids(&[1, 2, 4]));
+        assert_eq!(kind(promote(&joint, &view(&[]), &[NodeId(4)], true)), RefusalKind::Busy);
+        assert_eq!(kind(admit(&joint, &view(&[]), None, "x:1", false)), RefusalKind::Busy);
+    }
+
+    #[test]
+    fn a_lost_disk_gives_a_new_id_and_the_old_place() {
+        let before = members(&[1, 2, 3], &[]);
+        let alive = view(&[(1, 0), (2, 0)]);
+        assert_eq!(admit(&before, &alive, Some(3), "host3:1", false), Ok((NodeId(3), true)));
+        assert_eq!(admit(&before, &alive, Some(3), "host3:1", true), Ok((NodeId(1003), false)));
+        let after = members(&[1, 2, 3], &[1003]);
+        assert_eq!(pending_replacements(&after), [(NodeId(3), NodeId(1003))]);
+        assert_eq!(obsolete_ids(&after), ids(&[]));
+        let alive = view(&[(1, 0), (2, 0), (1003, 3)]);
+        assert_eq!(replace(&after, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
+        let promoted = members(&[1, 2, 3, 1003], &[]);
+        assert_eq!(pending_replacements(&promoted), [(NodeId(3), NodeId(1003))]);
+        assert_eq!(replace(&promoted, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
+        let demoted = members(&[1, 2, 1003], &[3]);
+        assert_eq!((pending_replacements(&demoted), obsolete_ids(&demoted)), (Vec::new(), ids(&[3])));
+        let done = members(&[1, 2, 1003], &[]);
+        assert_eq!(replace(&done, &alive, NodeId(3), NodeId(1003), false), Ok(None));
+        assert_eq!(admit(&done, &alive, Some(3), "host3:1", true), Ok((NodeId(2003), false)));
+    }
+
+    #[test]
+    fn a_lost_vote_comes_back_among_an_even_number_of_voters() {
+        let members = members(&[1, 2, 3, 4], &[5, 1003, 1004]);
+        assert_eq!(pending_replacements(&members), [(NodeId(4), NodeId(1004)), (NodeId(3), NodeId(1003))]);
+        assert_eq!((former_voter(&members, NodeId(5)), unpromoted(&members)), (None, ids(&[5])));
+        let alive = view(&[(1, 0), (2, 0), (5, 0), (1003, 0)]);
+        let replaced = |new| replace(&members, &alive, NodeId(3), NodeId(new), false);
+        assert_eq!(replaced(1003), Ok(Some(ids(&[1, 2, 4, 1003]))));
+        assert_eq!(kind(replaced(5)), RefusalKind::Unsafe);
+    }
+
+    #[test]
+    fn a_copy_of_a_living_nodes_settings_does_not_take_its_place() {
+        let members = members(&[1, 2, 3], &[]);
+        let copied = |view: &LeaderView| admit(&members, view, Some(2), "new:1", true);
+        assert_eq!(kind(copied(&view(&[(1, 0), (2, 0), (3, 0)]))), RefusalKind::Invalid);
+        assert_eq!(copied(&view(&[(1, 0), (3, 0)])), Ok((NodeId(1002), false)), "a new host for a dead one");
+    }
+
+    #[test]
+    fn ids_are_never_given_twice() {
+        let members = members(&[1, 2, 3], &[]);
+        let mut view = view(&[(1, 0), (2, 0), (3, 0)]);
+        assert_eq!(admit(&members, &view, None, "new:1", false), Ok((NodeId(4), false)));
+        view.highest_ids.insert(4, NodeId(1004));
+        assert_eq!(admit(&members, &view, None, "new:1", false), Ok((NodeId(5), false)));
+        assert_eq!(admit(&members, &view, Some(4), "new:1", false), Ok((NodeId(2004), false)));
+        assert_eq!(kind(admit(&members, &view, Some(2), "new:1", false)), RefusalKind::Invalid);
+        assert_eq!(kind(admit(&members, &view, Some(1000), "new:1", false)), RefusalKind::Invalid);
+    }
+}

@@ -1,0 +1,463 @@
+//! The [`Backend`] of a real node: passes writes to the batcher and reads to the read index, and gathers `INFO` data.
+//!
+//! Until the node knows its cluster, requests are rejected with `-LOADING` and none is queued.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_commands::settings::SettingId;
+use quorate_commands::{State, Ticket};
+use quorate_keyspace::{DbIndex, Millis};
+use quorate_mutations::Mutation;
+use quorate_raft::{LeaseRead, NodeId};
+use tokio_util::task::TaskTracker;
+
+use crate::apply::shared::NEVER_DUE;
+use crate::clients::blocked::Reader;
+use crate::membership::admin::{Call, Durability, Role};
+use crate::membership::rules;
+use crate::node::{Inner, Node, Phase, Running};
+use crate::replication::health::NotReady;
+use crate::replication::read_index::BEHIND;
+use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::internal_requests;
+use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
+use quorate_machine::state::internal;
+
+/// The reply to a local read that would exceed `staleness-max`.
+const TOO_STALE: &str =
+    "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
+/// The round-trip allowance of a query for a peer's durable index.
+const PROGRESS_RPC_TIMEOUT: Duration = Duration::from_millis(500);
+const PORT: SettingId = SettingId::of("port");
+
+impl Node {
+    fn serving_parts(&self) -> Result<&Running, Failure> {
+        match (self.inner.running.get(), &*self.inner.phase.borrow()) {
+            (Some(running), Phase::Serving) => Ok(running),
+            (_, Phase::Removed { .. }) => Err(Failure::Refused(session::REMOVED.into())),
+            _ => Err(Failure::Refused(session::LOADING.into())),
+        }
+    }
+
+    /// Waits until `wanted` other nodes have fsynced the entry, which this node has applied. Returns how many have.
+    /// With `counts_memory`, the majority that committed the entry counts even if it holds the entry only in memory.
+    async fn others_durable(
+        &self,
+        running: &Running,
+        index: u64,
+        wanted: usize,
+        counts_memory: bool,
+        until: Option<tokio::time::Instant>,
+    ) -> usize {
+        let mut members = running.raft.members_watch();
+        let mut is_on_majority = counts_memory || running.is_on_disks(index);
+        loop {
+            let now = Arc::clone(&members.borrow_and_update());
+            // That majority may include this node.
+            let certain = if is_on_majority { rules::voters(&now).len() / 2 } else { 0 };
+            let me = running.identity.node;
+            let others: Vec<_> = now.nodes.keys().copied().filter(|node| *node != me).collect();
+            self.inner.progress.retain(|node| now.nodes.contains_key(&node));
+            let is_durable = |node: &&NodeId| self.inner.progress.durable(**node) >= index;
+            let reached = || others.iter().filter(is_durable).count().max(certain);
+            let is_late = || until.is_some_and(|until| until <= tokio::time::Instant::now());
+            if reached() >= wanted || is_late() {
+                return reached();
+            }
+            let mut queries: FuturesUnordered<_> =
+                others.iter().map(|node| self.inner.wait_peer_durable(*node, index)).collect();
+            loop {
+                tokio::select! {
+                    Some(()) = queries.next() => if reached() >= wanted { return reached() },
+                    is_running = running.raft.wait_durable_commit(index), if !is_on_majority => {
+                        if !is_running {
+                            return reached();
+                        }
+                        is_on_majority = true;
+                        break;
+                    }
+                    changed = members.changed() => match changed {
+                        Ok(()) => break,
+                        // The node is stopping.
+                        Err(_) => return reached(),
+                    },
+                    () = sleep_until(until) => return reached(),
+                }
+            }
+        }
+    }
+}
+
+impl Backend for Node {
+    async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+        let running = self.serving_parts()?;
+        let replies = running.batcher.write(group).await.map_err(|failure| running.with_cause(failure))?;
+        if let Some(index) = running.shared.durability.unconfirmed()
+            && !running.wait_on_disks(index, self.inner.options.limits.hold).await
+        {
+            return Err(Failure::Unknown);
+        }
+        Ok(replies)
+    }
+
+    async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {
+        let running = self.serving_parts()?;
+        let with_cause = |failure| running.with_cause(failure);
+        match mode {
+            ReadMode::Index => running.read_index.wait(false).await.map_err(with_cause),
+            ReadMode::Lease => running.lease_read_index(None).await,
+            ReadMode::Local => {
+                let leadership = *running.raft.leadership().borrow();
+                let bound = self.inner.options.staleness_max;
+                let has_leader = leadership.leader_is_me
+                    || leadership.leader.is_some_and(|leader| self.inner.peers.replied_within(leader, bound));
+                let state_time = running.shared.clock();
+                // Right after startup, only wall clocks are available.
+                let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
+                if has_leader && (is_recent(state_time, now, bound) || running.contact.is_within(bound)) {
+                    Ok(state_time)
+                } else if has_leader && running.contact.is_confirmed_within(bound) {
+                    Err(with_cause(Failure::Refused(BEHIND.into())))
+                } else {
+                    Err(Failure::Refused(TOO_STALE.into()))
+                }
+            }
+        }
+    }
+
+    async fn confirm_reads(&self, mode: ReadMode, reads: &[Slot]) -> Result<Millis, Failure> {
+        if mode != ReadMode::Lease {
+            return self.confirm_read(mode).await;
+        }
+        let running = self.serving_parts()?;
+        running.lease_read_index(Some(reads)).await
+    }
+
+    fn due_by(&self) -> Option<Millis> {
+        let running = self.inner.running.get()?;
+        let next = running.shared.next_due();
+        if next == NEVER_DUE {
+            return None;
+        }
+        running.leader.time.leader_upper_bound().filter(|by| next <= *by)
+    }
+
+    async fn commit_tick(&self) {
+        let Some(running) = self.inner.running.get() else { return };
+        internal_requests::refresh_timestamp(&running.batcher).await;
+    }
+
+    fn time(&self) -> Millis {
+        if Mutation::TimeBackwards.is_on() {
+            return self.inner.clock.now();
+        }
+        let known = self.inner.running.get().and_then(|running| running.leader.time.now());
+        // Before the first entry timestamp, only the state's clock is known.
+        known.unwrap_or(Millis(i64::MIN))
+    }
+
+    fn abandon(&self, ticket: Ticket) {
+        self.inner.blocked_clients.abandon(ticket);
+    }
+
+    async fn claim(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
+        let Some(running) = self.inner.running.get() else { return Ok(()) };
+        let receipts = running.batcher.acks();
+        while !receipts.is_fresh(ticket) {
+            // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
+            // the element go to another client.
+            let requested_at = tokio::time::Instant::now();
+            let renewal = internal::renew_delivery(ticket);
+            let is_renewed = running.batcher.write_internal(renewal).await.is_ok();
+            if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
+                return Err(receipts.give_up(ticket));
+            }
+            receipts.renewed(ticket, requested_at);
+        }
+        Ok(())
+    }
+
+    fn settle(&self, ticket: Ticket, is_received: bool) {
+        if let Some(running) = self.inner.running.get() {
+            running.batcher.acks().ack(ticket, is_received);
+        }
+    }
+
+    async fn ask_elsewhere(&self, client: Option<u64>, question: Bytes) -> i64 {
+        let (peers, number) =
+            (&self.inner.peers, client.and_then(|id| self.context().clients.remote_node_of(id)));
+        let is_target = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
+        let others = self.inner.reachable_peers().into_iter().filter(is_target);
+        let answers = others.map(|node| peers.client_ops(node, question.clone()));
+        join_all(answers).await.into_iter().flatten().flatten().sum()
+    }
+
+    async fn clients_elsewhere(&self, kind: &[u8]) -> String {
+        let peers = &self.inner.peers;
+        let others = self.inner.reachable_peers().into_iter();
+        let kind = Bytes::copy_from_slice(kind);
+        // Nodes that time out or run an older version are omitted.
+        let lists = others.map(|node| peers.clients(node, kind.clone()));
+        join_all(lists).await.into_iter().flatten().collect()
+    }
+
+    fn dismiss(&self) {
+        self.inner.blocked_clients.dismiss();
+    }
+
+    fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
+        self.inner.blocked_clients.readers().register(db, keys)
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.inner.blocked_clients.is_closing()
+    }
+
+    fn read_mode(&self) -> ReadMode {
+        self.inner.options.read_mode
+    }
+
+    fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
+        self.inner.shared.read(|replicated| f(&replicated.state))
+    }
+
+    fn context(&self) -> &ServerContext {
+        &self.inner.context
+    }
+
+    fn admission(&self) -> Admission {
+        if !self.inner.serving.load(Ordering::Acquire) {
+            return if self.inner.is_removed() { Admission::Removed } else { Admission::Loading };
+        }
+        if !self.inner.is_caught_up.load(Ordering::Acquire) {
+            // With a leader, the node is merely catching up.
+            let has_leader = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
+            return if has_leader { Admission::Loading } else { Admission::NoLeader };
+        }
+        if self.inner.draining.load(Ordering::Acquire) {
+            return Admission::Draining;
+        }
+        if self.inner.shared.out_of_memory() {
+            return Admission::OutOfMemory;
+        }
+        // Until the log can carry the memory pressure, each node protects itself from its own clients.
+        let is_under_pressure = self.inner.peers.is_under_pressure.load(Ordering::Relaxed)
+            && self.inner.shared.level() < State::MEMORY_BUDGET;
+        if is_under_pressure { Admission::MemoryPressure { runs_scripts: true } } else { Admission::Open }
+    }
+
+    fn readiness(&self) -> Result<(), NotReady> {
+        Node::readiness(self)
+    }
+
+    async fn snapshot(&self) -> Result<(), String> {
+        let running = self.serving_parts().map_err(|failure| failure.to_string())?;
+        let node = Some(running.identity.node.0);
+        running.cluster.call(Call::Snapshot { node }).await.map(drop).map_err(|refusal| refusal.to_string())
+    }
+
+    async fn durable(&self, here: bool, others: usize, until: Option<tokio::time::Instant>) -> (bool, usize) {
+        let Ok(running) = self.serving_parts() else { return (false, 0) };
+        let index = running.shared.applied();
+        let written = async {
+            if here {
+                tokio::select! {
+                    () = running.wait_durable(index) => {}
+                    () = sleep_until(until) => {}
+                }
+            }
+        };
+        let counts_memory = Mutation::WaitaofCountsReceipts.is_on();
+        let ((), others) =
+            tokio::join!(written, self.others_durable(running, index, others, counts_memory, until));
+        (running.durable() >= index, others)
+    }
+
+    async fn replicated(&self, others: usize, until: Option<tokio::time::Instant>) -> usize {
+        let Ok(running) = self.serving_parts() else { return 0 };
+        self.others_durable(running, running.shared.applied(), others, true, until).await
+    }
+
+    fn durability(&self) -> Durability {
+        Node::durability(self)
+    }
+
+    fn shutdown(&self) {
+        let node = self.clone();
+        // Not on the client's runtime, which may shut down before the node has stopped.
+        self.inner.spawn(async move { node.stop().await });
+    }
+
+    fn end_task(&self, task: &str) -> bool {
+        self.inner.critical_tasks.end(task)
+    }
+
+    fn facts(&self) -> NodeFacts {
+        let uptime = self.inner.started.elapsed();
+        let run_id = self.inner.run_id.clone();
+        let port = self.inner.context.node_settings.number(PORT);
+        let resp_port = u16::try_from(port).unwrap_or(0);
+        let Some(running) = self.inner.running.get() else {
+            let show_roles = self.inner.options.show_roles;
+            return NodeFacts { run_id, uptime, resp_port, show_roles, ..NodeFacts::default() };
+        };
+        let metrics = running.raft.metrics();
+        let leader = metrics.leader.map(|leader| leader.0);
+        if let Some(leader) = leader {
+            self.inner.last_leader.store(leader, Ordering::Relaxed);
+        }
+        let last_leader = Some(self.inner.last_leader.load(Ordering::Relaxed)).filter(|&id| id != 0);
+        let members = running.raft.members();
+        let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
+        let role = match metrics.role {
+            quorate_raft::Role::Leader => Role::Leader,
+            quorate_raft::Role::Follower => Role::Follower,
+            quorate_raft::Role::Candidate => Role::Candidate,
+            quorate_raft::Role::Learner if members.nodes.contains_key(&running.identity.node) => {
+                Role::Learner
+            }
+            _ => Role::Outsider,
+        };
+        let members = members.nodes.iter().map(|(id, info)| MemberFacts {
+            id: id.0,
+            resp: info.resp.clone(),
+            sentinel: info.sentinel.clone(),
+            voter: members.is_voter(*id),
+            alive: *id == running.identity.node || self.inner.peers.is_replicating(*id),
+            closed: *id != running.identity.node && !self.inner.peers.is_ready(*id),
+            durable: metrics.replication.get(id).map(|matched| index(*matched)),
+        });
+        NodeFacts {
+            cluster: format!("{:032x}", running.identity.cluster),
+            node: running.identity.node.0,
+            run_id,
+            role: Some(role),
+            show_roles: self.inner.options.show_roles,
+            leader,
+            last_leader,
+            in_touch: running.contact.has_quorum(),
+            term: metrics.term,
+            members: members.collect(),
+            last_log: metrics.last_log.unwrap_or(0),
+            first_log: metrics.purged.map_or(0, |id| id.index + 1),
+            log_bytes: metrics.log_bytes,
+            committed: index(metrics.committed),
+            applied: running.shared.applied(),
+            snapshot: index(metrics.snapshot),
+            snapshot_unix_seconds: metrics.snapshots.newest_ms / 1000,
+            snapshot_running: metrics.snapshots.is_running,
+            snapshot_failed: metrics.snapshots.has_failed,
+            snapshots: metrics.snapshots.written,
+            resp_port,
+            uptime,
+            config_file: self.inner.options.config_file.clone(),
+            allocated_bytes: match self.inner.allocated_bytes.get() {
+                Some(measure) => measure(),
+                None => self.inner.context.memory.allocator_stats().map(|stats| stats.allocated_bytes),
+            },
+            expired_keys: running.shared.expired(),
+            evicted_keys: running.shared.evicted(),
+        }
+    }
+}
+
+impl Running {
+    /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
+    /// about to expire.
+    async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {
+        let (lease, lease_reads) = (self.source.lease_read(), &self.source.lease_reads);
+        if let Some(LeaseRead { index, is_committed, expires_soon }) = lease {
+            if expires_soon {
+                self.read_index.renew_lease();
+            }
+            if is_committed {
+                self.shared.wait_applied(index).await;
+            }
+            if self.shared.applied() >= index
+                || reads
+                    .is_some_and(|reads| lease_reads.are_unaffected(&self.raft, &self.shared, index, reads))
+            {
+                lease_reads.local.fetch_add(1, Ordering::Relaxed);
+                return Ok(self.shared.clock());
+            }
+        }
+        lease_reads.fallback.fetch_add(1, Ordering::Relaxed);
+        // A follower does not wait for its received entries: they may never commit, and applying them may take longer
+        // than obtaining a read index. It keeps a valid lease, because a new one may start at an entry that it lacks.
+        self.read_index.wait(lease.is_none()).await.map_err(|failure| self.with_cause(failure))
+    }
+
+    /// Returns the last entry that this node has both applied and fsynced.
+    pub(crate) fn durable(&self) -> u64 {
+        self.shared.applied().min(self.raft.durable())
+    }
+
+    /// Waits until this node has applied and fsynced an entry. Either may happen first.
+    pub(crate) async fn wait_durable(&self, index: u64) {
+        // A follower may learn of the commit late, and its fsync need not wait for that.
+        self.raft.expedite_fsyncs();
+        self.shared.wait_applied(index).await;
+        self.raft.wait_durable(index).await;
+    }
+}
+
+impl Inner {
+    /// Returns the other members that are reachable.
+    pub(crate) fn reachable_peers(&self) -> Vec<NodeId> {
+        let Some(running) = self.running.get() else { return Vec::new() };
+        let nodes = running.raft.members().nodes.into_keys();
+        nodes.filter(|node| *node != running.identity.node && self.peers.is_alive(*node)).collect()
+    }
+
+    /// Waits until another node has fsynced an entry.
+    async fn wait_peer_durable(&self, node: NodeId, index: u64) {
+        let peers = self.peers.clone();
+        let query = move |index| {
+            let peers = peers.clone();
+            async move { peers.progress(node, index, PROGRESS_RPC_TIMEOUT).await.ok() }
+        };
+        // All waiters for that node share one task, on the consensus runtime.
+        let spawn = |task| {
+            let _inside = self.handle.enter();
+            self.critical_tasks.until(&self.stop, &TaskTracker::new()).spawn_once("progress", task);
+        };
+        self.progress.wait_durable(node, index, query, spawn).await;
+    }
+}
+
+/// Sleeps until the deadline, or forever without one.
+async fn sleep_until(until: Option<tokio::time::Instant>) {
+    match until {
+        Some(until) => tokio::time::sleep_until(until).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns whether the state's clock lags `now` by at most `bound`.
+///
+/// A partitioned leader still believes that it leads, and so do the nodes on its side. But it commits nothing, so the
+/// state's clock stalls there.
+fn is_recent(state_time: Millis, now: Millis, bound: Duration) -> bool {
+    i128::from(now.0) - i128::from(state_time.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_with_a_stalled_clock_is_too_stale_for_local_reads() {
+        let bound = Duration::from_secs(5);
+        assert!(is_recent(Millis(1_000), Millis(6_000), bound));
+        assert!(!is_recent(Millis(1_000), Millis(6_001), bound));
+        // A new leader's clock may be ahead of ours.
+        assert!(is_recent(Millis(6_450), Millis(6_000), bound));
+        assert!(!is_recent(Millis(0), Millis(i64::MAX), bound));
+        assert!(is_recent(Millis(i64::MAX), Millis(i64::MIN), Duration::MAX));
+    }
+}

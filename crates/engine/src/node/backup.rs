@@ -1,0 +1,82 @@
+//! Backups of a running node: a snapshot that includes every acknowledged write, and its file.
+
+use bytes::Bytes;
+use quorate_recovery::backup::contents;
+use quorate_storage::{SnapshotId, SnapshotReader};
+
+use crate::membership::admin::{Backup, Refusal, RefusalKind};
+use crate::node::Node;
+
+mod stream;
+
+pub use self::stream::BackupStream;
+
+/// An open backup file.
+pub struct BackupFile(SnapshotReader);
+
+impl BackupFile {
+    /// Verifies every checksum. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn verify(&self) -> std::io::Result<()> {
+        self.0.verify().map_err(std::io::Error::other)
+    }
+
+    /// Returns the file's length.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0.info().file_bytes
+    }
+
+    /// Reads up to `bytes_max` bytes at an offset; none beyond the end. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The operating system's error.
+    pub fn read_at(&self, offset: u64, bytes_max: usize) -> std::io::Result<Bytes> {
+        self.0.read_at(offset, bytes_max).map_err(std::io::Error::other)
+    }
+}
+
+fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
+    Refusal { kind, detail: detail.into() }
+}
+
+impl Node {
+    /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
+    /// [`Node::open_backup`] can open its file until two newer snapshots exist.
+    ///
+    /// # Errors
+    /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
+    pub async fn backup(&self) -> Result<Backup, Refusal> {
+        let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
+        let running = self.apply_acknowledged().await?;
+        let taken = running.cluster.take_snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
+        let snapshots = self.inner.snapshots().ok_or_else(|| unavailable("the node is stopping"))?;
+        let newest = snapshots.list().into_iter().next();
+        let info =
+            newest.filter(|info| info.manifest.last_log_id.is_some_and(|last| last.index >= taken.index));
+        let info = info.ok_or_else(|| {
+            reject(RefusalKind::Internal, "the snapshot was deleted before it could be read; try again")
+        })?;
+        let contents = contents(&info, None);
+        Ok(Backup {
+            id: contents.id,
+            index: contents.index,
+            time_ms: contents.time_ms,
+            bytes: contents.bytes,
+        })
+    }
+
+    /// Opens a backup's file. It stays readable while it is open.
+    ///
+    /// # Errors
+    /// The backup does not exist, or no longer does.
+    pub fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
+        let missing = |error: quorate_storage::Error| reject(RefusalKind::NotFound, error.to_string());
+        let snapshots = self
+            .inner
+            .snapshots()
+            .ok_or_else(|| reject(RefusalKind::Unavailable, "the node is not running"))?;
+        let id = SnapshotId::parse(id).map_err(missing)?;
+        snapshots.open_snapshot(&id).map(BackupFile).map_err(missing)
+    }
+}

@@ -1,0 +1,339 @@
+//! Keeps the cluster's password, users and settings in line with this node's declared files.
+//!
+//! Mounted files change at different moments on different hosts. A node therefore applies its file only if a majority
+//! of the voters that have such a file hold the same content. Two majorities intersect, so the cluster returns to an
+//! earlier content only after some voter's file has. While the state matches the files, no message is sent.
+//!
+//! Invariant: a node whose files require a login serves no client before the cluster requires one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use quorate_commands::declared::{Configuration, Declaration, FileKind, Words};
+use quorate_commands::{Args, State};
+use quorate_keyspace::DbIndex;
+use quorate_resp::{Protocol, Request, Value};
+use tokio::time::Instant;
+
+use crate::membership::rules;
+use crate::metrics::{MissingReport, Reports};
+use crate::node::{Inner, Node};
+use crate::requests::group::{Queued, Slot, Style, Transaction};
+
+/// The report section with a node's [`Fingerprints`].
+pub(super) const SECTION: &str = "declared";
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a start waits for one attempt. A cluster that cannot commit must not keep the node from serving reads.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+const STARTUP_BACKOFF: Duration = Duration::from_millis(200);
+/// The pause before a content that the cluster has rejected is tried again.
+const REJECTION_BACKOFF: Duration = Duration::from_secs(30);
+/// How long a file may be in the minority before the log warns. The kubelet takes up to about 90 s to update a mount.
+const MINORITY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The fingerprint of each of a node's files, by the name of its setting.
+type Fingerprints = BTreeMap<String, String>;
+
+/// The current content of a node's declared files. The server reads the files; clones share the content.
+#[derive(Clone, Default)]
+pub struct DeclaredFiles(Arc<Mutex<BTreeMap<FileKind, File>>>);
+
+struct File {
+    /// The last valid content.
+    declaration: Arc<Declaration>,
+    is_valid: bool,
+    /// Whether the state matched the declaration at the last check.
+    matches: bool,
+}
+
+impl std::fmt::Debug for DeclaredFiles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DeclaredFiles").finish_non_exhaustive()
+    }
+}
+
+impl DeclaredFiles {
+    /// Sets the content of a file. The first call for each file must precede the node's start.
+    pub fn set(&self, declaration: Declaration) {
+        let file = File { declaration: Arc::new(declaration), is_valid: true, matches: false };
+        self.0.lock().insert(file.declaration.kind(), file);
+    }
+
+    /// Records that a file has become invalid or unreadable. Its last content stays in force.
+    pub fn set_invalid(&self, kind: FileKind) {
+        self.0.lock().entry(kind).and_modify(|file| file.is_valid = false);
+    }
+
+    /// Whether any file forbids access without a password.
+    pub fn requires_login(&self) -> bool {
+        self.all().iter().any(|file| file.requires_login())
+    }
+
+    pub(super) fn fingerprints(&self) -> Fingerprints {
+        let entry =
+            |file: Arc<Declaration>| (file.kind().setting().to_owned(), file.fingerprint().to_owned());
+        self.all().into_iter().map(entry).collect()
+    }
+
+    fn all(&self) -> Vec<Arc<Declaration>> {
+        self.0.lock().values().map(|file| file.declaration.clone()).collect()
+    }
+}
+
+impl Node {
+    /// Returns the setting of each declared file, and whether the file is valid and the cluster matches it.
+    pub fn declared_files_in_sync(&self) -> Vec<(&'static str, bool)> {
+        let files = self.inner.extensions.declared.0.lock();
+        files.iter().map(|(kind, file)| (kind.setting(), file.is_valid && file.matches)).collect()
+    }
+}
+
+/// Applies the files before the node serves, and spawns the task that follows them.
+pub(super) async fn start(inner: &Arc<Inner>) {
+    let files = &inner.extensions.declared;
+    if files.all().is_empty() {
+        return;
+    }
+    let mut reconciler = Reconciler { node: Node { inner: inner.clone() }, pending: BTreeMap::new() };
+    loop {
+        let _in_time = tokio::time::timeout(STARTUP_TIMEOUT, reconciler.check_all()).await;
+        let is_open = reconciler.configuration().await.is_open();
+        let Some(file) = files.all().into_iter().rfind(|file| is_open && file.requires_login()) else {
+            break;
+        };
+        inner.report_startup(format!(
+            "waiting for the password in {}: it needs a leader, and the same file on a majority of the voters",
+            file.kind().setting()
+        ));
+        tokio::time::sleep(STARTUP_BACKOFF).await;
+    }
+    let (stop, mut rounds) = (inner.stop.clone(), inner.peers.transport().ticker().every(CHECK_INTERVAL));
+    inner.critical_tasks.spawn("declared files", async move {
+        while stop.run_until_cancelled(rounds.tick()).await.is_some() {
+            stop.run_until_cancelled(reconciler.check_all()).await;
+        }
+    });
+}
+
+struct Reconciler {
+    node: Node,
+    pending: BTreeMap<FileKind, Pending>,
+}
+
+/// A content that the cluster does not match.
+struct Pending {
+    fingerprint: String,
+    /// When to warn that no majority has it; `None` after the warning.
+    warn_at: Option<Instant>,
+    /// When to try again after a rejection.
+    retry_at: Option<Instant>,
+}
+
+/// Why the commands of a plan were not applied.
+enum NotApplied {
+    /// There is no quorum, or the outcome is unknown. The next check shows whether they took effect.
+    Unavailable,
+    Rejected(String),
+}
+
+impl Reconciler {
+    async fn check_all(&mut self) {
+        // Until then the state may be stale.
+        if !self.node.inner.is_caught_up.load(Ordering::Acquire) {
+            return;
+        }
+        let files = self.node.inner.extensions.declared.clone();
+        for declaration in files.all() {
+            let matches = self.check(&declaration).await;
+            if matches {
+                self.pending.remove(&declaration.kind());
+            }
+            if let Some(file) = files.0.lock().get_mut(&declaration.kind()) {
+                file.matches = matches && Arc::ptr_eq(&file.declaration, &declaration);
+            }
+        }
+    }
+
+    /// Applies a file if that is needed and allowed. Returns whether the cluster then matches it.
+    async fn check(&mut self, file: &Arc<Declaration>) -> bool {
+        let inner = self.node.inner.clone();
+        let (setting, password_file) = (file.kind().setting(), FileKind::DefaultPassword.setting());
+        let has_password_file = inner.extensions.declared.fingerprints().contains_key(password_file);
+        if self.plan(file, has_password_file).await.is_some_and(|plan| plan.is_empty()) {
+            return true;
+        }
+        let (Some(running), now) = (inner.running.get(), Instant::now()) else { return false };
+        if self.pending(file).retry_at.is_some_and(|at| now < at) {
+            return false;
+        }
+        let reports: Reports<Fingerprints> =
+            self.node.collect_reports(SECTION, serde_json::Value::Null, REPORT_TIMEOUT).await;
+        let voters = rules::voters(&running.raft.members()).into_iter().map(|voter| voter.0).collect();
+        let tally = Tally::of(&reports, &voters, file, inner.shared.level() < State::DECLARED_REPORTS);
+        if !tally.is_majority() {
+            if self.pending(file).warn_at.take_if(|at| *at <= now).is_some() {
+                tracing::warn!(
+                    same = tally.same,
+                    voters = tally.eligible,
+                    "{setting}: not applied, because no majority of the voters has the same content; give every \
+                     node the same file"
+                );
+            }
+            return false;
+        }
+        // While the password file is being rolled out, the nodes without it must not undo it.
+        let has_password_file = reports.values().flatten().any(|files| files.contains_key(password_file));
+        let Some(plan) = self.plan(file, has_password_file).await else { return false };
+        if plan.is_empty() {
+            return true;
+        }
+        let replies = running.batcher.write(vec![transaction(&plan)].into()).await;
+        match replies.map_err(|_| NotApplied::Unavailable).and_then(|replies| check_replies(&replies)) {
+            Ok(()) => {
+                tracing::info!(commands = plan.len(), "{setting}: applied to the cluster");
+                return true;
+            }
+            Err(NotApplied::Rejected(error)) => {
+                tracing::warn!(error, "{setting}: the cluster rejected a change; correct the file");
+                self.pending(file).retry_at = Some(Instant::now() + REJECTION_BACKOFF);
+            }
+            Err(NotApplied::Unavailable) => {}
+        }
+        false
+    }
+
+    fn pending(&mut self, file: &Declaration) -> &mut Pending {
+        self.pending
+            .retain(|kind, pending| *kind != file.kind() || pending.fingerprint == file.fingerprint());
+        self.pending.entry(file.kind()).or_insert_with(|| Pending {
+            fingerprint: file.fingerprint().to_owned(),
+            warn_at: Some(Instant::now() + MINORITY_TIMEOUT),
+            retry_at: None,
+        })
+    }
+
+    async fn configuration(&self) -> Configuration {
+        let shared = &self.node.inner.shared;
+        let level = shared.level();
+        shared.read_async(|replicated| Configuration::of(&replicated.state, level)).await
+    }
+
+    /// Compares off the consensus thread, because there may be thousands of users. `None` if the runtime is stopping.
+    async fn plan(&self, file: &Arc<Declaration>, has_password_file: bool) -> Option<Vec<Words>> {
+        let (file, current) = (file.clone(), self.configuration().await);
+        tokio::task::spawn_blocking(move || file.plan(&current, has_password_file)).await.ok()
+    }
+}
+
+/// How many voters hold a content.
+#[derive(Debug, Default)]
+struct Tally {
+    same: usize,
+    /// The voters that have such a file, or may have one because they did not reply.
+    eligible: usize,
+}
+
+impl Tally {
+    fn of(
+        reports: &Reports<Fingerprints>,
+        voters: &BTreeSet<u64>,
+        file: &Declaration,
+        has_older_nodes: bool,
+    ) -> Tally {
+        let mut tally = Tally::default();
+        for voter in voters {
+            let theirs = match reports.get(voter) {
+                Some(Ok(files)) => match files.get(file.kind().setting()) {
+                    // Otherwise a rolling restart that introduces a password would wait at its first node.
+                    None => continue,
+                    fingerprint => fingerprint,
+                },
+                Some(Err(MissingReport::Unsupported(_))) if has_older_nodes => continue,
+                Some(Err(_)) | None => None,
+            };
+            tally.eligible += 1;
+            tally.same += usize::from(theirs.is_some_and(|theirs| theirs == file.fingerprint()));
+        }
+        tally
+    }
+
+    fn is_majority(&self) -> bool {
+        self.same > self.eligible / 2
+    }
+}
+
+/// One transaction of ordinary commands, which every version can apply and the audit trail records.
+fn transaction(plan: &[Words]) -> Slot {
+    let resolve = |words: &[&[u8]]| quorate_commands::resolve(Args::new(words)).expect("a valid command");
+    let queued = |words: &Words| Queued {
+        db: DbIndex::ZERO,
+        command: resolve(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()),
+        request: Request::from_args(words),
+        protocol: Protocol::Resp2,
+    };
+    Slot::Transaction(Box::new(Transaction {
+        command: resolve(&[b"exec"]),
+        watched: Vec::new(),
+        commands: plan.iter().map(queued).collect(),
+        elements: plan.len(),
+        style: Style { protocol: Protocol::Resp2, silent: false },
+        caller: None,
+    }))
+}
+
+fn check_replies(replies: &[u8]) -> Result<(), NotApplied> {
+    let replies = match Value::decode(&mut BytesMut::from(replies)) {
+        Ok(Some(Value::Array(replies))) => replies,
+        Ok(Some(reply)) => vec![reply],
+        Ok(None) | Err(_) => return Err(NotApplied::Unavailable),
+    };
+    replies.iter().try_for_each(|reply| match reply {
+        Value::Error(text) => Err(NotApplied::Rejected(String::from_utf8_lossy(text).into_owned())),
+        _ => Ok(()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_content_needs_a_majority_of_the_voters_that_may_have_the_file() {
+        let file = Declaration::parse(FileKind::DefaultPassword, b"new").expect("a password");
+        let report = |kind: char| {
+            let with =
+                |fingerprint: &str| Ok([(file.kind().setting().to_owned(), fingerprint.to_owned())].into());
+            match kind {
+                '=' => with(file.fingerprint()),
+                'x' => with("another content"),
+                '-' => Ok(Fingerprints::new()),
+                'o' => Err(MissingReport::Unsupported(String::new())),
+                _ => Err(MissingReport::Unreachable(String::new())),
+            }
+        };
+        // Per node: the same content, another, no file, no such report, or no reply. The first three vote.
+        for (nodes, has_older_nodes, expected) in [
+            ("==x", false, true),
+            ("==?", false, true),
+            ("=xx", false, false),
+            ("=x?", false, false),
+            ("=??", false, false),
+            ("=--", false, true),
+            ("=x-", false, false),
+            ("=oo", true, true),
+            ("=oo", false, false),
+            ("=xx==", false, false),
+            ("---=", false, false),
+        ] {
+            let reports: Reports<Fingerprints> = (1..).zip(nodes.chars().map(report)).collect();
+            let tally = Tally::of(&reports, &[1, 2, 3].into(), &file, has_older_nodes);
+            assert_eq!(tally.is_majority(), expected, "{nodes}: {tally:?}");
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Reports this node's memory limit and memory pressure through the log, so that the cluster's memory ceiling follows.
+//!
+//! A node reports before it becomes ready, and again when either changes, the cluster reaches the feature level, or the
+//! leader has reported it as down ([`super::departures`]). It writes nothing while the replicated value is right.
+//! [`quorate_machine::state::voter_memory`] derives the ceiling.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_commands::{MemoryCeiling, MemoryReport, State};
+
+use crate::host::budget::Budget;
+use crate::host::memory;
+use crate::node::Inner;
+use crate::requests::batcher::Batcher;
+use quorate_machine::state::internal;
+use quorate_machine::state::machine::Replicated;
+
+/// How often the limit is compared with the replicated one. A cgroup's limit may change while the node runs.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a start waits for its report. A cluster that cannot commit must not keep the node from serving reads.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a start waits for the first reports of the other voters.
+const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The node's memory budget.
+pub(crate) fn budget(inner: &Inner) -> Budget {
+    Budget::of(limit(inner))
+}
+
+/// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.
+pub(crate) async fn report_at_start(inner: &Inner) {
+    let Some(running) = inner.running.get() else { return };
+    inner.context.memory.set_limit(limit(inner));
+    if tokio::time::timeout(REPORT_TIMEOUT, report(inner, &running.batcher)).await != Ok(true) {
+        return;
+    }
+    let mut applied = inner.shared.applied.subscribe();
+    let others = async {
+        while !inner.shared.read_async(|replicated| replicated.memory.is_complete()).await {
+            let _closed = applied.changed().await;
+        }
+    };
+    // A voter that is down reports when it is back.
+    let _in_time = tokio::time::timeout(OTHER_VOTERS_TIMEOUT, others).await;
+}
+
+/// Keeps the replicated report up to date until the node stops.
+pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
+    let mut rounds = inner.peers.transport().ticker().every(CHECK_INTERVAL);
+    let mut pressure = inner.data_bytes_max.subscribe();
+    let mut warned = None;
+    let reporting = async {
+        loop {
+            tokio::select! {
+                biased;
+                _ = rounds.tick() => inner.context.memory.set_limit(limit(&inner)),
+                Ok(()) = pressure.changed() => {}
+            }
+            // Until then the replicated value may be an old one.
+            if inner.is_caught_up.load(Ordering::Acquire) {
+                report(&inner, &pipeline).await;
+                warn_of_maxmemory(&inner, &mut warned).await;
+            }
+        }
+    };
+    inner.stop.run_until_cancelled(reporting).await;
+}
+
+/// Reports the limit and the pressure if they differ from the replicated ones. Returns whether a report was applied.
+async fn report(inner: &Inner, pipeline: &Batcher) -> bool {
+    let (level, memory) = (inner.shared.level(), &inner.context.memory);
+    if level < State::MEMORY_CEILING {
+        return false;
+    }
+    let pressure = inner.data_bytes_max.borrow().filter(|_| level >= State::MEMORY_BUDGET);
+    let own = memory.limit().map(|limit_bytes| {
+        let data_bytes_max = pressure.filter(|bytes| *bytes < MemoryCeiling::of_limit(limit_bytes));
+        MemoryReport { limit_bytes, data_bytes_max: data_bytes_max.map(|bytes| bytes as u64) }
+    });
+    let me = pipeline.origin().node;
+    let is_known = match (inner.shared.read_async(|replicated| replicated.memory.report_of(me)).await, own) {
+        (Some(known), Some(own)) => is_close(known, own, memory.stored_bytes() as u64),
+        (known, own) => known == own,
+    };
+    if is_known || pipeline.write_internal(internal::memory_limit(own)).await.is_err() {
+        return false;
+    }
+    tracing::debug!(report = ?own, "replicated the memory limit of this node");
+    true
+}
+
+/// Whether two reports differ too little for a log entry. Resident memory fluctuates, and so does the memory of a virtual
+/// machine. The ceiling needs to be precise only while the data is near it.
+fn is_close(known: MemoryReport, own: MemoryReport, stored_bytes: u64) -> bool {
+    let ceiling = |report: MemoryReport| {
+        report.data_bytes_max.unwrap_or_else(|| MemoryCeiling::of_limit(report.limit_bytes) as u64)
+    };
+    let step = Budget::of(Some(own.limit_bytes)).step_bytes() as u64;
+    let distance = ceiling(known).min(ceiling(own)).saturating_sub(stored_bytes);
+    let has_ended = known.data_bytes_max.is_some() && own.data_bytes_max.is_none();
+    known.limit_bytes.abs_diff(own.limit_bytes) <= step
+        && ceiling(known).abs_diff(ceiling(own)) <= step.max(distance / 2)
+        && !has_ended
+}
+
+/// Logs once for each value that `maxmemory` is above the ceiling.
+async fn warn_of_maxmemory(inner: &Inner, warned: &mut Option<(usize, usize)>) {
+    let unreachable = |replicated: &Replicated| {
+        let ceiling = replicated.memory.full_ceiling().filter(|_| replicated.memory.is_complete())?;
+        Some((replicated.state.settings.maxmemory(), ceiling)).filter(|(maxmemory, _)| *maxmemory > ceiling)
+    };
+    let now = inner.shared.read_async(unreachable).await;
+    if let Some((maxmemory, ceiling)) = now.filter(|_| std::mem::replace(warned, now) != now) {
+        tracing::warn!(
+            maxmemory,
+            ceiling,
+            "maxmemory cannot be reached: data is evicted, or writes are rejected, at the lower memory ceiling. Lower \
+             maxmemory, or give the voters more memory"
+        );
+    }
+    *warned = now;
+}
+
+/// The memory limit of this node. A simulated node has only its setting.
+fn limit(inner: &Inner) -> Option<u64> {
+    let setting = inner.options.process_memory_max;
+    if inner.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pressure_is_reported_precisely_only_near_the_ceiling() {
+        let report = |data_mib: Option<u64>| MemoryReport {
+            limit_bytes: 1 << 30,
+            data_bytes_max: data_mib.map(|mib| mib << 20),
+        };
+        let close = |known, own, stored_mib: u64| is_close(report(known), report(own), stored_mib << 20);
+        assert!(close(Some(800), Some(795), 795) && !close(Some(800), Some(780), 795));
+        assert!(close(Some(800), Some(780), 600) && close(None, Some(835), 835));
+        assert!(!close(None, Some(700), 600) && !close(Some(839), None, 0));
+    }
+}

@@ -1,0 +1,43 @@
+//! The node as a whole: options, startup, background tasks and shutdown.
+//!
+//! This is the highest layer: it may use all others, and none uses it.
+
+mod backend;
+pub mod backup;
+pub(crate) mod binding;
+pub(crate) mod client;
+pub mod cluster_log;
+pub(crate) mod declared;
+mod departures;
+mod diagnostics;
+mod durability;
+mod error;
+pub(crate) mod formats;
+mod handle;
+mod health;
+mod inner;
+mod log_memory;
+pub(crate) mod managed;
+mod memory_limit;
+mod memory_monitor;
+mod observation;
+pub(crate) mod options;
+mod priorities;
+mod readiness;
+mod relay;
+#[cfg(test)]
+pub(crate) mod released;
+mod restore;
+pub mod retained;
+mod runtime;
+pub(crate) mod service;
+mod start;
+mod supervision;
+mod telemetry;
+mod tls_ports;
+mod undo;
+
+pub use self::error::Error;
+pub(crate) use self::handle::REMOVED;
+pub use self::handle::{LogStats, Node, Phase};
+pub(crate) use self::inner::{Inner, Running};

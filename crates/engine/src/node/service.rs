@@ -1,0 +1,253 @@
+//! The handler of peer RPCs: the server side of [`crate::replication::peers`].
+//!
+//! Forwarded batches enter the leader's queue in arrival order. A malformed message gets an error reply.
+
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorate_raft::{
+    Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService, ServiceError,
+};
+use tokio::sync::oneshot;
+
+use crate::cluster::addresses;
+use crate::cluster::directory_check;
+use crate::cluster::formation::{FormRequest, Membership};
+use crate::cluster::former_cluster;
+use crate::membership::admin::{Call, Refusal};
+use crate::membership::rules;
+use crate::node::managed::discovery;
+use crate::node::{Inner, Node, cluster_log, telemetry};
+use crate::replication::leader::Proposal;
+use crate::replication::peers::{
+    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
+    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, PeerReport,
+    Pong, READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
+};
+use crate::session::remote_clients;
+
+pub(crate) struct Service {
+    pub(crate) node: Weak<Inner>,
+}
+
+impl PeerService for Service {
+    fn call(
+        &self,
+        from: Peer,
+        _channel: Channel,
+        kind: u8,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, ServiceError>> {
+        let Some(node) = self.node.upgrade() else {
+            return async { Err("the node is stopping".into()) }.boxed();
+        };
+        async move {
+            match kind {
+                PING => Ok(ping(&node, from.identity.node, &body)),
+                READ_INDEX | LEASE => {
+                    let running = node.running.get().ok_or("the node is starting")?;
+                    let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));
+                    // A request without a leadership ack is a health probe, for which no client waits.
+                    if requester.is_some() {
+                        running.raft.notify_commit_eagerly(from.identity.node);
+                    }
+                    let wants_lease = kind == LEASE && requester.is_some();
+                    let answer = running.source.serve(requester, wants_lease).await;
+                    let (read_index, lease) = answer?;
+                    Ok(match kind {
+                        LEASE => encode_lease(read_index, lease),
+                        _ => Bytes::copy_from_slice(&read_index.encode()),
+                    })
+                }
+                PROGRESS => progress(&node, &body).await,
+                TIME => {
+                    let running = node.running.get().ok_or("the node is starting")?;
+                    let term = decode_u64(&body).ok_or("the message is malformed")?;
+                    let successor = LeaderId { term, node: from.identity.node.0 };
+                    Ok(ClockReport::encode(running.leader.time.report_to(successor)))
+                }
+                DISCOVER => Ok(json(&discovered(&node).await)),
+                FORM => form(&node, &body).await,
+                INVITE => {
+                    if let Membership::Static { number, .. } = node.options.membership {
+                        former_cluster::accept_invitation(
+                            &node.peers,
+                            number,
+                            from.identity.node,
+                            &read(&body)?,
+                        );
+                    }
+                    Ok(json(&()))
+                }
+                INTRODUCE => {
+                    let theirs = read(&body)?;
+                    Ok(json(&discovery::respond(&node, &theirs).await.ok_or("voters-file is not set")?))
+                }
+                JOIN => Ok(json(&join(&node, &body).await?)),
+                CALL => {
+                    let running = node.running.get().ok_or("the node is starting")?;
+                    let call: Call = read(&body)?;
+                    // Do not forward a call from a peer again: two nodes that each take the other for the leader would
+                    // bounce it forever.
+                    let done = match call {
+                        Call::Drain { .. } | Call::Snapshot { .. } => running.cluster.call(call).await,
+                        // The exception is a node that has moved, which may be unable to reach any other.
+                        Call::SetAddresses { node, .. } if node == from.identity.node.0 => {
+                            running.cluster.call(call).await
+                        }
+                        call => running.cluster.change(call).await,
+                    };
+                    Ok(json(&done))
+                }
+                REPORT => {
+                    let leader_priority = node.extensions.settings.leader_priority;
+                    Ok(json(&PeerReport {
+                        node: node.report(),
+                        leader_priority,
+                        disk: node.peers.disks.own(),
+                    }))
+                }
+                SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
+                LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, from, &body).await),
+                HISTORY => {
+                    let running = node.running.get().map(|running| (&running.raft, &*running.shared));
+                    let start = read(&body)?;
+                    let reported = &node.has_reported_clone;
+                    Ok(json(&directory_check::history_of(&node.peers, running, reported, &start)))
+                }
+                CLIENTS => {
+                    let number = rules::number_of(node.peers.transport().identity().node);
+                    Ok(node.context.list_clients_for_peer(number, &body).into())
+                }
+                CLIENT_OPS => Ok(remote_clients::handle_requests(&Node { inner: node }, &body).await?),
+                kind => Err(format!("unknown message kind {kind}").into()),
+            }
+        }
+        .boxed()
+    }
+
+    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder) {
+        let reply = RejectionReply(Some(answer));
+        match self.node.upgrade().as_ref().and_then(|node| node.running.get()) {
+            Some(running) => {
+                running.raft.notify_commit_eagerly(from.identity.node);
+                running
+                    .leader
+                    .propose(Proposal { data: body, on_rejected: Box::new(move |_| reply.ask_to_resend()) })
+            }
+            None => reply.ask_to_resend(),
+        }
+    }
+}
+
+/// Replies to a forwarded batch only if it is rejected. The origin learns of an accepted batch by applying it; a reply
+/// would wake it once more per write.
+struct RejectionReply(Option<ForwardResponder>);
+
+impl RejectionReply {
+    fn ask_to_resend(mut self) {
+        if let Some(answer) = self.0.take() {
+            answer.send(Bytes::from_static(BATCH_RESEND));
+        }
+    }
+}
+
+impl Drop for RejectionReply {
+    fn drop(&mut self) {
+        if let Some(answer) = self.0.take() {
+            answer.omit();
+        }
+    }
+}
+
+fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ServiceError> {
+    parse(body).map_err(|_| "the message is malformed".into())
+}
+
+fn ping(node: &Inner, requester: NodeId, body: &[u8]) -> Bytes {
+    if let Some(address) = addresses::parse_advertised(body.get(1..).unwrap_or_default()) {
+        node.peers.transport().set_advertised_address(requester, address);
+    }
+    let (asker_is_member, applied) = node.shared.membership_of(requester);
+    Pong {
+        wall: node.clock.wall(),
+        applied,
+        sender_is_member: asker_is_member,
+        checks: node.divergence.own_checks(),
+    }
+    .encode()
+}
+
+/// Replies once this node has applied and fsynced the index, or after a timeout.
+async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
+    let index = decode_u64(body).ok_or("the message is malformed")?;
+    let running = node.running.get().ok_or("the node is starting")?;
+    // On timeout, report the progress so far.
+    let _in_time = tokio::time::timeout(PROGRESS_TIMEOUT, running.wait_durable(index)).await;
+    Ok(Bytes::copy_from_slice(&running.durable().to_le_bytes()))
+}
+
+fn own_number(node: &Inner) -> Option<u32> {
+    match &node.options.membership {
+        Membership::Static { number, .. } => Some(*number),
+        Membership::Join { number, .. } => *number,
+    }
+}
+
+async fn discovered(node: &Inner) -> Discovered {
+    let number = own_number(node);
+    let identity = node.peers.transport().identity();
+    let (formed, undecided) = match node.running.get() {
+        // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
+        Some(running) => (running.has_log() || !running.raft.members().nodes.is_empty(), false),
+        None => {
+            let may_have_cluster = match &node.options.membership {
+                Membership::Static { number, peers } => {
+                    former_cluster::is_listening(*number, peers, &node.peers)
+                        || !former_cluster::members(*number, peers, &node.peers).is_empty()
+                }
+                Membership::Join { .. } => false,
+            };
+            (false, may_have_cluster || !node.is_blank.load(Ordering::Acquire))
+        }
+    };
+    let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
+    // Read last: the status is set before the node stops being undecided, and before it has an identity.
+    let restore = node.peers.restore_status();
+    Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone(), restore }
+}
+
+async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
+    let form: Form = read(body)?;
+    let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
+    let mine = node.peers.transport().identity().cluster;
+    if mine != 0 && mine != cluster_id {
+        return Err(format!("this node already belongs to cluster {mine:032x}").into());
+    }
+    // Until it has read its data directory, it does not know whether it was restored.
+    if mine == 0 && !node.is_blank.load(Ordering::Acquire) {
+        return Err("the node is starting".into());
+    }
+    node.peers.restore_status().check(own_number(node).unwrap_or_default(), mine != 0, form.restore)?;
+    if mine != 0 {
+        return Ok(json(&()));
+    }
+    let (durable, made_durable) = oneshot::channel();
+    let request = FormRequest { cluster_id, lineage: form.restore.lineage, durable };
+    node.form.send(request).await.map_err(|_| "the node is stopping")?;
+    made_durable.await.map_err(|_| "the node could not persist its identity")?;
+    Ok(json(&()))
+}
+
+async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, ServiceError> {
+    let join: Join = read(body)?;
+    let running = node.running.get().ok_or("the node is starting")?;
+    // A joining node has no identity: whatever it had under a former id is lost.
+    let admitted = running.cluster.admit(join).await;
+    let cluster = format!("{:032x}", running.identity.cluster);
+    let lineage = node.peers.restore_status().lineage;
+    Ok(admitted.map(|id| Joined { cluster, node: id.0, lineage }))
+}

@@ -1,0 +1,355 @@
+//! Cluster time on one node, and its continuity across leader changes.
+//!
+//! The leader publishes cluster time in entry timestamps. Every node extrapolates from the last timestamp, or from a
+//! later reading of the leader's clock. So the next leader starts where the last one was, and time neither jumps nor
+//! stalls.
+//!
+//! ```text
+//! leader    ──timestamp────timestamp──┐ dies, or transfers leadership
+//! follower  ─────observes─────observes┴─takes over──timestamp──
+//! ```
+//!
+//! Expiry follows the timestamps alone: a key exists until an entry is applied whose timestamp is at or after its
+//! expiry. A new leader therefore only has to start at or after the newest timestamp in its log. The time that a node
+//! *reports* between timestamps ([`ClusterClock::now`]) is an estimate and decides nothing. Below feature level 3,
+//! reads use a time ahead of the timestamps: see `legacy`.
+//!
+//! After all nodes have stopped, the elapsed time is unknown. The voters' wall clocks ([`crate::host::clock`]) then
+//! decide, and time may jump forward once, before any client is served.
+//!
+//! Invariants: of two times that have decided expiry, the later one in real time is not smaller. The time that one node
+//! reports never runs backwards.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
+use quorate_keyspace::Millis;
+use quorate_mutations::Mutation;
+use quorate_raft::{LeaderId, Members, NodeId};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::host::clock::{APART_MAX, LeaderClock, SharedClock};
+use crate::membership::rules;
+use crate::replication::peers::ClockReport;
+
+mod legacy;
+
+/// After a full stop, how long to wait for all voters' clocks if the known ones disagree.
+const CLOCKS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same if they disagree only slightly.
+const CLOSE_CLOCKS_TIMEOUT: Duration = Duration::from_millis(1_200);
+/// After observing timestamps for this long, a node has seen a fresh one or has queried the leader. The first ones
+/// after a start may be old log entries.
+const WARM_UP_DURATION: Duration = Duration::from_secs(2);
+/// The node reports the wall clocks' time if that is at most this far from cluster time.
+const NEAR_CLOCKS_MS: i64 = 50;
+/// How often it reads the wall clocks for that.
+const CLOCKS_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How much faster than this node's clock the leader's may run: 1/16 for slewing, plus the 1/8 drift that leases allow.
+const LEADER_RATE_MAX: (u32, u32) = (6, 5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(1);
+
+/// A new leader's inputs for taking over cluster time, once it has applied every entry of earlier terms.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Takeover {
+    /// The newest applied timestamp.
+    pub(crate) applied: Millis,
+    /// The previous leader.
+    pub(crate) last: LeaderId,
+    /// Whether the previous leader voted for this one, so that it was alive a moment ago and is worth querying.
+    pub(crate) is_transfer: bool,
+    /// Whether the cluster has reached feature level `EXPIRY_BY_LOG`.
+    pub(crate) expiry_by_log: bool,
+}
+
+/// A node's view of cluster time.
+pub(crate) struct ClusterClock {
+    wall: Arc<SharedClock>,
+    /// A lower bound: the newest applied timestamp when this node started, plus its uptime.
+    lower_bound: LeaderClock,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// `None` until this incarnation has observed a leader's timestamp.
+    clock: Option<LeaderClock>,
+    /// The leader whose time `clock` follows.
+    follows: LeaderId,
+    /// The last observed time, and when the first one was observed.
+    last_observed: Option<Millis>,
+    observing_since: Option<Instant>,
+    /// The latest time that was reported.
+    shown: Millis,
+    /// The last reading of the leader's clock, and when it was requested.
+    leader_reading: Option<(Millis, Instant)>,
+    /// The last reading of the wall clocks, and when it was taken.
+    clocks: Option<(Millis, Instant)>,
+    /// Set while this node publishes time as the leader.
+    leading: Option<LeaderTerm>,
+    /// The last term in which this incarnation published time.
+    led: LeaderId,
+    /// The newest leader that has queried this node's time. The node publishes none for an earlier term.
+    successor: LeaderId,
+}
+
+struct LeaderTerm {
+    leader: LeaderId,
+    /// The cluster time at the start of the term.
+    began: Millis,
+    members: watch::Receiver<Arc<Members>>,
+    expiry_by_log: bool,
+    /// The latest time that a read index has carried ahead of the timestamps.
+    read_time_max: Millis,
+}
+
+impl State {
+    /// Returns the clock and its slew target, if this node publishes time in `term`.
+    fn clock_of(&mut self, term: u64, wall: &SharedClock) -> Option<(&mut LeaderClock, Option<Millis>)> {
+        let office = self.leading.as_ref().filter(|office| office.leader.term == term)?;
+        let others = rules::others_in_quorum(&office.members.borrow());
+        let clock = self.clock.as_mut()?;
+        let target = wall.slew_target(others, clock.now());
+        Some((clock, target))
+    }
+}
+
+impl ClusterClock {
+    /// `applied` is the newest applied timestamp.
+    pub(crate) fn new(wall: Arc<SharedClock>, applied: Millis) -> ClusterClock {
+        ClusterClock {
+            wall,
+            lower_bound: LeaderClock::new_at(applied, Instant::now()),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Returns the time to report to clients, once this incarnation has observed one. It never decreases.
+    ///
+    /// Timestamps arrive a few milliseconds late, and clients compare the result with their own clocks. So while the
+    /// wall clocks are right, this is their time.
+    pub(crate) fn now(&self) -> Option<Millis> {
+        let mut state = self.state.lock();
+        let now = state.clock.as_ref()?.now();
+        let seen = state.clocks.filter(|(_, at)| at.elapsed() < CLOCKS_POLL_INTERVAL);
+        let (said, at) = seen.unwrap_or_else(|| (self.wall.clamp_to_median(now), Instant::now()));
+        state.clocks = Some((said, at));
+        // A clock truncated to milliseconds is half a millisecond behind on average.
+        let since = (at.elapsed() + Duration::from_micros(500)).as_millis() as i64;
+        let clocks = Millis(said.0.saturating_add(since));
+        let is_near = clocks.0.saturating_sub(now.0).saturating_abs() <= NEAR_CLOCKS_MS;
+        state.shown = state.shown.max(if is_near { clocks } else { now });
+        Some(state.shown)
+    }
+
+    /// Records a reading of the leader's clock that was requested at `requested`.
+    pub(crate) fn record_leader_reading(&self, time: Millis, requested: Instant) {
+        self.state.lock().leader_reading = Some((time, requested));
+    }
+
+    /// Returns an upper bound on the current time of the leader that was read last.
+    pub(crate) fn leader_upper_bound(&self) -> Option<Millis> {
+        let (time, requested) = self.state.lock().leader_reading?;
+        let since = (requested.elapsed() * LEADER_RATE_MAX.0 / LEADER_RATE_MAX.1).as_millis() as i64 + 1;
+        Some(Millis(time.0.saturating_add(since)))
+    }
+
+    /// Returns the next entry's timestamp, if this node publishes time in `term`.
+    pub(crate) fn next_timestamp(&self, term: u64) -> Option<Millis> {
+        let mut state = self.state.lock();
+        let (clock, target) = state.clock_of(term, &self.wall)?;
+        Some(clock.timestamp(target))
+    }
+
+    /// Returns how long it takes until this clock reaches `due`.
+    pub(crate) fn until(&self, due: Millis) -> Duration {
+        let state = self.state.lock();
+        let now = state.clock.as_ref().map_or(Millis(0), LeaderClock::now);
+        Duration::from_millis(u64::try_from(due.since(now)).unwrap_or(0))
+    }
+
+    /// Returns the earliest time at which a read may be evaluated, if this node publishes time in `term`. `applied`
+    /// reads the newest applied timestamp.
+    pub(crate) fn read_time(&self, term: u64, applied: impl FnOnce() -> Millis) -> Option<Millis> {
+        let mut state = self.state.lock();
+        let applied = applied();
+        let office = state.leading.as_ref().filter(|office| office.leader.term == term)?;
+        if !office.expiry_by_log {
+            return state.legacy_read_time(term, applied, &self.wall);
+        }
+        // Until this leader's first timestamp is applied, the state's clock may predate a full stop.
+        (office.began <= applied || Mutation::EarlierTerm.is_on())
+            .then_some(applied.max(office.read_time_max))
+    }
+
+    /// Follows a timestamp of the current leader, or a peer's time. A repeated value is ignored, so the clock keeps
+    /// running.
+    pub(crate) fn observe(&self, time: Millis) {
+        let mut state = self.state.lock();
+        if state.last_observed.replace(time) == Some(time) {
+            return;
+        }
+        state.observing_since.get_or_insert_with(Instant::now);
+        match &mut state.clock {
+            Some(clock) => clock.observe(time),
+            None => state.clock = Some(LeaderClock::new_at(time, Instant::now())),
+        }
+    }
+
+    /// Follows a reading of the leader's clock, for when no recent timestamp has been applied.
+    pub(crate) fn observe_probe(&self, time: Millis) {
+        let mut state = self.state.lock();
+        if let State { clock: Some(clock), leading: None, .. } = &mut *state {
+            clock.observe(time);
+        }
+    }
+
+    /// Resets the clock to a new leader's timestamp. That leader may have started slightly behind, because timestamps
+    /// reached it late. A node that stayed ahead of it would shorten TTLs when it becomes the leader itself.
+    pub(crate) fn follow(&self, leader: LeaderId, timestamp: Millis) {
+        let mut state = self.state.lock();
+        if leader <= state.follows {
+            return;
+        }
+        state.follows = leader;
+        if let Some(clock) = &mut state.clock {
+            // A timestamp that is further behind is merely old.
+            let least = Millis(clock.now().0.saturating_sub(APART_MAX.as_millis() as i64));
+            *clock = LeaderClock::new_at(timestamp.max(least), Instant::now());
+        }
+    }
+
+    /// Answers a new leader's query. From then on this node publishes no time for an earlier term.
+    pub(crate) fn report_to(&self, successor: LeaderId) -> Option<ClockReport> {
+        let mut state = self.state.lock();
+        state.successor = successor.max(state.successor);
+        if state.leading.as_ref().is_some_and(|office| office.leader < successor) {
+            state.leading = None;
+        }
+        let time = state.clock.as_ref()?.now();
+        Some(ClockReport { time, led: state.led.term })
+    }
+
+    /// Stops publishing time.
+    pub(crate) fn step_down(&self) {
+        self.state.lock().leading = None;
+    }
+
+    /// Returns whether this node publishes time.
+    pub(crate) fn is_leading(&self) -> bool {
+        self.state.lock().leading.is_some()
+    }
+
+    /// Starts publishing time, as a new leader that has applied every entry of earlier terms. `query` fetches a peer's
+    /// [report](ClusterClock::report_to), with a timeout.
+    pub(crate) async fn take_over<A: Future<Output = Option<ClockReport>>>(
+        &self,
+        leader: LeaderId,
+        takeover: Takeover,
+        members: watch::Receiver<Arc<Members>>,
+        query: impl Fn(NodeId) -> A,
+    ) {
+        let voters = rules::voters(&members.borrow());
+        let others = voters.iter().copied().filter(|node| node.0 != leader.node);
+        // A freshly started node queries all voters. A node that has followed the last leader needs none, except for
+        // `legacy`. But timestamps arrive late, and a quick series of leaders would lose that delay each time, so a
+        // live predecessor is queried too.
+        let is_sure = self.is_warmed_up();
+        let knows_better = |node: NodeId| takeover.is_transfer && node.0 == takeover.last.node;
+        let requested = others
+            .filter(|node| !is_sure || knows_better(*node) || self.must_query(*node, takeover))
+            .map(|node| {
+                let answer = query(node);
+                async move { (node.0, answer.await) }
+            });
+        let mut answers: FuturesUnordered<_> = requested.collect();
+        // A voter may be dead, so a quorum is enough. Only `legacy` needs one particular reply.
+        let mut missing = rules::others_in_quorum(&members.borrow());
+        let mut has_report = takeover.expiry_by_log;
+        while let Some((node, word)) = answers.next().await {
+            let Some(word) = word else { continue };
+            has_report |= takeover.last == LeaderId { term: word.led, node };
+            self.observe(word.time);
+            missing = missing.saturating_sub(1);
+            if missing == 0 && takeover.expiry_by_log {
+                break;
+            }
+        }
+        if self.now().is_none() {
+            let others = (rules::others_in_quorum(&members.borrow()), voters.len().saturating_sub(1));
+            self.resume(takeover.applied, others).await;
+        }
+        while let Err(early) = self.begin(leader, takeover, has_report, &members) {
+            tokio::time::sleep(early).await;
+        }
+    }
+
+    /// Returns whether this node has observed a fresh timestamp, or has been the leader.
+    fn is_warmed_up(&self) -> bool {
+        let state = self.state.lock();
+        state.led != LeaderId::default()
+            || state.observing_since.is_some_and(|since| since.elapsed() >= WARM_UP_DURATION)
+    }
+
+    /// Resumes after a full stop. Waits for the wall clocks of `quorum` other voters, or of `all` if they disagree.
+    ///
+    /// At least this node's uptime has passed. If the wall clocks are ahead of that, keys have expired meanwhile. If
+    /// they are behind, time continues from where it was, so that new TTLs last their full duration.
+    async fn resume(&self, applied: Millis, (quorum, all): (usize, usize)) {
+        // A freshly started node knows only its own clock, which may be the wrong one.
+        self.wall.until_sampled(quorum).await;
+        let soon = Instant::now() + CLOSE_CLOCKS_TIMEOUT;
+        if tokio::time::timeout(CLOCKS_TIMEOUT, self.wall.until_certain(all, APART_MAX)).await.is_err() {
+            tracing::warn!(
+                "the voters' clocks disagree and some have not reported; cluster time may lag behind"
+            );
+        }
+        // Of two clocks the earlier one is taken, and its error would shorten TTLs at the next full stop.
+        let near = Duration::from_millis(NEAR_CLOCKS_MS.unsigned_abs());
+        let _one_is_missing = tokio::time::timeout_at(soon, self.wall.until_certain(all, near)).await;
+        let mut clock = self.lower_bound;
+        // The newest timestamp may have just arrived, whatever this node's uptime.
+        clock.raise(applied.max(self.wall.median_range().0));
+        self.state.lock().clock.get_or_insert(clock);
+    }
+
+    /// # Errors
+    /// An earlier leader may have published a later time. Retry after the returned delay.
+    fn begin(
+        &self,
+        leader: LeaderId,
+        takeover: Takeover,
+        has_report: bool,
+        members: &watch::Receiver<Arc<Members>>,
+    ) -> Result<(), Duration> {
+        let mut state = self.state.lock();
+        let State { clock: Some(clock), led, successor, .. } = &mut *state else { return Err(RETRY_BACKOFF) };
+        if leader < *successor {
+            // This node has been deposed, and will learn so soon.
+            return Err(RETRY_BACKOFF);
+        }
+        let others = rules::others_in_quorum(&members.borrow());
+        let began = clock.timestamp(self.wall.slew_target(others, clock.now())).max(takeover.applied);
+        if !has_report && *led != takeover.last {
+            legacy::check_past_grant(began, takeover)?;
+        }
+        clock.raise(began);
+        *led = leader;
+        state.follows = leader;
+        let (members, expiry_by_log) = (members.clone(), takeover.expiry_by_log);
+        state.leading = Some(LeaderTerm { leader, began, members, expiry_by_log, read_time_max: Millis(0) });
+        Ok(())
+    }
+
+    /// Returns how many milliseconds the voters' wall clocks, and this node's, are ahead of cluster time.
+    pub(crate) fn clocks_ahead(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
+        self.now().map(|now| self.wall.ahead_of(now, me)).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests;

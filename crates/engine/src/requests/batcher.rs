@@ -1,0 +1,563 @@
+//! The batcher: merges the request groups of all connections into batches, and tracks each batch until it is applied.
+//!
+//! ```text
+//! write(group) ─► queued ─seal─► in flight: 5 6 7 ─send─► leader (this node or another)
+//!                                    ▲   │
+//!          resend from the oldest ───┘   └─► apply(5): replies of all its groups
+//! ```
+//!
+//! The next batch fills while one is in flight, so a single client never waits and a busy node amortises each round
+//! (group commit). A round is mostly waiting for disks, peers and threads, so a further batch is sent as soon as the
+//! queue is as large as everything in flight, or at once if rounds are slow and writers few
+//! ([`crate::requests::pacing`]). The first group also waits for all other ready connections
+//! ([`crate::requests::coalesce`]).
+//!
+//! A batch in flight is resent, under the same number, to each new leader until this node has applied it. The
+//! replicated table of origins admits it once ([`quorate_machine::log::origins`]). Slowness alone causes no resend: either the
+//! leader reports a rejection, or the link breaks.
+//!
+//! Invariants:
+//! - A batch gets its sequence number when it is sealed, which happens only while there is a link to a leader. So a
+//!   queued group has never entered a log and may be rejected. A batch in flight may take effect at any time and is
+//!   never rejected.
+//! - Batches complete in sequence order, and [`Limits`] bounds all queues.
+//! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use quorate_mutations::Mutation;
+use quorate_resp::Request;
+use quorate_settings as settings;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use crate::clients::blocked::delivery_acks::DeliveryAcks;
+use crate::requests::coalesce;
+use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
+use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::pacing::Pacing;
+use quorate_machine::log::batch::{BatchBuilder, Origin, REQUESTS_MAX};
+use quorate_machine::state::internal;
+
+/// The limits of a node's write queues.
+#[derive(Debug, Clone)]
+pub struct Limits {
+    /// Batches sent and not yet applied here.
+    pub batches_in_flight_max: usize,
+    /// A batch of this many bytes is sealed without waiting for those in flight.
+    pub batch_bytes_eager: usize,
+    /// The largest batch, unless it is a single larger group.
+    pub batch_bytes_max: usize,
+    /// No batch holds more groups than this.
+    pub batch_groups_max: usize,
+    /// The most bytes of queued requests. Beyond it, a connection waits before it can queue its group.
+    pub waiting_bytes_max: usize,
+    /// A larger group is rejected, because it would not fit into a message between nodes.
+    pub group_bytes_max: usize,
+    /// How long a request waits for a leader before it is rejected, and how long a request in flight waits for its
+    /// outcome before its connection is closed.
+    pub hold: Duration,
+}
+
+/// The default limit of a group, which is the largest value that `batch-bytes-max` allows.
+pub(crate) const MESSAGE_BYTES_MAX: usize = settings::BATCH_BYTES_MAX.allowed.max as usize;
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            batches_in_flight_max: settings::BATCHES_IN_FLIGHT_MAX.default_len(),
+            batch_bytes_eager: 16 << 10,
+            batch_bytes_max: settings::BATCH_BYTES_MAX.default_len(),
+            batch_groups_max: settings::BATCH_REQUESTS_MAX.default_len(),
+            waiting_bytes_max: settings::HOLD_BYTES_MAX.default_len(),
+            group_bytes_max: MESSAGE_BYTES_MAX,
+            hold: settings::HOLD_MAX.default_duration(),
+        }
+    }
+}
+
+/// The reply to a request that never entered the log because there was no leader. Clients retry it.
+pub(crate) const NO_LEADER: &str =
+    "CLUSTERDOWN No leader could be reached in time; the command was not executed";
+/// The reply to a request that could not even be queued.
+pub(crate) const OVERLOADED: &str =
+    "CLUSTERDOWN Too many requests are queued (hold-bytes-max); the command was not executed";
+/// The reply to a request that is too large to send to another node.
+pub(crate) const TOO_LARGE: &str =
+    "ERR The request exceeds the maximum size of a log entry; the command was not executed";
+/// The reply to a request that would fill the disk for good.
+const TOO_LARGE_FOR_DISK: &str =
+    "MISCONF The request is too large for the free disk space of this node; the command was not executed";
+/// The reply while the node stops.
+pub(crate) const STOPPING: &str = "CLUSTERDOWN The node is stopping; the command was not executed";
+
+/// A non-blocking link to the leader.
+pub(crate) trait LeaderLink: Send {
+    /// Sends a sealed batch, in order. Returns `false` if the link is closed; the forwarder then opens another.
+    fn send(&mut self, data: BytesMut) -> bool;
+}
+
+/// A group and the connection that waits for its replies.
+#[derive(Debug)]
+pub(crate) struct PendingGroup {
+    pub(crate) group: RequestGroup,
+    pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
+    bytes: usize,
+    /// When it was queued.
+    pub(crate) since: Instant,
+    /// When its batch was sealed; until then, `since`.
+    pub(crate) sealed: Instant,
+}
+
+impl PendingGroup {
+    pub(crate) fn new(
+        group: RequestGroup,
+        bytes: usize,
+    ) -> (PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
+        let (reply, replies) = oneshot::channel();
+        let since = Instant::now();
+        (PendingGroup { group, reply, bytes, since, sealed: since }, replies)
+    }
+
+    fn is_report(&self) -> bool {
+        matches!(&self.group.slots[..], [Slot::Internal(request)] if internal::is_report(request))
+    }
+}
+
+/// A batch from sealing until it is applied here. It keeps its slots, and serialises them each time it is sent.
+#[derive(Debug)]
+struct InFlightBatch {
+    sequence: u64,
+    groups: Vec<PendingGroup>,
+    /// The size of the groups when it was sealed.
+    bytes: usize,
+    /// Delivery acks that piggyback on the batch. They have no slot.
+    acks: Option<Request>,
+    /// It holds nothing but reports on nodes.
+    has_only_reports: bool,
+    /// The serialised batch, once its clients have stopped waiting.
+    orphaned: Option<Bytes>,
+    sealed: Instant,
+    /// How long the node has been busy since then. That time does not count against [`Limits::hold`].
+    busy: Duration,
+}
+
+impl InFlightBatch {
+    fn data(&self, origin: Origin) -> BytesMut {
+        if let Some(data) = &self.orphaned {
+            return BytesMut::from(&data[..]);
+        }
+        // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
+        let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
+        for slot in self.groups.iter().flat_map(|handed| &handed.group.slots) {
+            slot.encode(&mut batch);
+        }
+        if let Some(receipts) = &self.acks {
+            batch.push_internal(receipts.args());
+        }
+        batch.seal(origin, self.sequence)
+    }
+}
+
+struct Inner {
+    queued: VecDeque<PendingGroup>,
+    queued_bytes: usize,
+    /// A connection has yielded so that other ready ones can add their groups, and will flush afterwards.
+    is_coalescing: bool,
+    in_flight: VecDeque<InFlightBatch>,
+    /// No further batch is sealed while this many bytes are in flight.
+    in_flight_bytes_max: usize,
+    pacing: Pacing,
+    /// How many batches at the front of `in_flight` were sent over the current link.
+    sent: usize,
+    sequence: u64,
+    link: Option<Box<dyn LeaderLink>>,
+    /// The node is stopping, and rejects new groups.
+    is_closed: bool,
+    disk: DiskAdmission,
+    /// A larger group does not fit on this node's disk.
+    storable_bytes: u64,
+}
+
+impl Inner {
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|open| open.bytes).sum()
+    }
+
+    /// Returns the error reply for a group that may not be queued.
+    fn rejection(&self, pending: &PendingGroup) -> Option<&'static str> {
+        if self.is_closed { Some(STOPPING) } else { self.disk.rejection(&pending.group.slots, pending.bytes) }
+    }
+
+    fn groups_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|open| open.groups.len()).sum()
+    }
+}
+
+/// Counters for metrics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Gauges {
+    /// Groups that wait to be sealed.
+    pub waiting: usize,
+    /// Bytes that wait to be sealed.
+    pub waiting_bytes: usize,
+    /// Batches in flight.
+    pub open: usize,
+}
+
+/// A node's queued groups and batches in flight.
+pub(crate) struct Batcher {
+    origin: Origin,
+    limits: Limits,
+    acks: DeliveryAcks,
+    inner: Mutex<Inner>,
+    /// Wakes the forwarder: the link broke, or a batch was rejected or skipped.
+    resend_needed: Notify,
+    /// Wakes the forwarder: there is a request whose timeout it must watch.
+    activated: Notify,
+    /// Wakes connections that wait for space in the queue.
+    space_freed: Notify,
+}
+
+impl Batcher {
+    pub(crate) fn new(origin: Origin, mut limits: Limits) -> Arc<Batcher> {
+        // A batch is sent as one message, like the largest group.
+        limits.batch_bytes_max = limits.batch_bytes_max.min(limits.group_bytes_max);
+        let inner = Inner {
+            queued: VecDeque::new(),
+            queued_bytes: 0,
+            is_coalescing: false,
+            in_flight: VecDeque::new(),
+            in_flight_bytes_max: usize::MAX,
+            pacing: Pacing::default(),
+            sent: 0,
+            sequence: 0,
+            link: None,
+            is_closed: false,
+            disk: DiskAdmission::default(),
+            storable_bytes: u64::MAX,
+        };
+        Arc::new(Batcher {
+            origin,
+            limits,
+            acks: DeliveryAcks::new(origin),
+            inner: Mutex::new(inner),
+            resend_needed: Notify::new(),
+            activated: Notify::new(),
+            space_freed: Notify::new(),
+        })
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    pub(crate) fn acks(&self) -> &DeliveryAcks {
+        &self.acks
+    }
+
+    pub(crate) fn gauges(&self) -> Gauges {
+        let inner = self.lock();
+        Gauges { waiting: inner.queued.len(), waiting_bytes: inner.queued_bytes, open: inner.in_flight.len() }
+    }
+
+    /// Limits the bytes in flight, which every node holds a copy of. One batch of any size still passes.
+    pub(crate) fn set_in_flight_bytes_max(&self, bytes: usize) {
+        self.lock().in_flight_bytes_max = bytes.max(1);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().expect("the queue lock is not poisoned")
+    }
+
+    /// Queues a group, and returns its replies once this node has applied it.
+    ///
+    /// # Errors
+    /// See [`Failure`]: a rejected group is never executed, and an unknown one may be.
+    pub(crate) async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+        let bytes: usize = group.slots.iter().map(Slot::bytes).sum();
+        if bytes > self.limits.group_bytes_max {
+            return Err(Failure::Refused(TOO_LARGE.into()));
+        }
+        let (pending, replies) = PendingGroup::new(group, bytes);
+        let since = pending.since;
+        let gathers = loop {
+            let space_freed = self.space_freed.notified();
+            {
+                let mut inner = self.lock();
+                if let Some(refusal) = inner.rejection(&pending) {
+                    return Err(Failure::Refused(refusal.into()));
+                }
+                if bytes as u64 > inner.storable_bytes {
+                    return Err(Failure::Refused(TOO_LARGE_FOR_DISK.into()));
+                }
+                // A lone group larger than the bound still passes when nothing else waits.
+                let fits =
+                    inner.queued.is_empty() || inner.queued_bytes + bytes <= self.limits.waiting_bytes_max;
+                if fits && inner.disk.try_spend(&pending.group.slots, bytes) {
+                    if inner.queued.is_empty() && inner.in_flight.is_empty() {
+                        self.activated.notify_one();
+                    }
+                    inner.queued.push_back(pending);
+                    inner.queued_bytes += bytes;
+                    let is_much = inner.queued_bytes >= self.limits.batch_bytes_eager;
+                    if is_much {
+                        self.flush(&mut inner, Instant::now());
+                    }
+                    break !is_much && !mem::replace(&mut inner.is_coalescing, true);
+                }
+            }
+            if tokio::time::timeout_at(since + self.limits.hold, space_freed).await.is_err() {
+                return Err(Failure::Refused(OVERLOADED.into()));
+            }
+        };
+        if gathers {
+            coalesce::after_all_ready(|| {
+                let mut inner = self.lock();
+                inner.is_coalescing = false;
+                self.flush(&mut inner, Instant::now());
+            })
+            .await;
+        }
+        replies.await.unwrap_or(Err(Failure::Unknown))
+    }
+
+    /// Writes one internal request ([`quorate_machine::state::internal`]).
+    pub(crate) async fn write_internal(&self, request: Request) -> Result<Bytes, Failure> {
+        self.write(vec![Slot::Internal(request)].into()).await
+    }
+
+    /// Seals and sends as many batches as the limits allow. Runs on whichever task has a reason to send.
+    fn flush(&self, inner: &mut Inner, now: Instant) {
+        if inner.link.is_none() {
+            return;
+        }
+        while inner.in_flight.len() < self.limits.batches_in_flight_max && self.should_seal(inner) {
+            self.seal(inner, now);
+        }
+        while inner.sent < inner.in_flight.len() {
+            let data = inner.in_flight[inner.sent].data(self.origin);
+            if !inner.link.as_mut().is_some_and(|carrier| carrier.send(data)) {
+                inner.link = None;
+                return self.resend();
+            }
+            inner.sent += 1;
+        }
+        assert!(
+            inner.in_flight.len() <= self.limits.batches_in_flight_max,
+            "the number of batches in flight is bounded"
+        );
+    }
+
+    fn should_seal(&self, inner: &Inner) -> bool {
+        let is_enough = if inner.in_flight.is_empty() {
+            !inner.queued.is_empty()
+        } else {
+            inner.pacing.should_overlap(inner.queued.len(), inner.groups_in_flight())
+        };
+        (is_enough || inner.queued_bytes >= self.limits.batch_bytes_eager)
+            && inner.bytes_in_flight() < inner.in_flight_bytes_max
+    }
+
+    /// Seals the oldest queued groups into a batch, up to the limits. A single group may exceed them.
+    fn seal(&self, inner: &mut Inner, now: Instant) {
+        assert!(inner.link.is_some(), "a batch gets a sequence number only when it has a destination");
+        let (mut groups, mut bytes, mut requests) = (Vec::new(), 0, 0);
+        while let Some(next) = inner.queued.pop_front_if(|next| {
+            // One version is reserved for the delivery acks.
+            let has_room = bytes + next.bytes <= self.limits.batch_bytes_max
+                && groups.len() < self.limits.batch_groups_max
+                && requests + next.group.slots.len() < REQUESTS_MAX;
+            has_room || groups.is_empty()
+        }) {
+            bytes += next.bytes;
+            requests += next.group.slots.len();
+            groups.push(PendingGroup { sealed: now, ..next });
+        }
+        assert!(!groups.is_empty(), "a batch is not empty");
+        assert!(requests < REQUESTS_MAX, "the versions of a batch fit into its entry");
+        assert!(inner.queued_bytes >= bytes, "queued bytes were accounted for");
+        inner.queued_bytes -= bytes;
+        self.space_freed.notify_waiters();
+        let last = inner.in_flight.back().map_or(inner.sequence, |open| open.sequence);
+        assert!(last == inner.sequence, "batch sequence numbers have no gaps");
+        inner.sequence += 1;
+        let (sequence, acks) = (inner.sequence, self.acks.take());
+        inner.in_flight.push_back(InFlightBatch {
+            sequence,
+            has_only_reports: acks.is_none() && groups.iter().all(PendingGroup::is_report),
+            groups,
+            bytes,
+            acks,
+            orphaned: None,
+            sealed: now,
+            busy: Duration::ZERO,
+        });
+    }
+
+    /// Completes a batch that is being applied, and returns its groups. The next batch is sent at once.
+    pub(crate) fn applied(&self, sequence: u64) -> Vec<PendingGroup> {
+        let mut inner = self.lock();
+        let Some(mut open) = inner.in_flight.pop_front_if(|open| open.sequence == sequence) else {
+            assert!(
+                inner.in_flight.front().is_none_or(|open| open.sequence > sequence),
+                "batches complete in order"
+            );
+            return Vec::new();
+        };
+        inner.sent = inner.sent.saturating_sub(1);
+        self.acks.on_batch_applied(open.sealed);
+        let now = Instant::now();
+        let outstanding = open.groups.len() + inner.groups_in_flight() + inner.queued.len();
+        inner.pacing.record_round(now - open.sealed, outstanding);
+        self.flush(&mut inner, now);
+        if Mutation::RepliesSwapped.is_on() {
+            open.groups.reverse();
+        }
+        open.groups
+    }
+
+    /// Fails the batches up to `last`, which an installed snapshot contains: they took effect, but their replies are
+    /// lost.
+    pub(crate) fn on_snapshot_installed(&self, last: u64) {
+        let mut inner = self.lock();
+        while let Some(open) = inner.in_flight.pop_front_if(|open| open.sequence <= last) {
+            inner.sent = inner.sent.saturating_sub(1);
+            fail(open.groups, &Failure::Unknown);
+        }
+        self.flush(&mut inner, Instant::now());
+    }
+
+    /// Switches to another link, and resends all batches in flight over it.
+    pub(crate) fn connect(&self, link: Option<Box<dyn LeaderLink>>) {
+        let mut inner = self.lock();
+        inner.link = link;
+        inner.sent = 0;
+        self.flush(&mut inner, Instant::now());
+    }
+
+    /// Has the forwarder resend all batches in flight, after a rejection, a broken link or a gap in the sequence. Takes
+    /// no lock, because a link may call it.
+    pub(crate) fn resend(&self) {
+        self.resend_needed.notify_one();
+    }
+
+    /// Returns when the oldest batch in flight was sealed.
+    pub(crate) fn oldest_batch(&self) -> Option<Instant> {
+        // Health checks run on other tasks, and must still reply after an assertion on the queues has failed.
+        self.inner.lock().ok()?.in_flight.front().map(|open| open.sealed)
+    }
+
+    /// Returns whether there is no link to a leader.
+    pub(crate) fn disconnected(&self) -> bool {
+        self.inner.lock().ok().is_none_or(|inner| inner.link.is_none())
+    }
+
+    /// Waits until a link breaks or a batch is rejected.
+    pub(crate) async fn resend_needed(&self) {
+        self.resend_needed.notified().await;
+    }
+
+    /// Waits until a group arrives at an idle batcher.
+    pub(crate) async fn activated(&self) {
+        self.activated.notified().await;
+    }
+
+    /// Limits queued and new groups to those that may use the last disk space, or with `None` admits all again.
+    pub(crate) fn set_spare_bytes(&self, spare: Option<SpareBytes>) {
+        let mut inner = self.lock();
+        inner.disk.update(spare);
+        if spare.is_some() {
+            self.reject_queued(&mut inner);
+        }
+    }
+
+    /// Rejects the queued groups that would no longer be admitted.
+    fn reject_queued(&self, inner: &mut Inner) {
+        for waiting in mem::take(&mut inner.queued) {
+            match inner.rejection(&waiting) {
+                None => inner.queued.push_back(waiting),
+                Some(text) => {
+                    inner.queued_bytes = inner.queued_bytes.saturating_sub(waiting.bytes);
+                    let _gone = waiting.reply.send(Err(Failure::Refused(text.into())));
+                }
+            }
+        }
+        self.space_freed.notify_waiters();
+    }
+
+    /// Rejects groups above this size from now on, if they are larger than an ordinary batch.
+    pub(crate) fn set_storable_bytes(&self, bytes: u64) {
+        self.lock().storable_bytes = bytes.max(self.limits.batch_bytes_max as u64);
+    }
+
+    /// Records that the node spent `time` on a long entry. That only delays the outcome of the batches in flight, so
+    /// their clients keep waiting.
+    pub(crate) fn note_busy(&self, time: Duration) {
+        self.lock().in_flight.iter_mut().for_each(|open| open.busy += time);
+    }
+
+    /// Fails the groups that have waited for longer than [`Limits::hold`].
+    pub(crate) fn expire(&self, now: Instant) {
+        let mut inner = self.lock();
+        while let Some(waiting) = inner.queued.pop_front_if(|waiting| now - waiting.since >= self.limits.hold)
+        {
+            inner.queued_bytes -= waiting.bytes;
+            let _gone = waiting.reply.send(Err(Failure::Refused(NO_LEADER.into())));
+        }
+        for open in &mut inner.in_flight {
+            if now - open.sealed < self.limits.hold.saturating_add(open.busy) {
+                continue;
+            }
+            // Only the clients stop waiting. The batch stays in flight, because sequence numbers have no gaps.
+            if open.orphaned.is_none() {
+                open.orphaned = Some(open.data(self.origin).freeze());
+                fail(mem::take(&mut open.groups), &Failure::Unknown);
+            }
+        }
+        drop(inner);
+        self.space_freed.notify_waiters();
+    }
+
+    /// Returns whether the node may stop. Reports do not count: the last node of a cluster could never commit them.
+    pub(crate) fn is_drained(&self) -> bool {
+        let inner = self.lock();
+        inner.queued.iter().all(PendingGroup::is_report)
+            && inner.in_flight.iter().all(|open| open.has_only_reports)
+            && self.acks.is_empty()
+    }
+
+    /// Returns whether nothing is queued or in flight.
+    pub(crate) fn idle(&self) -> bool {
+        let inner = self.lock();
+        inner.queued.is_empty() && inner.in_flight.is_empty() && self.acks.is_empty()
+    }
+
+    /// Shuts down: queued groups are rejected, and those in flight have an unknown outcome.
+    pub(crate) fn close(&self) {
+        // Waiting clients must be answered even after a failed assertion.
+        self.inner.clear_poison();
+        let mut inner = self.lock();
+        inner.is_closed = true;
+        self.reject_queued(&mut inner);
+        inner.link = None;
+        inner.sent = 0;
+        for open in inner.in_flight.drain(..) {
+            fail(open.groups, &Failure::Unknown);
+        }
+    }
+}
+
+fn fail(groups: Vec<PendingGroup>, failure: &Failure) {
+    for handed in groups {
+        let refused = Mutation::FalseRefusal.is_on().then(|| Failure::Refused(NO_LEADER.into()));
+        let _gone = handed.reply.send(Err(refused.unwrap_or_else(|| failure.clone())));
+    }
+}
+
+#[cfg(test)]
+mod tests;

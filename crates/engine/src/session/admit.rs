@@ -1,0 +1,127 @@
+//! The checks before a request runs, as in Redis' `processCommand`: name, arity, authentication, permissions,
+//! transaction state and memory limit.
+//!
+//! A request that is rejected inside a transaction makes `EXEC` abort.
+
+use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
+
+use super::Session;
+use super::backend::{Admission, Backend};
+
+const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
+     uses it, then delete data or give the voters more memory";
+const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
+
+impl<B: Backend> Session<B> {
+    /// Resolves a request's command and checks that it may run now. `Err(None)` means: close the connection.
+    pub(super) fn admit(&self, args: Args<'_>) -> Result<&'static Command, Option<Error>> {
+        let unauthenticated = self.must_authenticate();
+        let command = match quorate_commands::resolve(args) {
+            Ok(command) => command,
+            Err(Error::UnknownCommand { .. }) if args.is_http() => return Err(None),
+            Err(Error::Unsupported(_)) if unauthenticated => return Err(Some(no_auth())),
+            Err(error) => return Err(Some(error)),
+        };
+        if unauthenticated && !command.flags.has(Flag::NoAuth) {
+            return Err(Some(no_auth()));
+        }
+        if !command.flags.has(Flag::NoAuth)
+            && let Some(rejection) = self.startup_rejection()
+            && !self.runs_during_startup(command)
+        {
+            return Err(Some(Error::text(rejection)));
+        }
+        let fits = || match command.route_of(args.as_slice().iter().copied()) {
+            Route::Session(kind) => kind.is_allowed_in_multi(),
+            _ => true,
+        };
+        if self.multi.is_open() && (command.flags.has(Flag::NoMulti) || !fits()) {
+            return Err(Some(Error::text(NOT_IN_MULTI)));
+        }
+        if self.restricted {
+            self.check_permission(command, args)?;
+        }
+        self.check_subscribed_mode(command).map_err(Some)?;
+        let admission = self.backend.admission();
+        match admission {
+            // A client that is already admitted or trusted waits for a leader, as during any election.
+            Admission::Open | Admission::Draining | Admission::NoLeader => Ok(command),
+            Admission::Loading | Admission::Removed if self.runs_while_loading(command) => Ok(command),
+            Admission::Loading | Admission::Removed => {
+                Err(Some(Error::text(admission.refusal().unwrap_or_default())))
+            }
+            Admission::OutOfMemory if self.needs_memory(command, false) => Err(Some(Error::OutOfMemory)),
+            Admission::MemoryPressure { runs_scripts }
+                if self.needs_memory(command, true) || !runs_scripts && self.runs_script(command) =>
+            {
+                Err(Some(Error::text(MEMORY_PRESSURE)))
+            }
+            Admission::OutOfMemory | Admission::MemoryPressure { .. } => Ok(command),
+        }
+    }
+
+    /// Returns the error for a client whose session predates the node's catching up, when its users may be stale.
+    pub(super) fn startup_rejection(&self) -> Option<&'static str> {
+        // The node may have just caught up. The session picks that up with its next requests.
+        self.awaits_startup
+            .then(|| self.backend.admission().refusal().or(Admission::Loading.refusal()))
+            .flatten()
+    }
+
+    /// Returns whether a command is served before the node has caught up. Many clients identify themselves and poll
+    /// `INFO` first, and drop their queued commands on an error. These commands reveal no data and no other client.
+    fn runs_during_startup(&self, command: &Command) -> bool {
+        command.is_early && self.backend.admission() != Admission::Removed
+    }
+
+    /// Replies to a request with an error, without running it.
+    pub(super) fn reject(&mut self, args: Args<'_>, error: &Error, silent: bool) {
+        let mut text = error.to_string();
+        if let Some(container) = quorate_commands::lookup(&args[0]) {
+            let sub = args.get(1).and_then(|name| container.subcommand(name));
+            self.backend.context().stats.rejected(sub.unwrap_or(container));
+            if is_exec(container) {
+                let reason = text.strip_prefix("ERR ").unwrap_or(&text);
+                text = format!("EXECABORT Transaction discarded because of: {reason}");
+                self.discard();
+            }
+        } else if !self.must_authenticate() {
+            self.backend.context().unknown_commands.record(&args[0]);
+        }
+        self.multi.abort();
+        self.backend.context().stats.error(text.as_bytes());
+        self.write_reply(silent, |reply| reply.error(&text));
+    }
+
+    /// Whether a command is refused while the memory limit is reached. Since Redis 7.4, `maxmemory` allows transactions that
+    /// add no data. The queue itself counts only when the hosts are short of memory.
+    fn needs_memory(&self, command: &Command, counts_queue: bool) -> bool {
+        match command.in_multi {
+            InMulti::Executes => self.multi.has(|queued| queued.flags.has(Flag::DenyOom)),
+            InMulti::Discards => false,
+            InMulti::Queued | InMulti::Runs => {
+                command.flags.has(Flag::DenyOom) || counts_queue && self.multi.is_open()
+            }
+        }
+    }
+
+    /// Whether a command runs a script that may write.
+    fn runs_script(&self, command: &Command) -> bool {
+        let may_write = |command: &Command| command.runs_script && command.is_write();
+        may_write(command) || is_exec(command) && self.multi.has(may_write)
+    }
+
+    /// Returns whether a command is allowed while the data is loading.
+    fn runs_while_loading(&self, command: &Command) -> bool {
+        let is_allowed = |command: &Command| command.flags.has(Flag::Loading);
+        is_allowed(command) && !(is_exec(command) && self.multi.has(|queued| !is_allowed(queued)))
+    }
+}
+
+pub(super) fn is_exec(command: &Command) -> bool {
+    command.in_multi == InMulti::Executes
+}
+
+fn no_auth() -> Error {
+    Error::text("NOAUTH Authentication required.")
+}

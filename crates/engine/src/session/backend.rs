@@ -1,0 +1,324 @@
+//! The interface between sessions and the replicated node, implemented by `Node` and by
+//! [`InMemoryBackend`](super::InMemoryBackend).
+//!
+//! An implementation guarantees:
+//! - `write` returns after the group's writes are durable on a majority and applied here. One buffer holds the replies
+//!   of all slots in order; silent slots add nothing, and ready replies are copied unchanged.
+//! - After `confirm_read` returns, `with_state` sees every write that any node acknowledged before the call.
+//! - Any future may be dropped at any point. Writes that were already submitted may still take effect.
+
+use std::future::Future;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_commands::{State, Ticket};
+use quorate_keyspace::{DbIndex, Millis};
+pub use quorate_settings::ReadMode;
+
+use super::context::ServerContext;
+use crate::clients::blocked::Reader;
+use crate::membership::admin::{Durability, Role};
+use crate::replication::health::NotReady;
+use crate::requests::group::{Failure, RequestGroup, Slot};
+
+/// A node, as its sessions see it.
+pub trait Backend: Send + Sync + 'static {
+    /// Replicates and applies a group with at least one write, and returns all its replies.
+    fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
+
+    /// Waits until reads on this node are as consistent as `mode` requires (by read index or lease). Returns the
+    /// earliest time to read at.
+    ///
+    /// Expiry uses the later of that time and the state's clock. They differ only in a cluster with 0.1.0 nodes.
+    ///
+    /// Fails only with [`Failure::Refused`], since a read has no effect that could be unknown.
+    fn confirm_read(&self, mode: ReadMode) -> impl Future<Output = Result<Millis, Failure>> + Send;
+
+    /// Like [`Backend::confirm_read`], but only for these reads: the state may still lack writes that cannot change their
+    /// replies.
+    fn confirm_reads(
+        &self,
+        mode: ReadMode,
+        _reads: &[Slot],
+    ) -> impl Future<Output = Result<Millis, Failure>> + Send {
+        self.confirm_read(mode)
+    }
+
+    /// Returns an upper bound of the leader's time, if a key may have expired by then without the log saying so yet. A
+    /// read that touches such a key calls [`Backend::commit_tick`] first.
+    fn due_by(&self) -> Option<Millis> {
+        None
+    }
+
+    /// Makes the leader log its current time, and returns once that entry is applied here. If that fails, cluster time
+    /// stalls on all nodes, and the applied state stands.
+    fn commit_tick(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Returns this node's estimate of cluster time, for display. It advances between entries. If it is unknown,
+    /// callers fall back to the state's clock.
+    fn time(&self) -> Millis {
+        Millis(i64::MIN)
+    }
+
+    /// Cancels the blocked request of a closed connection. Does not block.
+    fn abandon(&self, ticket: Ticket);
+
+    /// Confirms that a pending delivery still belongs to its client, just before the reply is written.
+    ///
+    /// # Errors
+    /// A node timeout has returned the element. The client must block again, until this deadline.
+    fn claim(&self, _ticket: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Acknowledges a pending delivery, or returns its element if it was not received. Does not block.
+    fn settle(&self, _ticket: Ticket, _is_received: bool) {}
+
+    /// Unblocks this node's clients through the log, before a shutdown. Does not block. Clients that were already
+    /// served get their reply; the others are disconnected.
+    fn dismiss(&self);
+
+    /// Watches keys for changes that this node applies from now on.
+    fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader;
+
+    /// Returns whether the node is stopping, so that no client may block. Blocked readers are woken when it stops.
+    fn is_stopping(&self) -> bool;
+
+    /// Returns the default read mode of new connections.
+    fn read_mode(&self) -> ReadMode {
+        ReadMode::default()
+    }
+
+    /// Runs a function on the state under the read lock. This delays apply, so keep it short.
+    fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
+
+    /// Returns the state that all sessions of the node share.
+    fn context(&self) -> &ServerContext;
+
+    /// Returns the `CLIENT LIST` lines of the other reachable nodes, filtered by type unless `kind` is empty.
+    fn clients_elsewhere(&self, _kind: &[u8]) -> impl Future<Output = String> + Send {
+        std::future::ready(String::new())
+    }
+
+    /// Sends a client-related request to the node that has this client, or to all other nodes. Returns the sum of their
+    /// replies; a missing reply counts as 0.
+    fn ask_elsewhere(&self, _client: Option<u64>, _question: Bytes) -> impl Future<Output = i64> + Send {
+        std::future::ready(0)
+    }
+
+    /// Returns whether requests are accepted now. Called for every request, so it must be as cheap as an atomic load.
+    fn admission(&self) -> Admission;
+
+    /// Whether the node can serve reads and writes now. For health checks, not for every request.
+    ///
+    /// # Errors
+    /// The reason why it cannot.
+    fn readiness(&self) -> Result<(), NotReady> {
+        Ok(())
+    }
+
+    /// Takes a snapshot on this node, and returns once it is durable. An error's text is sent to the client, and has no
+    /// error code.
+    fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// Waits until this node's acknowledged writes are fsynced on `others` other nodes, and locally if `here`, or until
+    /// the deadline. Returns whether they are durable locally, and on how many other nodes: with
+    /// `acknowledge = disk`, at least a majority minus this node.
+    fn durable(
+        &self,
+        here: bool,
+        others: usize,
+        until: Option<tokio::time::Instant>,
+    ) -> impl Future<Output = (bool, usize)> + Send;
+
+    /// Like [`durable`](Backend::durable), for `WAIT`: a node that holds the writes only in memory may count.
+    fn replicated(
+        &self,
+        others: usize,
+        until: Option<tokio::time::Instant>,
+    ) -> impl Future<Output = usize> + Send {
+        async move { self.durable(false, others, until).await.1 }
+    }
+
+    /// Returns the durability of acknowledged writes, for `INFO`.
+    fn durability(&self) -> Durability {
+        Durability::default()
+    }
+
+    /// Starts a graceful shutdown. Does not block.
+    fn shutdown(&self);
+
+    /// Crashes a critical task (`DEBUG PANIC`). Returns false if no task has this name.
+    fn end_task(&self, _task: &str) -> bool {
+        false
+    }
+
+    /// Returns the node's identity and statistics, for `INFO`, `ROLE` and similar commands.
+    fn facts(&self) -> NodeFacts;
+}
+
+/// Whether a node accepts requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Admission {
+    /// It accepts all requests.
+    #[default]
+    Open,
+    /// It has not caught up to its own commit point since it started: `-LOADING`.
+    Loading,
+    /// It has had no leader since it started, for longer than a startup takes: `-CLUSTERDOWN`.
+    NoLeader,
+    /// It was removed from its cluster and will not serve again: `-CLUSTERDOWN`.
+    Removed,
+    /// It rejects commands that add data: `-OOM`.
+    OutOfMemory,
+    /// The cluster's hosts are under memory pressure: it rejects commands that add data, and finally scripts too.
+    MemoryPressure {
+        /// Whether scripts still run.
+        runs_scripts: bool,
+    },
+    /// It is draining for a graceful shutdown, and refuses new connections.
+    Draining,
+}
+
+impl Admission {
+    /// Returns whether the node's users and settings may be stale, so that it must accept no logins.
+    pub fn is_unsettled(self) -> bool {
+        self.refusal().is_some()
+    }
+
+    /// Returns whether service discovery should offer this node. A node that only rejects new data still qualifies.
+    pub fn is_serving(self) -> bool {
+        match self {
+            Admission::Open | Admission::OutOfMemory | Admission::MemoryPressure { .. } => true,
+            Admission::Loading | Admission::NoLeader | Admission::Removed | Admission::Draining => false,
+        }
+    }
+
+    /// Returns the error reply of a node that serves no requests.
+    pub fn refusal(self) -> Option<&'static str> {
+        match self {
+            Admission::Loading => Some(super::LOADING),
+            Admission::NoLeader => Some(
+                "CLUSTERDOWN This node has had no contact with a leader since it started; the command was \
+                 not executed",
+            ),
+            Admission::Removed => Some(super::REMOVED),
+            Admission::Open
+            | Admission::OutOfMemory
+            | Admission::MemoryPressure { .. }
+            | Admission::Draining => None,
+        }
+    }
+}
+
+/// A node's view of itself and its cluster.
+#[derive(Debug, Clone, Default)]
+pub struct NodeFacts {
+    /// The cluster's id in hexadecimal.
+    pub cluster: String,
+    /// The node's id in the cluster.
+    pub node: u64,
+    /// Forty hexadecimal digits, new with every start.
+    pub run_id: String,
+    /// The node's Raft role.
+    pub role: Option<Role>,
+    /// Whether `INFO`, `ROLE` and `HELLO` show followers as replicas of the leader (mode `leader`).
+    pub show_roles: bool,
+    /// The leader, if one is known.
+    pub leader: Option<u64>,
+    /// The leader, or while there is none the last one that this node knew.
+    pub last_leader: Option<u64>,
+    /// Whether the node has had recent contact with a leader that has a quorum.
+    pub in_touch: bool,
+    /// The current term.
+    pub term: u64,
+    /// All members, this node included.
+    pub members: Vec<MemberFacts>,
+    /// The last entry in the log of this node.
+    pub last_log: u64,
+    /// The first entry that the log still has.
+    pub first_log: u64,
+    /// Bytes of log on disk.
+    pub log_bytes: u64,
+    /// The last entry known to be committed.
+    pub committed: u64,
+    /// The last entry that was applied.
+    pub applied: u64,
+    /// The last entry in the newest snapshot.
+    pub snapshot: u64,
+    /// When the newest snapshot was finished, in seconds since the Unix epoch; 0 without one.
+    pub snapshot_unix_seconds: u64,
+    /// Whether a snapshot is being written.
+    pub snapshot_running: bool,
+    /// Whether the last attempt at a snapshot failed.
+    pub snapshot_failed: bool,
+    /// Snapshots taken since the start.
+    pub snapshots: u64,
+    /// The port that clients connect to; 0 without one.
+    pub resp_port: u16,
+    /// Time since the start.
+    pub uptime: Duration,
+    /// The configuration file, or nothing.
+    pub config_file: String,
+    /// Bytes allocated according to the allocator, if it reports them.
+    pub allocated_bytes: Option<u64>,
+    /// Expired keys removed since the start.
+    pub expired_keys: u64,
+    /// Keys evicted since the start.
+    pub evicted_keys: u64,
+}
+
+/// One member of the cluster as a node sees it.
+#[derive(Debug, Clone, Default)]
+pub struct MemberFacts {
+    /// Its id.
+    pub id: u64,
+    /// Where clients reach it, `host:port`.
+    pub resp: String,
+    /// Where its Sentinel façade listens, `host:port`; empty without one.
+    pub sentinel: String,
+    /// Whether it votes.
+    pub voter: bool,
+    /// Whether it runs and keeps up with the log, as far as this node knows.
+    pub alive: bool,
+    /// Whether it has announced that it accepts no clients, because it is starting or stopping. False for this node.
+    pub closed: bool,
+    /// The last entry that it is known to have fsynced, if this node knows.
+    pub durable: Option<u64>,
+}
+
+impl NodeFacts {
+    /// Returns the other members.
+    pub fn others(&self) -> impl Iterator<Item = &MemberFacts> {
+        self.members.iter().filter(|member| member.id != self.node)
+    }
+
+    /// The other members that count as connected replicas: a client may `WAIT` for that many.
+    pub(crate) fn connected(&self) -> impl Iterator<Item = &MemberFacts> {
+        self.others().filter(|member| member.alive)
+    }
+
+    /// Returns the master that this node reports to clients, or `None` if it reports itself as a master. Without a
+    /// leader it stays a replica, as in a Redis failover, so that no two nodes claim to be the master.
+    pub fn shown_master(&self) -> Option<&MemberFacts> {
+        if !self.show_roles || self.leader == Some(self.node) {
+            return None;
+        }
+        let master = self.leader.or(self.last_leader).filter(|&master| master != self.node);
+        let master = self.members.iter().find(|member| Some(member.id) == master);
+        Some(master.unwrap_or(&UNKNOWN))
+    }
+}
+
+/// The placeholder for an unknown master.
+static UNKNOWN: MemberFacts = MemberFacts {
+    id: 0,
+    resp: String::new(),
+    sentinel: String::new(),
+    voter: false,
+    alive: false,
+    closed: false,
+    durable: None,
+};

@@ -1,0 +1,498 @@
+//! The session's side of blocking commands, and `CLIENT UNBLOCK`.
+//!
+//! `BLPOP` and similar commands block in the replicated state, in one cluster-wide order. `XREAD BLOCK` blocks only on
+//! this node. The registry that wakes blocked clients is in [`crate::clients::blocked`].
+//!
+//! Invariants:
+//! - A blocking request runs alone, after the replies to all earlier requests have been taken.
+//! - A session that is dropped while blocked cancels its request in the log. An element popped for it is put back,
+//!   unless the reply was written.
+//! - A blocked client receives pushes at once. Pushes from log positions before its wake-up precede its reply.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_commands::{Args, Command, Error, Read, ReplyTime, Ticket, UNBLOCKED, Unblock};
+use quorate_keyspace::Millis;
+use quorate_resp::{Protocol, Request};
+use tokio::sync::oneshot;
+
+use super::backend::Backend;
+use super::call_stats::{CallContext, error_text};
+use super::execute::Step;
+use super::expiry_check::reads_due_key;
+use super::registry::ConnectedClient;
+use super::{Flow, Session, remote_clients};
+use crate::apply::reading::ReadContext;
+use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
+
+/// Longer timeouts are treated as infinite.
+pub(super) const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// Returns whether a request may block. Stream reads do so only with the `BLOCK` option.
+pub(super) fn may_block(command: &Command, request: &Request) -> bool {
+    command.waits.is_possible() && {
+        let args: Vec<&[u8]> = request.args().collect();
+        command.waits.applies_to(Args::new(&args))
+    }
+}
+
+/// Covers a replicated blocking request from before its submission to its end. Dropping it cancels the request.
+struct ReplicatedBlockGuard<B: Backend> {
+    backend: Arc<B>,
+    client: Arc<ConnectedClient>,
+    wake: Option<oneshot::Receiver<Wake>>,
+}
+
+impl<B: Backend> Drop for ReplicatedBlockGuard<B> {
+    fn drop(&mut self) {
+        // Close the channel before reading the ticket. The apply task uses the opposite order.
+        self.wake = None;
+        let ticket = self.client.ticket.swap(0, SeqCst);
+        if ticket != 0 {
+            self.backend.abandon(Ticket(ticket));
+        }
+        let served = self.client.served_ticket.swap(0, SeqCst);
+        if served != 0 {
+            self.backend.settle(Ticket(served), false);
+        }
+    }
+}
+
+/// The pending deliveries whose replies the session has but has not yet written. Dropping it puts their elements back.
+#[derive(Debug)]
+pub(super) struct UnflushedDeliveries<B: Backend> {
+    backend: Arc<B>,
+    client: Arc<ConnectedClient>,
+    /// The deliveries whose replies are still in the session's buffer.
+    buffered: Vec<Ticket>,
+}
+
+impl<B: Backend> UnflushedDeliveries<B> {
+    fn new(backend: &Arc<B>, client: Arc<ConnectedClient>) -> UnflushedDeliveries<B> {
+        UnflushedDeliveries { backend: Arc::clone(backend), client, buffered: Vec::new() }
+    }
+
+    /// Moves the deliveries to the connection, when the session's output is taken for writing.
+    pub(super) fn mark_writing(&mut self) {
+        if !self.buffered.is_empty() {
+            self.client.unwritten.lock().append(&mut self.buffered);
+            self.client.has_unwritten.store(true, Relaxed);
+        }
+    }
+}
+
+impl<B: Backend> Drop for UnflushedDeliveries<B> {
+    fn drop(&mut self) {
+        // Replies that have left the session may have reached the client in part; the others certainly have not.
+        let is_received = self.backend.context().tunables().settings().delivers_at_most_once();
+        self.client.settle_all(&*self.backend, is_received);
+        self.buffered.drain(..).for_each(|ticket| self.backend.settle(ticket, false));
+    }
+}
+
+impl ConnectedClient {
+    /// Returns whether the output being written has pending deliveries, which are put back if the client is gone.
+    pub fn has_unwritten(&self) -> bool {
+        self.has_unwritten.load(Relaxed)
+    }
+
+    /// Like `has_unwritten`, but only if the client had to block. Such a client counts as gone once its input has
+    /// ended.
+    pub fn has_waited_for_unwritten(&self) -> bool {
+        self.has_unwritten() && self.has_waited.load(Relaxed)
+    }
+
+    /// Acknowledges the pending deliveries, after all output taken from the session has been written.
+    pub fn note_written(&self, backend: &impl Backend) {
+        if self.has_unwritten() {
+            self.settle_all(backend, true);
+        }
+    }
+
+    fn settle_all(&self, backend: &impl Backend, is_received: bool) {
+        self.has_unwritten.store(false, Relaxed);
+        let tickets = std::mem::take(&mut *self.unwritten.lock());
+        tickets.into_iter().for_each(|ticket| backend.settle(ticket, is_received));
+    }
+}
+
+/// Covers a request that is blocked only on this node.
+pub(super) struct LocalBlockGuard<'a> {
+    client: &'a ConnectedClient,
+    unblocked: oneshot::Receiver<Unblock>,
+}
+
+impl<'a> LocalBlockGuard<'a> {
+    pub(super) fn new(client: &'a ConnectedClient) -> LocalBlockGuard<'a> {
+        let (unblock, unblocked) = oneshot::channel();
+        *client.unblock.lock() = Some(unblock);
+        client.set_blocked(true);
+        client.set_between_replies(true);
+        LocalBlockGuard { client, unblocked }
+    }
+
+    /// Resolves on `CLIENT UNBLOCK`.
+    pub(super) async fn unblocked(&mut self) -> Unblock {
+        match (&mut self.unblocked).await {
+            Ok(how) => how,
+            // Unreachable: the registry holds the sender as long as this guard lives.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Stops accepting `CLIENT UNBLOCK`. Returns an unblock that has just won the race: its caller got the reply 1.
+    pub(super) async fn finish(&mut self) -> Option<Unblock> {
+        if self.client.unblock.lock().take().is_some() {
+            return None;
+        }
+        (&mut self.unblocked).await.ok()
+    }
+}
+
+impl Drop for LocalBlockGuard<'_> {
+    fn drop(&mut self) {
+        self.client.set_between_replies(false);
+        self.client.set_blocked(false);
+        *self.client.unblock.lock() = None;
+    }
+}
+
+impl<B: Backend> Session<B> {
+    /// Executes a request that may block in the replicated state.
+    pub(super) async fn execute_blocking_write(
+        &mut self,
+        command: &'static Command,
+        request: Request,
+        style: Style,
+    ) -> Step {
+        let (mut deadline, mut has_waited) = (None, false);
+        let reply = loop {
+            let (wake, woken) = oneshot::channel();
+            let client = self.client.handle();
+            let mut guard = ReplicatedBlockGuard {
+                backend: Arc::clone(&self.backend),
+                client: Arc::clone(&client),
+                wake: Some(woken),
+            };
+            let slot = Slot::Wait {
+                db: self.db,
+                command,
+                request: request.clone(),
+                style,
+                seat: BlockedClientHandle { deadline, client, wake },
+            };
+            let answered = match self.backend.write(RequestGroup::of(self.client.handle(), vec![slot])).await
+            {
+                Ok(reply) if !reply.is_empty() => reply,
+                Ok(_) => {
+                    has_waited = true;
+                    match self.wait_for_wake(&mut guard, command, &request).await {
+                        Some(Wake::Reply { reply, is_marked }) => {
+                            if is_marked {
+                                self.take_pushes_before_reply();
+                            }
+                            self.count_blocked_call(command, &request, &reply);
+                            reply
+                        }
+                        // The client wants no reply, so the outcome does not matter.
+                        None if style.silent => Bytes::new(),
+                        Some(Wake::Lost { deadline: until }) => {
+                            deadline = Some(until);
+                            continue;
+                        }
+                        Some(Wake::Unknown) | None => return Step::Close,
+                    }
+                }
+                Err(Failure::Refused(text)) => return self.reply_rejected(command, style, &text),
+                Err(Failure::Unknown) => return Step::Close,
+            };
+            match self.claim_delivery().await {
+                Ok(()) => break answered,
+                // The client has been blocked for seconds, and may have disconnected meanwhile.
+                Err(until) => (deadline, has_waited) = (Some(until), true),
+            }
+        };
+        self.client.has_waited.store(has_waited, Relaxed);
+        self.reply.raw(&reply);
+        Step::Taken
+    }
+
+    /// Counts a request that was blocked, with zero execution time. One that did not block is counted at apply.
+    fn count_blocked_call(&self, command: &'static Command, request: &Request, reply: &[u8]) {
+        let call = CallContext::new(self.backend.context(), Some(self.client.handle()));
+        call.count(command, Duration::ZERO, reply);
+        let args: Vec<&[u8]> = request.args().collect();
+        call.context.record_if_slow(&self.client, command, Duration::ZERO, &args);
+    }
+
+    /// Claims the pending delivery of the reply, if any. An error means that the element may have gone to another
+    /// client, and that this one must block again until the given deadline.
+    async fn claim_delivery(&mut self) -> Result<(), Option<Millis>> {
+        let ticket = Ticket(self.client.served_ticket.swap(0, SeqCst));
+        if ticket == Ticket(0) {
+            return Ok(());
+        }
+        let Session { deliveries: parcels, backend, client, .. } = self;
+        // From here on, the element is put back if the session ends.
+        let parcels =
+            parcels.get_or_insert_with(|| Box::new(UnflushedDeliveries::new(backend, client.handle())));
+        parcels.buffered.push(ticket);
+        let claimed = backend.claim(ticket).await;
+        if claimed.is_err() {
+            parcels.buffered.pop();
+        }
+        claimed
+    }
+
+    /// Replies with an error to a request that had no effect, and counts it.
+    fn reply_rejected(&mut self, command: &'static Command, style: Style, text: &str) -> Step {
+        let stats = &self.backend.context().stats;
+        stats.rejected(command);
+        stats.error(text.as_bytes());
+        self.write_reply(style.silent, |reply| reply.error(text));
+        Step::Taken
+    }
+
+    /// Waits until the blocked client is woken. Returns `None` if no wake-up will come.
+    async fn wait_for_wake(
+        &mut self,
+        guard: &mut ReplicatedBlockGuard<B>,
+        command: &'static Command,
+        request: &Request,
+    ) -> Option<Wake> {
+        let woken = guard.wake.as_mut()?;
+        match woken.try_recv() {
+            Ok(wake) => return Some(wake),
+            Err(oneshot::error::TryRecvError::Closed) => return None,
+            Err(oneshot::error::TryRecvError::Empty) => {}
+        }
+        if self.client.input_ended.load(Relaxed) {
+            return Some(Wake::Unknown);
+        }
+        let client = self.client.handle();
+        client.is_blocked_in_log.store(true, Relaxed);
+        client.set_blocked(true);
+        client.set_between_replies(true);
+        let mut denied = None;
+        let wake = loop {
+            tokio::select! {
+                biased;
+                wake = &mut *woken => break wake.ok(),
+                () = client.permissions_changed.notified(), if denied.is_none() => {}
+            }
+            denied = self.recheck_permission(command, request);
+            let ticket = client.ticket.load(SeqCst);
+            if denied.is_some() && ticket != 0 {
+                let (how, style) = (Unblock::Error, self.style(false));
+                // If this write fails, the client stays blocked.
+                let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
+                let _best_effort = self.backend.write(vec![slot].into()).await;
+            }
+        };
+        client.set_between_replies(false);
+        client.set_blocked(false);
+        client.is_blocked_in_log.store(false, Relaxed);
+        match (wake, denied) {
+            // Only an error is replaced: an element popped before the unblock was applied was popped with permission.
+            (Some(Wake::Reply { reply, is_marked }), Some(denied)) if error_text(&reply).is_some() => {
+                Some(Wake::Reply { reply: format!("-{denied}\r\n").into(), is_marked })
+            }
+            (wake, _) => wake,
+        }
+    }
+
+    /// Checks the request against the user's current permissions.
+    fn recheck_permission(&mut self, command: &'static Command, request: &Request) -> Option<Error> {
+        self.refresh();
+        let args: Vec<&[u8]> = request.args().collect();
+        self.check_permission(command, Args::new(&args)).err()
+    }
+
+    /// Executes a read that blocks until there is data (`XREAD BLOCK`).
+    pub(super) async fn execute_blocking_read(
+        &mut self,
+        command: &'static Command,
+        request: &Request,
+        style: Style,
+    ) -> Step {
+        let now = match self.backend.confirm_read(self.read_mode).await {
+            Ok(now) => now,
+            Err(Failure::Refused(text)) => return self.reply_rejected(command, style, &text),
+            Err(Failure::Unknown) => return Step::Close,
+        };
+        if self.needs_timestamp(|state, by| reads_due_key(self.db, command, request, state, by)) {
+            self.backend.commit_tick().await;
+        }
+        let start = self.reply.len();
+        let tracked = self.keys_to_track(command, request);
+        let args: Vec<&[u8]> = request.args().collect();
+        let wait = quorate_commands::xread_block(Args::new(&args));
+        let keys = wait.as_ref().map_or(&[][..], |wait| &args[wait.keys.clone()]);
+        // Register before the first read, so that no change is missed: see `clients::blocked::readers`.
+        let reader = self.backend.wait_for(self.db, keys.iter().copied());
+        let resolved = self.backend.with_state(|state| {
+            let (db, now, seed) = (self.db, now.max(state.clock), self.seed);
+            let shown = ReplyTime::new(now, now);
+            let read = Read {
+                state,
+                db,
+                now,
+                reply_time: shown,
+                seed,
+                node: None,
+                lookups: None,
+                user: None,
+                memory_limit: None,
+            };
+            quorate_commands::resolve_last_ids(&read, Args::new(&args))
+        });
+        let request = resolved.as_ref().unwrap_or(request);
+        let mut earlier_pushes = 0;
+        if self.try_read(command, request, style, now, &tracked) == ReadOutcome::Empty
+            && let Some(wait) = wait
+        {
+            if self.client.input_ended.load(Relaxed) {
+                return Step::Close;
+            }
+            let client = self.client.handle();
+            let mut guard = LocalBlockGuard::new(&client);
+            let timeout = Duration::from_millis(wait.timeout_millis).min(BLOCK_TIMEOUT_MAX);
+            let timeout = if timeout.is_zero() { BLOCK_TIMEOUT_MAX } else { timeout };
+            let until = tokio::time::Instant::now() + timeout;
+            loop {
+                let ended = tokio::select! {
+                    () = reader.changed() => None,
+                    () = tokio::time::sleep_until(until) => guard.finish().await.or(Some(Unblock::Timeout)),
+                    how = guard.unblocked() => Some(how),
+                    () = client.permissions_changed.notified() => {
+                        let Some(denied) = self.recheck_permission(command, request) else { continue };
+                        self.reply.set_protocol(style.protocol);
+                        break self.reply.error(&denied.to_string());
+                    }
+                };
+                if self.backend.is_stopping() {
+                    return Step::Close;
+                }
+                self.reply.set_protocol(style.protocol);
+                // Pushes applied so far precede the reply, and later ones follow it. So the invalidation of a key that
+                // changes after this read arrives after the value.
+                earlier_pushes = self.queued_push_count();
+                let before = self.reply.len();
+                let ended = match ended {
+                    None => match self.try_read(command, request, style, Millis(0), &tracked) {
+                        ReadOutcome::Empty => continue,
+                        ReadOutcome::Replied => guard.finish().await,
+                    },
+                    ended => ended,
+                };
+                if ended.is_some() {
+                    self.reply.truncate(before);
+                }
+                break match ended {
+                    None => {}
+                    Some(Unblock::Error) => self.reply.error(UNBLOCKED),
+                    Some(Unblock::Timeout | Unblock::Gone) => self.reply.null_array(),
+                };
+            }
+        }
+        if style.silent {
+            self.reply.truncate(start);
+        }
+        self.insert_pushes(start, earlier_pushes);
+        Step::Taken
+    }
+
+    /// Runs a read once, and tracks the keys in `tracked`. Discards the reply if it has no data.
+    fn try_read(
+        &mut self,
+        command: &'static Command,
+        request: &Request,
+        style: Style,
+        now: Millis,
+        tracked: &[Bytes],
+    ) -> ReadOutcome {
+        let Session { backend, client, reply, seed, db, tunables, .. } = self;
+        let start = reply.len();
+        let call = CallContext::new(backend.context(), Some(client.handle()));
+        let args: Vec<&[u8]> = request.args().collect();
+        let shown = backend.time();
+        backend.with_state(|state| {
+            if !tracked.is_empty() {
+                let (keys_max, limits) = (tunables.tracked_keys_max, &tunables.output_limits);
+                call.context.notifications.tracking.remember(client.id, tracked, keys_max, limits);
+            }
+            reply.set_protocol(style.protocol);
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            reading.read_uncounted(*db, None, command, Args::new(&args), reply);
+        });
+        let written = &reply.as_bytes()[start..];
+        // A key of the wrong type is an error at first. Once the client is blocked, it counts as an empty stream.
+        let is_error = error_text(written).is_some();
+        let is_empty = matches!(written, b"*-1\r\n" | b"_\r\n") || is_error && now == Millis(0);
+        if is_empty {
+            reply.truncate(start);
+            return ReadOutcome::Empty;
+        }
+        call.record_call(command, &args, written);
+        ReadOutcome::Replied
+    }
+
+    /// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`
+    pub(super) async fn client_unblock(&mut self, args: Args<'_>) -> Result<Flow, Error> {
+        let (id, how) = parse_unblock(args)?;
+        let ended = if self.backend.context().clients.remote_node_of(id).is_some() {
+            Ok(self.backend.ask_elsewhere(Some(id), remote_clients::encode(args.from(0))).await)
+        } else {
+            unblock(&*self.backend, id, how).await
+        };
+        match ended {
+            Ok(ended) => self.reply.integer(ended),
+            Err(Failure::Refused(text)) => return Err(Error::text(text)),
+            Err(Failure::Unknown) => return Ok(Flow::Close),
+        }
+        Ok(Flow::Continue)
+    }
+}
+
+fn parse_unblock(args: Args<'_>) -> Result<(u64, Unblock), Error> {
+    if args.len() > 4 {
+        return Err(Error::Syntax);
+    }
+    let how = match args.len() {
+        4 if args.is(3, "ERROR") => Unblock::Error,
+        4 if !args.is(3, "TIMEOUT") => {
+            return Err(Error::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+        }
+        _ => Unblock::Timeout,
+    };
+    Ok((u64::try_from(args.integer(2)?).unwrap_or(0), how))
+}
+
+/// Unblocks a client of this node. Returns 1, or 0 if it was not blocked.
+async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, Failure> {
+    let Some(client) = backend.context().clients.get(id) else { return Ok(0) };
+    let ticket = client.ticket.load(SeqCst);
+    if ticket == 0 {
+        let sender = client.unblock.lock().take();
+        return Ok(i64::from(sender.is_some_and(|parked| parked.send(how).is_ok())));
+    }
+    let style = Style { protocol: Protocol::Resp2, silent: false };
+    let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
+    let reply = backend.write(vec![slot].into()).await?;
+    Ok(i64::from(&reply[..] == b":1\r\n"))
+}
+
+/// Runs [`unblock`] on behalf of another node.
+pub(super) async fn unblock_for_peer<B: Backend>(backend: &B, args: Args<'_>) -> i64 {
+    let Ok((id, how)) = parse_unblock(args) else { return 0 };
+    unblock(backend, id, how).await.unwrap_or(0)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ReadOutcome {
+    Replied,
+    Empty,
+}

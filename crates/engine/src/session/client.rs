@@ -1,0 +1,336 @@
+//! `CLIENT` and its subcommands, as in Redis 7.4. `CLIENT REPLY` is in `connection`.
+//!
+//! Names are validated, so that a client cannot break the format of `CLIENT LIST`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use quorate_commands::{Args, Error, State};
+
+use super::backend::{Backend, ReadMode};
+use super::context::ServerContext;
+use super::pause::PauseScope;
+use super::registry::{Class, ConnectedClient, cluster_wide_id};
+use super::{Flow, Session, remote_clients, signed};
+
+const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
+
+/// The longest client or library name. Redis has no limit.
+const NAME_BYTES_MAX: usize = 4096;
+
+/// The filter of `CLIENT KILL`.
+#[derive(Default)]
+struct KillFilter<'a> {
+    id: Option<u64>,
+    addr: Option<&'a [u8]>,
+    laddr: Option<&'a [u8]>,
+    kind: Option<ClientType>,
+    user: Option<&'a [u8]>,
+    /// `MAXAGE`: younger connections are kept.
+    age_seconds_min: Option<u64>,
+    keep_self: bool,
+}
+
+/// Redis' client types. No client of Quorate has the type `master`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ClientType {
+    Normal,
+    Master,
+    Replica,
+    Pubsub,
+}
+
+impl<B: Backend> Session<B> {
+    pub(super) fn client_getname(&mut self) {
+        let name = self.client.name();
+        self.reply.bulk_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()));
+    }
+
+    pub(super) fn client_setname(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let name = valid_name(&args[2])?.to_owned();
+        self.client.set_names(|names| names.name = name);
+        self.reply.ok();
+        Ok(())
+    }
+
+    pub(super) fn client_info(&mut self) {
+        let line = format!("{}\n", self.client.line(&self.backend.context().stats));
+        self.reply.verbatim("txt", line.as_bytes());
+    }
+
+    pub(super) fn client_no_evict(&mut self, args: Args<'_>) -> Result<(), Error> {
+        self.client.no_evict.store(on_or_off(args)?, Relaxed);
+        self.reply.ok();
+        Ok(())
+    }
+
+    pub(super) fn client_no_touch(&mut self, args: Args<'_>) -> Result<(), Error> {
+        self.client.no_touch.store(on_or_off(args)?, Relaxed);
+        self.reply.ok();
+        Ok(())
+    }
+
+    pub(super) fn client_readmode(&mut self, args: Args<'_>) -> Result<(), Error> {
+        self.read_mode = read_mode(args, self.backend.read_mode())?;
+        self.reply.ok();
+        Ok(())
+    }
+
+    pub(super) fn client_unpause(&mut self) {
+        self.backend.context().pause.end();
+        self.reply.ok();
+    }
+
+    pub(super) fn client_setinfo(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let Ok(option) = std::str::from_utf8(&args[2]) else { return Err(Error::Syntax) };
+        let lib_name = option.eq_ignore_ascii_case("lib-name");
+        if !lib_name && !option.eq_ignore_ascii_case("lib-ver") {
+            return Err(Error::text(format!("ERR Unrecognized option '{option}'")));
+        }
+        let Some(value) = printable(&args[3]) else {
+            return Err(Error::text(format!(
+                "ERR {option} cannot contain spaces, newlines or special characters."
+            )));
+        };
+        let value = value.to_owned();
+        self.client
+            .set_names(|names| *(if lib_name { &mut names.lib_name } else { &mut names.lib_ver }) = value);
+        self.reply.ok();
+        Ok(())
+    }
+
+    /// `CLIENT LIST [TYPE type|ID id [id ...]]`: lists the clients of the whole cluster, this node's first.
+    pub(super) async fn client_list(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let context = self.backend.context();
+        let (mut lines, remote_lines) = if args.len() == 4 && args.is(2, "TYPE") {
+            let kind = client_kind(&args[3])?;
+            (
+                context.list_clients(|client| kind.matches(client)),
+                self.backend.clients_elsewhere(&args[3]).await,
+            )
+        } else if args.len() > 3 && args.is(2, "ID") {
+            let mut ids = Vec::new();
+            for id in args.from(3) {
+                ids.push(quorate_resp::parse_i64(id).ok_or_else(|| Error::text("ERR Invalid client ID"))?);
+            }
+            let is_remote =
+                |id: &i64| u64::try_from(*id).is_ok_and(|id| context.clients.remote_node_of(id).is_some());
+            let remote_lines = if ids.iter().any(is_remote) {
+                self.backend.clients_elsewhere(b"").await
+            } else {
+                String::new()
+            };
+            let mut found = String::new();
+            for id in ids {
+                found += &context.list_clients(|client| i64::try_from(client.id) == Ok(id));
+                let start = format!("id={id} ");
+                remote_lines
+                    .split_inclusive('\n')
+                    .filter(|line| line.starts_with(&start))
+                    .for_each(|line| found += line);
+            }
+            (found, String::new())
+        } else if args.len() == 2 {
+            (context.list_clients(|_| true), self.backend.clients_elsewhere(b"").await)
+        } else {
+            return Err(Error::Syntax);
+        };
+        lines += &remote_lines;
+        self.reply.verbatim("txt", lines.as_bytes());
+        Ok(())
+    }
+
+    /// `CLIENT KILL`: applies to the whole cluster.
+    pub(super) async fn client_kill(&mut self, args: Args<'_>) -> Result<Flow, Error> {
+        let old_form = args.len() == 3;
+        let filter = kill_filter(args)?;
+        // An older node would keep all its clients, and the reply would not show it.
+        if filter.age_seconds_min.is_some() && self.backend.context().feature_level() < State::REDIS_7_4 {
+            return Err(Error::TooNew("client|kill … MAXAGE".into()));
+        }
+        if let Some(user) = filter.user.filter(|user| self.tunables.users.get(user).is_none()) {
+            let user = String::from_utf8_lossy(user);
+            return Err(Error::text(format!("ERR No such user '{user}'")));
+        }
+        let is_here = filter.id.is_some_and(|id| self.backend.context().clients.remote_node_of(id).is_none());
+        let mut killed = if is_here {
+            0
+        } else {
+            self.backend.ask_elsewhere(filter.id, remote_clients::encode(args.from(0))).await
+        };
+        let mut flow = Flow::Continue;
+        for client in filter.matching(self.backend.context()) {
+            let own = client.id == self.client.id;
+            if own && filter.keep_self {
+                continue;
+            }
+            killed += 1;
+            if own {
+                flow = Flow::Close;
+            } else {
+                client.kill();
+            }
+        }
+        match (old_form, killed) {
+            (true, 0) => return Err(Error::text("ERR No such client")),
+            (true, _) => self.reply.ok(),
+            (false, _) => self.reply.integer(killed),
+        }
+        Ok(flow)
+    }
+
+    pub(super) fn client_pause(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let scope = match args.len() {
+            3 => PauseScope::All,
+            4 if args.is(3, "WRITE") => PauseScope::Write,
+            4 if args.is(3, "ALL") => PauseScope::All,
+            4 => return Err(Error::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+            _ => return Err(Error::Syntax),
+        };
+        let length = timeout_millis(&args[2])?;
+        self.backend.context().pause.begin(scope, length);
+        self.reply.ok();
+        Ok(())
+    }
+}
+
+/// Runs `CLIENT KILL` on behalf of another node. Returns the number of killed clients.
+pub(super) fn kill_for_peer(context: &ServerContext, args: Args<'_>) -> i64 {
+    let Ok(filter) = kill_filter(args) else { return 0 };
+    let killed = filter.matching(context);
+    killed.iter().for_each(|client| client.kill());
+    signed(killed.len())
+}
+
+impl ServerContext {
+    fn list_clients(&self, filter: impl Fn(&ConnectedClient) -> bool) -> String {
+        let clients = self.clients.all();
+        // A killed client counts as gone, even if its task has not noticed yet.
+        let open = clients.iter().filter(|client| !client.is_killed() && filter(client));
+        open.map(|client| format!("{}\n", client.line(&self.stats))).collect()
+    }
+
+    /// Returns this node's `CLIENT LIST` lines for another node, with cluster-wide ids, optionally filtered by type.
+    pub(crate) fn list_clients_for_peer(&self, number: u32, kind: &[u8]) -> String {
+        let kind = client_kind(kind).ok();
+        let lines = self.list_clients(|client| kind.is_none_or(|kind| kind.matches(client)));
+        let with_node = |line: &str| {
+            let (id, rest) = line.strip_prefix("id=")?.split_once(' ')?;
+            let id = cluster_wide_id(id.parse().ok()?, number);
+            Some(format!("id={id} {rest}"))
+        };
+        lines.split_inclusive('\n').filter_map(with_node).collect()
+    }
+}
+
+impl ClientType {
+    fn matches(self, client: &ConnectedClient) -> bool {
+        self == match client.class() {
+            Class::Normal => ClientType::Normal,
+            Class::Replica => ClientType::Replica,
+            Class::Pubsub => ClientType::Pubsub,
+        }
+    }
+}
+
+impl KillFilter<'_> {
+    fn matching(&self, context: &ServerContext) -> Vec<Arc<ConnectedClient>> {
+        let mut clients = match self.id {
+            Some(id) => context.clients.get(id).into_iter().collect(),
+            None => context.clients.all(),
+        };
+        clients.retain(|client| self.matches(client));
+        clients
+    }
+
+    fn matches(&self, client: &ConnectedClient) -> bool {
+        self.addr.is_none_or(|addr| addr == client.origin.addr.as_bytes())
+            && self.laddr.is_none_or(|laddr| laddr == client.origin.laddr.as_bytes())
+            && self.user.is_none_or(|user| user == client.user().name())
+            && self.kind.is_none_or(|kind| kind.matches(client))
+            && self.age_seconds_min.is_none_or(|seconds| client.age_seconds() >= seconds)
+    }
+}
+
+fn kill_filter(args: Args<'_>) -> Result<KillFilter<'_>, Error> {
+    if args.len() == 3 {
+        // The old form, with only an address, may kill its own connection.
+        return Ok(KillFilter { addr: Some(args.at(2)), ..KillFilter::default() });
+    }
+    let mut filter = KillFilter { keep_self: true, ..KillFilter::default() };
+    for pair in args.from(2).chunks(2) {
+        let &[option, value] = pair else { return Err(Error::Syntax) };
+        match option.to_ascii_lowercase().as_slice() {
+            b"id" => {
+                let id = quorate_resp::parse_u64(value).filter(|&id| id > 0 && i64::try_from(id).is_ok());
+                filter.id = Some(id.ok_or_else(|| Error::text("ERR client-id should be greater than 0"))?);
+            }
+            b"maxage" => {
+                let seconds = quorate_resp::parse_i64(value)
+                    .ok_or_else(|| Error::text("ERR maxage is not an integer or out of range"))?;
+                if seconds <= 0 {
+                    return Err(Error::text("ERR maxage should be greater than 0"));
+                }
+                filter.age_seconds_min = Some(seconds.unsigned_abs());
+            }
+            b"type" => filter.kind = Some(client_kind(value)?),
+            b"addr" => filter.addr = Some(value),
+            b"laddr" => filter.laddr = Some(value),
+            b"user" => filter.user = Some(value),
+            b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.keep_self = true,
+            b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.keep_self = false,
+            _ => return Err(Error::Syntax),
+        }
+    }
+    Ok(filter)
+}
+
+fn client_kind(name: &[u8]) -> Result<ClientType, Error> {
+    match name.to_ascii_lowercase().as_slice() {
+        b"normal" => Ok(ClientType::Normal),
+        b"master" => Ok(ClientType::Master),
+        b"slave" | b"replica" => Ok(ClientType::Replica),
+        b"pubsub" => Ok(ClientType::Pubsub),
+        _ => {
+            let name = String::from_utf8_lossy(name);
+            Err(Error::text(format!("ERR Unknown client type '{name}'")))
+        }
+    }
+}
+
+/// Parses the argument of `CLIENT READMODE`.
+fn read_mode(args: Args<'_>, node: ReadMode) -> Result<ReadMode, Error> {
+    match &args[2] {
+        mode if mode.eq_ignore_ascii_case(b"default") => Ok(node),
+        mode if mode.eq_ignore_ascii_case(b"local") => Ok(ReadMode::Local),
+        mode if mode.eq_ignore_ascii_case(b"index") => Ok(ReadMode::Index),
+        mode if mode.eq_ignore_ascii_case(b"lease") => Ok(ReadMode::Lease),
+        _ => Err(Error::Syntax),
+    }
+}
+
+fn on_or_off(args: Args<'_>) -> Result<bool, Error> {
+    match (args.is(2, "ON"), args.is(2, "OFF")) {
+        (true, _) => Ok(true),
+        (_, true) => Ok(false),
+        _ => Err(Error::Syntax),
+    }
+}
+
+/// Validates a client name, which must not break the format of `CLIENT LIST`.
+pub(super) fn valid_name(name: &[u8]) -> Result<&str, Error> {
+    printable(name).ok_or_else(|| Error::text(BAD_NAME))
+}
+
+fn printable(text: &[u8]) -> Option<&str> {
+    let fits = text.len() <= NAME_BYTES_MAX && text.iter().all(u8::is_ascii_graphic);
+    std::str::from_utf8(text).ok().filter(|_| fits)
+}
+
+/// Parses a timeout in milliseconds, with Redis' errors.
+pub(super) fn timeout_millis(text: &[u8]) -> Result<Duration, Error> {
+    let millis = quorate_resp::parse_i64(text)
+        .ok_or_else(|| Error::text("ERR timeout is not an integer or out of range"))?;
+    u64::try_from(millis).map(Duration::from_millis).map_err(|_| Error::text("ERR timeout is negative"))
+}

@@ -1,0 +1,365 @@
+//! Dispatch of session commands, and `PING`, `ECHO`, `AUTH`, `HELLO`, `SELECT`, `RESET` and `CLIENT REPLY`.
+//!
+//! A password that was set through any node is never rejected: before it rejects one, the node fetches the cluster's
+//! latest settings.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_commands::{
+    AclDenied, Args, DEFAULT_USER, DenialReason, Error, ImmediateCommand, SessionCommand,
+};
+use quorate_keyspace::DbIndex;
+use quorate_resp::Protocol;
+
+use super::acl_log::Context;
+use super::backend::{Admission, Backend};
+use super::diagnosis::MEMORY_DOCTOR;
+use super::{Flow, ReplyMode, Session, signed};
+
+/// How long a login waits for a starting node, and how often it polls.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+const NO_PASSWORD_SET: &str = "ERR AUTH <password> called without any password configured for the default user. \
+                               Are you sure your configuration is correct?";
+const HELLO_NOT_AUTHENTICATED: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> \
+     option can be used to authenticate the client and select the RESP protocol version at the same time";
+
+impl<B: Backend> Session<B> {
+    /// Runs a command that depends only on the connection, and so need not wait for pending requests.
+    pub(super) fn run_in_place(&mut self, kind: ImmediateCommand, args: Args<'_>) -> Result<(), Error> {
+        use ImmediateCommand as Kind;
+        match kind {
+            Kind::Ping => self.ping(args)?,
+            Kind::Echo => self.reply.bulk(&args[1]),
+            Kind::Select => self.select(args)?,
+            Kind::AclWhoami => self.reply.bulk(self.user.name()),
+            Kind::Cluster => self.cluster(args)?,
+            Kind::Module if args.is(1, "LIST") && args.len() == 2 => self.reply.array(0),
+            Kind::Module => return Err(Error::text("ERR Quorate does not support modules")),
+            // A node that shows itself as a master is one already.
+            Kind::Replicaof
+                if args.is(1, "NO") && args.is(2, "ONE") && self.backend.facts().shown_master().is_none() =>
+            {
+                self.reply.ok();
+            }
+            Kind::Replicaof => {
+                return Err(Error::text(
+                    "ERR REPLICAOF is not supported: a Quorate cluster replicates with Raft. Use `quorate \
+                     cluster` to manage nodes, or `quorate import` to copy data from Redis",
+                ));
+            }
+            Kind::Multi => self.multi()?,
+            Kind::Discard => self.discard_on_request()?,
+            Kind::Unwatch => self.unwatch()?,
+            Kind::ClientReply => self.client_reply(args)?,
+            Kind::ClientId => self.reply.integer(signed(self.client.id)),
+            Kind::ClientGetname => self.client_getname(),
+            Kind::ClientSetname => self.client_setname(args)?,
+            Kind::ClientSetinfo => self.client_setinfo(args)?,
+            Kind::ClientNoEvict => self.client_no_evict(args)?,
+            Kind::ClientNoTouch => self.client_no_touch(args)?,
+            Kind::ClientGetredir => self.client_getredir(),
+            Kind::ClientCaching => self.client_caching(args)?,
+            Kind::ClientTrackinginfo => self.client_trackinginfo(),
+        }
+        Ok(())
+    }
+
+    /// Runs a command after all earlier requests have completed.
+    pub(super) async fn run_in_order(&mut self, kind: SessionCommand, args: Args<'_>) -> Result<Flow, Error> {
+        use SessionCommand as Kind;
+        match kind {
+            Kind::Immediate(kind) => self.run_in_place(kind, args)?,
+            Kind::Quit => {
+                self.reply.ok();
+                return Ok(Flow::Close);
+            }
+            Kind::Reset => {
+                let flow = self.unsubscribe_silently().await;
+                self.reset();
+                return Ok(flow);
+            }
+            Kind::Subscribe(what) => return self.change_subscriptions(what, true, args),
+            Kind::Unsubscribe(what) => return self.change_subscriptions(what, false, args),
+            Kind::Migrate => return self.migrate(args).await,
+            Kind::ClientKill => return self.client_kill(args).await,
+            Kind::ClientUnblock => return self.client_unblock(args).await,
+            Kind::Shutdown => return self.shut_down(args),
+            Kind::Auth => self.auth(args).await?,
+            Kind::Hello => self.hello(args).await?,
+            Kind::Watch => self.watch(args).await?,
+            // `EXEC` is handled before this dispatch.
+            Kind::Exec => return Err(Error::Unsupported("exec".into())),
+            Kind::ClientInfo => self.client_info(),
+            Kind::ClientList => self.client_list(args).await?,
+            Kind::ClientPause => self.client_pause(args)?,
+            Kind::ClientReadmode => self.client_readmode(args)?,
+            Kind::ClientTracking => self.client_tracking(args).await?,
+            Kind::ClientUnpause => self.client_unpause(),
+            Kind::Monitor => self.monitor().await,
+            Kind::Replconf => self.replconf(args)?,
+            Kind::Psync => self.psync(args).await?,
+            Kind::Sync => self.sync().await?,
+            Kind::AclCat => self.acl_cat(args)?,
+            Kind::AclGenpass => self.acl_genpass(args)?,
+            Kind::AclLog => self.acl_log(args)?,
+            Kind::Bgrewriteaof => self.rewrite_log()?,
+            Kind::Bgsave => self.save_in_background(args)?,
+            Kind::ConfigResetstat => self.reset_stats(),
+            Kind::ConfigSet => self.set_log_level(args)?,
+            Kind::ConfigRewrite => self.reply.ok(),
+            Kind::Debug => self.debug(args).await?,
+            Kind::Info => self.info(args),
+            Kind::Lastsave => self.last_save(),
+            Kind::LatencyDoctor => self.latency_doctor(),
+            Kind::LatencyGraph => self.latency_graph(args)?,
+            Kind::LatencyHistogram => self.latency_histogram(args),
+            Kind::LatencyHistory => self.latency_history(&args[2]),
+            Kind::LatencyLatest => self.latency_latest(),
+            Kind::LatencyReset => self.latency_reset(args),
+            Kind::MemoryDoctor => self.reply.verbatim("txt", MEMORY_DOCTOR.as_bytes()),
+            Kind::MemoryMallocStats => self.reply.bulk(b"Stats not supported for the current allocator"),
+            Kind::MemoryPurge => self.reply.ok(),
+            Kind::MemoryStats => self.memory_stats(),
+            Kind::Role => self.role(),
+            Kind::Save => self.save().await?,
+            Kind::SlowlogGet => self.slowlog_get(args)?,
+            Kind::SlowlogLen => self.reply.count(self.backend.context().slowlog.len()),
+            Kind::SlowlogReset => self.slowlog_reset(),
+            Kind::Time => self.time().await?,
+            Kind::Wait => self.wait(args).await?,
+            Kind::Waitaof => self.wait_aof(args).await?,
+        }
+        Ok(Flow::Continue)
+    }
+
+    fn ping(&mut self, args: Args<'_>) -> Result<(), Error> {
+        match args.len() {
+            1 | 2 if self.is_in_subscribed_mode() => {
+                self.reply.array(2);
+                self.reply.bulk(b"pong");
+                self.reply.bulk(args.get(1).unwrap_or_default());
+            }
+            1 => self.reply.simple("PONG"),
+            2 => self.reply.bulk(&args[1]),
+            _ => return Err(Error::WrongArity("ping".into())),
+        }
+        Ok(())
+    }
+
+    fn select(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let number = args.integer(1)?;
+        // Like Redis, reject a number outside C's `int` before checking it as a database.
+        if i32::try_from(number).is_err() {
+            let (min, max) = (i32::MIN, i32::MAX);
+            return Err(Error::text(format!(
+                "ERR value is out of range, value must between {min} and {max}"
+            )));
+        }
+        let db = self.tunables.settings().database(number)?;
+        self.set_db(db);
+        self.reply.ok();
+        Ok(())
+    }
+
+    /// Before `SELECT` rejects a number, waits for a higher `databases` that another node may have acknowledged.
+    pub(super) async fn wait_for_database(&mut self, args: Args<'_>) {
+        if args.integer(1).is_ok_and(|number| self.is_above_databases(number)) && !self.multi.is_running() {
+            Box::pin(self.sync_settings()).await;
+        }
+    }
+
+    /// Whether only the setting `databases` makes this number invalid.
+    pub(super) fn is_above_databases(&self, number: i64) -> bool {
+        DbIndex::new(number).is_some() && self.tunables.settings().database(number).is_err()
+    }
+
+    fn client_reply(&mut self, args: Args<'_>) -> Result<(), Error> {
+        if args.is(2, "ON") {
+            self.reply_mode = ReplyMode::On;
+            self.reply.ok();
+        } else if args.is(2, "OFF") {
+            self.reply_mode = ReplyMode::Off;
+        } else if args.is(2, "SKIP") {
+            if self.reply_mode != ReplyMode::Off {
+                self.reply_mode = ReplyMode::Skip;
+            }
+        } else {
+            return Err(Error::Syntax);
+        }
+        Ok(())
+    }
+
+    async fn auth(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let (user, password) = match args.len() {
+            2 => (DEFAULT_USER, args.at(1)),
+            3 => (args.at(1), args.at(2)),
+            _ => return Err(Error::Syntax),
+        };
+        self.wait_for_start().await;
+        if args.len() == 2 && !self.tunables.has_password && !self.awaits_startup {
+            self.sync_settings().await;
+            if !self.tunables.has_password {
+                return Err(Error::text(NO_PASSWORD_SET));
+            }
+        }
+        self.authenticate(user, password, args).await?;
+        self.reply.ok();
+        Ok(())
+    }
+
+    async fn authenticate(&mut self, name: &[u8], password: &[u8], args: Args<'_>) -> Result<(), Error> {
+        self.wait_for_start().await;
+        if let Some(refusal) = self.startup_rejection() {
+            return Err(Error::text(refusal));
+        }
+        // This node may have applied newer users than the session's copy.
+        self.reload_settings(|_| ());
+        let mut user = self.tunables.users.authenticate(name, password).cloned();
+        if user.is_none() {
+            self.sync_settings().await;
+            user = self.tunables.users.authenticate(name, password).cloned();
+        }
+        let Some(user) = user else {
+            let denied = AclDenied { reason: DenialReason::Auth, arg_index: 0 };
+            if let Some(command) = quorate_commands::lookup(args.at(0)) {
+                self.record_denial(Context::Toplevel, &Bytes::copy_from_slice(name), denied, command, args);
+            }
+            return Err(Error::text(WRONG_PASSWORD));
+        };
+        self.authenticated = true;
+        self.set_user(user);
+        Ok(())
+    }
+
+    /// Delays a login until the node has started. In Redis a login never fails during startup, and some clients drop
+    /// their queued commands if it does.
+    async fn wait_for_start(&mut self) {
+        if !self.awaits_startup {
+            return;
+        }
+        let started = async {
+            while self.backend.admission() == Admission::Loading {
+                tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
+            }
+        };
+        // After the timeout, the client gets `-LOADING`.
+        let _late = tokio::time::timeout(STARTUP_TIMEOUT, started).await;
+        self.refresh();
+    }
+
+    /// Catches up with settings changed through other nodes. Without a quorum, keeps the current ones.
+    async fn sync_settings(&mut self) {
+        if self.backend.confirm_read(self.read_mode).await.is_ok() {
+            self.reload_settings(|_| ());
+        }
+    }
+
+    async fn hello(&mut self, args: Args<'_>) -> Result<(), Error> {
+        let protocol = match args.get(1) {
+            None => None,
+            Some(text) => match quorate_resp::parse_i64(text) {
+                Some(2) => Some(Protocol::Resp2),
+                Some(3) => Some(Protocol::Resp3),
+                Some(_) => return Err(Error::text("NOPROTO unsupported protocol version")),
+                None => {
+                    return Err(Error::text("ERR Protocol version is not an integer or out of range"));
+                }
+            },
+        };
+        let (credentials, name) = hello_options(args)?;
+        if let Some((user, password)) = credentials {
+            self.authenticate(user, password, args).await?;
+        }
+        if self.must_authenticate() {
+            return Err(Error::text(HELLO_NOT_AUTHENTICATED));
+        }
+        if let Some(name) = name {
+            let name = name.to_owned();
+            self.client.set_names(|names| names.name = name);
+        }
+        if let Some(protocol) = protocol {
+            self.set_protocol(protocol);
+        }
+        self.write_hello_reply();
+        Ok(())
+    }
+
+    fn write_hello_reply(&mut self) {
+        let facts = self.backend.facts();
+        let role = if facts.shown_master().is_some() { "replica" } else { "master" };
+        let version = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
+        let id = signed(self.client.id);
+        let (redis_version, mode) = (self.redis_version(), self.backend.context().redis_mode());
+        let reply = &mut self.reply;
+        reply.map(7);
+        for (name, value) in [("server", "redis"), ("version", redis_version)] {
+            reply.bulk(name.as_bytes());
+            reply.bulk(value.as_bytes());
+        }
+        for (name, value) in [("proto", version), ("id", id)] {
+            reply.bulk(name.as_bytes());
+            reply.integer(value);
+        }
+        for (name, value) in [("mode", mode), ("role", role)] {
+            reply.bulk(name.as_bytes());
+            reply.bulk(value.as_bytes());
+        }
+        reply.bulk(b"modules");
+        reply.array(0);
+    }
+
+    /// Releases watched keys, subscriptions, tracking and `MONITOR`. Call it before writing a connection's last reply,
+    /// because a client that has read that reply may count the remaining ones.
+    pub fn leave(&mut self) {
+        self.discard();
+        self.subscriber = None;
+        self.tracking = None;
+        self.client.set_tracking_mode(None);
+        self.monitor = None;
+        self.client.set_monitoring(false);
+        self.client.set_subscription_counts([0; 3]);
+    }
+
+    fn reset(&mut self) {
+        self.leave();
+        self.reply_mode = ReplyMode::On;
+        self.authenticated = self.trusted || self.tunables.default_is_open && !self.awaits_startup;
+        if !self.trusted {
+            self.set_user(Arc::clone(self.tunables.users.default_user()));
+        }
+        self.set_protocol(Protocol::Resp2);
+        self.set_db(DbIndex::default());
+        self.client.set_names(|names| names.name.clear());
+        self.read_mode = self.backend.read_mode();
+        self.client.no_evict.store(false, Relaxed);
+        self.client.no_touch.store(false, Relaxed);
+        self.reply.simple("RESET");
+    }
+}
+
+/// The user and password, and the client name, given to `HELLO`.
+type HelloOptions<'a> = (Option<(&'a [u8], &'a [u8])>, Option<&'a str>);
+
+fn hello_options(args: Args<'_>) -> Result<HelloOptions<'_>, Error> {
+    let (mut credentials, mut name) = (None, None);
+    let mut at = 2;
+    while at < args.len() {
+        if args.is(at, "AUTH") && at + 2 < args.len() {
+            credentials = Some((args.at(at + 1), args.at(at + 2)));
+            at += 3;
+        } else if args.is(at, "SETNAME") && at + 1 < args.len() {
+            name = Some(super::client::valid_name(args.at(at + 1))?);
+            at += 2;
+        } else {
+            let option = String::from_utf8_lossy(args.at(at));
+            return Err(Error::text(format!("ERR Syntax error in HELLO option '{option}'")));
+        }
+    }
+    Ok((credentials, name))
+}

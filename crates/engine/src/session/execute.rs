@@ -1,0 +1,590 @@
+//! Request execution: groups a connection's pipelined requests, and keeps their replies in order.
+//!
+//! Requests stay *pending* for as long as they can run together:
+//!
+//! ```text
+//!   GET GET GET    │ SET GET PING INCR │ INFO
+//!   one read index │ one group         │ runs after everything before it
+//! ```
+//!
+//! Leading reads share one read index and are evaluated here. From the first write on, writes and reads form one group.
+//! A transaction counts as one write or one read. A session command that needs no data joins the pending requests as a
+//! ready reply; any other waits for them.
+//!
+//! Invariant: `pending` holds only reads and ready replies, or at least one write (`pending_writes`).
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_commands::{
+    Args, Command, Error, ImmediateCommand, InMulti, Route, SessionCommand, State, declares_no_writes,
+};
+use quorate_keyspace::Millis;
+use quorate_resp::{Reply, Request};
+use smallvec::SmallVec;
+
+use super::admit::is_exec;
+use super::backend::Backend;
+use super::blocking::may_block;
+use super::call_stats::CallContext;
+use super::expiry_check::any_reads_due_key;
+use super::stats::StatsIndex;
+use super::subscribe::is_answered_by_push;
+use super::{COUNTED_CHUNK_BYTES_MIN, Flow, ReplyMode, Session};
+use crate::apply::reading::ReadContext;
+use crate::requests::group::{Failure, RequestGroup, Slot, count_classes, summarize};
+
+/// The most requests in one group.
+pub const GROUP_REQUESTS_MAX: usize = 1024;
+
+/// A group is closed once its requests reach this size.
+pub const GROUP_BYTES_MAX: usize = 1024 * 1024;
+
+/// Execution pauses until the output is written once it reaches this size, or less if memory is short.
+pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
+
+/// The most reads that join a write's group. Their replies are produced at apply and buffered together.
+pub const GROUP_READS_MAX: usize = 128;
+
+/// How long one connection's reads may hold the state lock before they yield to apply.
+const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
+
+/// The arguments of a request, without allocation in the common case.
+pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
+
+/// The reply to a request if its group is rejected.
+enum FallbackReply {
+    /// Its ready reply.
+    Ready(Bytes),
+    /// An error, unless the flag says that the client wants no reply.
+    Error(&'static Command, bool),
+}
+
+/// The outcome of processing one request.
+pub(super) enum Step {
+    /// It is answered or pending.
+    Taken,
+    /// The output must be written first. Retry the request afterwards.
+    Retry(Request),
+    /// The connection is to be closed.
+    Close,
+}
+
+impl<B: Backend> Session<B> {
+    /// Executes requests in order, and adds their replies to the output.
+    ///
+    /// Returns [`Flow::More`] before all are executed if much output has gathered. The future may be dropped,
+    /// but the session must be dropped with it then.
+    pub async fn execute(&mut self, requests: &mut VecDeque<Request>) -> Flow {
+        self.client.set_executing(true);
+        self.refresh();
+        self.now = Instant::now();
+        self.renew_reply_allowance();
+        self.drain_pushes();
+        let mut flow = self.execute_some(requests).await;
+        self.client.set_executing(false);
+        if self.client.is_revoked() {
+            flow = Flow::Close;
+        }
+        if flow == Flow::Close {
+            self.client.closing.store(true, Relaxed);
+            requests.clear();
+        }
+        flow
+    }
+
+    /// Delivers the pushes of all applied entries before the client's next requests run. So the push for any
+    /// acknowledged write precedes the replies that follow.
+    fn drain_pushes(&mut self) {
+        let notifications = &self.backend.context().notifications;
+        let listens = self.tracking.is_some() || self.subscriber.is_some();
+        if listens && self.pending.is_empty() && notifications.has_undelivered() {
+            notifications.catch_up(&self.tunables.output_limits);
+            self.take_pushes();
+        }
+    }
+
+    async fn execute_some(&mut self, requests: &mut VecDeque<Request>) -> Flow {
+        if self.reading_at.is_some() {
+            let flow = self.flush().await;
+            if flow != Flow::Continue {
+                return flow;
+            }
+        }
+        while let Some(request) = requests.pop_front() {
+            match self.step(request).await {
+                Step::Taken => {}
+                Step::Retry(request) => {
+                    requests.push_front(request);
+                    return Flow::More;
+                }
+                Step::Close => return Flow::Close,
+            }
+            let full = self.pending.len() >= GROUP_REQUESTS_MAX
+                || self.pending_bytes >= GROUP_BYTES_MAX
+                || self.pending_writes && self.has_enough_reads()
+                || self.subscription_backlog_full();
+            // A change of settings or users may affect what the next request may do.
+            if full || self.pending_settings {
+                let flow = self.flush().await;
+                if flow != Flow::Continue {
+                    return flow;
+                }
+            }
+            if self.client.is_revoked() {
+                return Flow::Close;
+            }
+            if self.is_output_full() && !requests.is_empty() {
+                let flow = self.flush().await;
+                return if flow == Flow::Continue { Flow::More } else { flow };
+            }
+        }
+        self.flush().await
+    }
+
+    /// Whether no further read may join the pending group. Apply cannot pause in the middle of a group.
+    fn has_enough_reads(&self) -> bool {
+        let allowance = self.reply_allowance_bytes;
+        self.pending_reads >= GROUP_READS_MAX
+            || allowance < OUTPUT_BYTES_PAUSE
+                && self.pending_reads.saturating_mul(self.read_reply_bytes) >= allowance
+    }
+
+    /// Processes one request: adds it to the pending ones, or answers it.
+    ///
+    /// Rare futures are boxed, so that they do not enlarge every connection's task.
+    async fn step(&mut self, request: Request) -> Step {
+        if self.has_unlogged_subscriptions() && !self.can_join_unlogged(&request) {
+            let flow = Box::pin(self.log_subscriptions(false)).await;
+            if flow != Flow::Continue {
+                return Step::Close;
+            }
+        }
+        let command = match self.resolve_command(&request) {
+            Ok(command) => command,
+            Err(step) => return step,
+        };
+        let stats = self.stats_index(command);
+        self.client.touch(self.now, stats);
+        let mut writes = command.may_write() || is_exec(command) && self.multi.has(Command::may_write);
+        let mut is_paused = self.backend.context().pause.holds(writes);
+        if is_paused && writes {
+            writes = self.changes_data(command, &request)
+                || is_exec(command)
+                    && self.multi.queued().any(|(command, request)| self.changes_data(command, request));
+            is_paused = self.backend.context().pause.holds(writes);
+        }
+        let queued = self.multi.is_open() && command.in_multi == InMulti::Queued;
+        let blocks = !queued && may_block(command, &request);
+        let route = command.route_of(request.args());
+        if is_paused || blocks || !queued && self.must_wait_for_pending(route) {
+            match self.flush().await {
+                Flow::Continue if !self.is_output_full() => {}
+                Flow::Continue | Flow::More => return Step::Retry(request),
+                Flow::Close => return Step::Close,
+            }
+        }
+        if (blocks || is_paused) && self.output_bytes() > 0 {
+            // Write the earlier replies first, so that they are not delayed too.
+            return Step::Retry(request);
+        }
+        if is_paused {
+            self.client.set_blocked(true);
+            self.client.set_between_replies(true);
+            Box::pin(self.backend.context().pause.wait(writes)).await;
+            self.client.set_between_replies(false);
+            self.client.set_blocked(false);
+        }
+        let silent = self.take_silent();
+        if queued {
+            self.queue(command, &request, silent);
+            return Step::Taken;
+        }
+        // Copy the request, so that a blocked client does not pin the input buffer.
+        let request = if blocks {
+            let copy = Request::from_args(request.args());
+            drop(request);
+            copy
+        } else {
+            request
+        };
+        let style = self.style(silent);
+        // Feed `SELECT` and `RESET` to `MONITOR` after they run: `SELECT` must show the new database, and a monitor
+        // must not see its own `RESET`.
+        let is_shown_after = matches!(
+            command.route,
+            Route::Session(SessionCommand::Immediate(ImmediateCommand::Select) | SessionCommand::Reset)
+        );
+        if !is_shown_after {
+            self.feed_monitors(command, &request);
+        }
+        match route {
+            Route::Session(SessionCommand::Exec) => Box::pin(self.exec(command, request, style)).await,
+            Route::Write(_) if blocks => Box::pin(self.execute_blocking_write(command, request, style)).await,
+            Route::Read(_) if blocks => Box::pin(self.execute_blocking_read(command, &request, style)).await,
+            Route::Read(_) => {
+                self.push_tracking_slots(std::iter::once((command, &request)));
+                self.pending_reads += 1;
+                self.pending_bytes += request.frame_bytes();
+                let caller = self.caller(command);
+                self.pending.push(Slot::Read { db: self.db, command, request, style, caller });
+                Step::Taken
+            }
+            Route::Write(_) => {
+                self.push_tracking_slots(std::iter::once((command, &request)));
+                self.pending_writes = true;
+                self.pending_settings |= command.changes_settings();
+                self.pending_bytes += request.frame_bytes();
+                let caller = self.caller(command);
+                self.pending.push(Slot::Write { db: self.db, command, request, style, caller });
+                Step::Taken
+            }
+            Route::Session(kind) => {
+                let flow = self.session_command(kind, stats, &request, silent).await;
+                if is_shown_after {
+                    self.feed_monitors(command, &request);
+                }
+                match flow {
+                    Flow::Close => Step::Close,
+                    Flow::Continue | Flow::More => Step::Taken,
+                }
+            }
+            Route::Container | Route::Unsupported => {
+                let error = Error::Unsupported(command.full_name());
+                let args: ArgList<'_> = request.args().collect();
+                self.reject(Args::new(&args), &error, silent);
+                Step::Taken
+            }
+        }
+    }
+
+    /// Returns whether `CLIENT PAUSE WRITE` applies to a request. A script may declare that it does not write.
+    fn changes_data(&self, command: &Command, request: &Request) -> bool {
+        let declares_none = || {
+            let args: ArgList<'_> = request.args().collect();
+            self.backend.with_state(|state| declares_no_writes(state, Args::new(&args)))
+        };
+        command.may_write() && !(command.runs_script && declares_none())
+    }
+
+    /// Returns the request's command, or rejects the request.
+    fn resolve_command(&mut self, request: &Request) -> Result<&'static Command, Step> {
+        let args: ArgList<'_> = request.args().collect();
+        self.admit(Args::new(&args)).map_err(|rejection| {
+            let Some(error) = rejection else { return Step::Close };
+            let silent = self.take_silent();
+            self.reject(Args::new(&args), &error, silent);
+            Step::Taken
+        })
+    }
+
+    /// Returns whether the pending requests must complete before this command.
+    fn must_wait_for_pending(&self, route: Route) -> bool {
+        match route {
+            Route::Session(SessionCommand::Exec) => {
+                (self.multi.needs_session() || self.restricted) && !self.pending.is_empty()
+                    || self.multi.has(Command::is_write) && !self.pending_writes && self.pending_reads > 0
+            }
+            // Reads before the first write need not go through the log.
+            Route::Write(_) => !self.pending_writes && self.pending_reads > 0,
+            Route::Session(SessionCommand::Immediate(_)) => false,
+            Route::Session(_) => !self.pending.is_empty(),
+            Route::Read(_) | Route::Container | Route::Unsupported => false,
+        }
+    }
+
+    /// Returns whether `CLIENT REPLY` suppresses the current request's reply, and consumes a `SKIP`.
+    fn take_silent(&mut self) -> bool {
+        match self.reply_mode {
+            ReplyMode::On => false,
+            ReplyMode::Skip => {
+                self.reply_mode = ReplyMode::On;
+                true
+            }
+            ReplyMode::Off => true,
+        }
+    }
+
+    /// Writes a reply in order: directly, or after the pending requests.
+    pub(super) fn write_reply(&mut self, silent: bool, write: impl FnOnce(&mut Reply)) {
+        if silent {
+            return;
+        }
+        let start = self.reply.len();
+        write(&mut self.reply);
+        self.queue_reply(start);
+    }
+
+    /// Moves the reply bytes from `start` on behind the pending requests.
+    fn queue_reply(&mut self, start: usize) {
+        if !self.pending.is_empty() {
+            let bytes = Bytes::copy_from_slice(&self.reply.as_bytes()[start..]);
+            self.reply.truncate(start);
+            self.pending.push(Slot::Ready(bytes));
+        }
+    }
+
+    pub(super) async fn session_command(
+        &mut self,
+        kind: SessionCommand,
+        stats: StatsIndex,
+        request: &Request,
+        silent: bool,
+    ) -> Flow {
+        let args: ArgList<'_> = request.args().collect();
+        if kind == SessionCommand::Immediate(ImmediateCommand::Cluster) {
+            Box::pin(self.wait_for_topology(Args::new(&args))).await;
+        } else if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
+            self.wait_for_database(Args::new(&args)).await;
+        }
+        let start = self.reply.len();
+        let started = Instant::now();
+        let mut waited = Duration::ZERO;
+        let result = match kind {
+            SessionCommand::Immediate(kind) => {
+                self.run_in_place(kind, Args::new(&args)).map(|()| Flow::Continue)
+            }
+            // Redis executes nothing else during these, so their waits are part of their execution.
+            SessionCommand::Debug | SessionCommand::Migrate | SessionCommand::Save => {
+                Box::pin(self.run_in_order(kind, Args::new(&args))).await
+            }
+            kind => timing_waits(Box::pin(self.run_in_order(kind, Args::new(&args))), &mut waited).await,
+        };
+        let (flow, failed) = match result {
+            Ok(flow) => (flow, false),
+            Err(error) => {
+                self.reply.truncate(start);
+                let text = error.to_string();
+                self.backend.context().stats.error(text.as_bytes());
+                self.reply.error(&text);
+                (Flow::Continue, true)
+            }
+        };
+        // A command that changes the reply mode is itself subject to the new mode.
+        let switches =
+            matches!(kind, SessionCommand::Immediate(ImmediateCommand::ClientReply) | SessionCommand::Reset)
+                && !failed;
+        if if switches { self.reply_mode != ReplyMode::On } else { silent } {
+            self.reply.truncate(start);
+        }
+        self.queue_reply(start);
+        if is_answered_by_push(kind) {
+            // `CLIENT REPLY` suppresses replies, including errors, but not pushes.
+            if silent
+                && timing_waits(Box::pin(self.log_subscriptions(true)), &mut waited).await == Flow::Close
+            {
+                return Flow::Close;
+            }
+            self.take_pushes();
+        }
+        // Statistics and the slow log show execution time, without waits for the cluster or for other clients.
+        let took = started.elapsed().saturating_sub(waited + std::mem::take(&mut self.lock_wait));
+        self.backend.context().stats.called(stats, took, failed);
+        let args: ArgList<'_> = request.args().collect();
+        let command = self.backend.context().stats.command(stats);
+        self.backend.context().record_if_slow(&self.client, command, took, &args);
+        flow
+    }
+
+    /// Executes the pending requests, or as many as the output buffer allows.
+    pub(super) async fn flush(&mut self) -> Flow {
+        if self.has_unlogged_subscriptions() {
+            // No other request is pending together with subscription changes.
+            return Box::pin(self.log_subscriptions(false)).await;
+        }
+        if self.pending.is_empty() {
+            return Flow::Continue;
+        }
+        let flow = if self.pending_writes { self.flush_group().await } else { self.flush_reads().await };
+        if flow == Flow::Continue {
+            self.pending.clear();
+            self.pending_bytes = 0;
+            self.pending_reads = 0;
+            self.pending_writes = false;
+        }
+        flow
+    }
+
+    async fn flush_reads(&mut self) -> Flow {
+        let started = Instant::now();
+        let read_index = match self.reading_at.take() {
+            Some(now) => Ok(now),
+            None if self.pending.iter().any(needs_read_index) => {
+                let read_index = self.backend.confirm_reads(self.read_mode, &self.pending).await;
+                if read_index.is_ok()
+                    && self.needs_timestamp(|state, by| any_reads_due_key(&self.pending, state, by))
+                {
+                    self.backend.commit_tick().await;
+                }
+                read_index
+            }
+            None => Ok(Millis(0)),
+        };
+        match read_index {
+            Ok(now) => loop {
+                self.renew_reply_allowance();
+                let done = self.read_slice(now, started);
+                self.pending.drain(..done);
+                if self.pending.is_empty() {
+                    return Flow::Continue;
+                }
+                if self.is_output_full() {
+                    self.reading_at = Some(now);
+                    return Flow::More;
+                }
+                // Other connections run next, and their allowance depends on these replies being counted.
+                if self.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
+                    self.finish_chunk();
+                }
+                tokio::task::yield_now().await;
+            },
+            Err(Failure::Refused(text)) => {
+                let fallbacks = self.fallback_replies();
+                self.reject_pending(fallbacks, &text);
+                Flow::Continue
+            }
+            Err(Failure::Unknown) => Flow::Close,
+        }
+    }
+
+    /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
+    /// Their latency counts from `since`.
+    fn read_slice(&mut self, now: Millis, since: Instant) -> usize {
+        let mut done = 0;
+        let bytes_max = self.reply_allowance_bytes.saturating_sub(self.output_bytes() - self.reply.len());
+        let Session { backend, pending, reply, seed, client, .. } = self;
+        let shown = backend.time();
+        let (started, ended) = backend.with_state(|state| {
+            // Created under the lock, so that the wait for it is not execution time.
+            let call = CallContext::new(backend.context(), Some(client.handle()));
+            let started = call.last_end();
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            while let Some(slot) = pending.get_mut(done) {
+                reading.run_slot(slot, reply);
+                done += 1;
+                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= bytes_max {
+                    break;
+                }
+            }
+            call.context.refresh(state);
+            (started, call.last_end())
+        });
+        let (context, slots) = (backend.context(), &pending[..done]);
+        context.requests.record(&count_classes(slots), ended - since);
+        if context.is_slow_request(ended - since)
+            && let Some(summary) = summarize(slots)
+        {
+            context.requests.slow_read(client, summary, [since, started, ended]);
+        }
+        done
+    }
+
+    async fn flush_group(&mut self) -> Flow {
+        let fallbacks = self.fallback_replies();
+        if !self.backend.context().memory.fits_log(self.pending_bytes) {
+            self.pending_settings = false;
+            self.reject_pending(fallbacks, &Error::MemoryCeiling.to_string());
+            return Flow::Continue;
+        }
+        let (classes, started) = (count_classes(&self.pending), Instant::now());
+        let group = RequestGroup::of(self.client.handle(), std::mem::take(&mut self.pending));
+        let settings = std::mem::take(&mut self.pending_settings);
+        let expected =
+            self.pending_reads.saturating_mul(self.read_reply_bytes).min(self.reply_allowance_bytes);
+        let _expected =
+            (expected >= COUNTED_CHUNK_BYTES_MIN).then(|| self.client.memory.node.expect_replies(expected));
+        let flow = match self.backend.write(group).await {
+            Ok(bytes) => {
+                self.read_reply_bytes =
+                    bytes.len().checked_div(self.pending_reads).unwrap_or(self.read_reply_bytes);
+                if bytes.len() >= COUNTED_CHUNK_BYTES_MIN {
+                    self.finish_chunk();
+                    self.output.push(bytes);
+                } else {
+                    self.reply.raw(&bytes);
+                }
+                Flow::Continue
+            }
+            Err(Failure::Refused(text)) => {
+                self.reject_pending(fallbacks, &text);
+                Flow::Continue
+            }
+            Err(Failure::Unknown) => Flow::Close,
+        };
+        self.backend.context().requests.record(&classes, started.elapsed());
+        if settings {
+            self.reload_settings(|_| ());
+        }
+        flow
+    }
+
+    /// Returns the reply of each pending request in case the group is rejected.
+    fn fallback_replies(&self) -> Vec<FallbackReply> {
+        let fallback = |slot: &Slot| match slot {
+            Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
+            _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
+        };
+        self.pending.iter().filter_map(fallback).collect()
+    }
+
+    /// Replies with the error to all pending requests, except those with a ready reply.
+    fn reject_pending(&mut self, fallbacks: Vec<FallbackReply>, text: &str) {
+        let stats = &self.backend.context().stats;
+        for fallback in fallbacks {
+            match fallback {
+                FallbackReply::Ready(bytes) => self.reply.raw(&bytes),
+                FallbackReply::Error(command, silent) => {
+                    stats.rejected(command);
+                    stats.error(text.as_bytes());
+                    if !silent {
+                        self.reply.error(text);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Runs a function on the applied state, and refreshes the session's settings from that state.
+    pub(super) fn reload_settings<R>(&mut self, f: impl FnOnce(&State) -> R) -> R {
+        let context = self.backend.context();
+        let result = self.backend.with_state(|state| {
+            context.refresh(state);
+            f(state)
+        });
+        self.refresh();
+        result
+    }
+
+    /// Caches the lookup, since consecutive requests usually have the same command.
+    pub(super) fn stats_index(&mut self, command: &'static Command) -> StatsIndex {
+        match self.last_command {
+            Some((last, index)) if std::ptr::eq(last, command) => index,
+            _ => {
+                let index = self.backend.context().stats.index(command);
+                self.last_command = Some((command, index));
+                index
+            }
+        }
+    }
+}
+
+/// Runs a future, and adds the time for which it was suspended to `waited`.
+async fn timing_waits<F: Future + Unpin>(mut future: F, waited: &mut Duration) -> F::Output {
+    let mut suspended: Option<Instant> = None;
+    poll_fn(|context| {
+        *waited += suspended.map_or(Duration::ZERO, |since| since.elapsed());
+        let poll = std::pin::Pin::new(&mut future).poll(context);
+        suspended = poll.is_pending().then(Instant::now);
+        poll
+    })
+    .await
+}
+
+/// Returns whether a slot needs a read index. Stateless commands do not.
+pub(super) fn needs_read_index(slot: &Slot) -> bool {
+    let watches = matches!(slot, Slot::Transaction(transaction) if !transaction.watched.is_empty());
+    watches || slot.any_command(|command| !command.stateless)
+}

@@ -1,0 +1,247 @@
+//! `INFO`, with the sections of Redis 7.4 and one of our own.
+//!
+//! Field names and formats are those of Redis. A field that does not apply to Quorate is 0 or absent, never invented.
+//! The keyspace is read without a read index, so that `INFO` works without a quorum.
+
+mod commands;
+mod node;
+mod resources;
+
+use quorate_commands::{Args, Scripts, SubscriptionKind};
+use quorate_keyspace::DbIndex;
+
+use super::backend::{Backend, NodeFacts};
+use super::{ServerContext, Session, Tunables};
+
+/// The inputs of all sections, gathered at one moment.
+struct InfoSource<'a> {
+    context: &'a ServerContext,
+    tunables: &'a Tunables,
+    node: NodeFacts,
+    durability: crate::membership::admin::Durability,
+    redis_version: &'static str,
+    data_bytes: u64,
+    /// The cluster's memory ceiling, once one is replicated.
+    ceiling_bytes: Option<usize>,
+    /// Blocked clients of all nodes.
+    blocked_clients: usize,
+    pending_deliveries: usize,
+    /// Keys that clients are blocked on.
+    awaited_keys: usize,
+    /// Keys, keys that expire, and hashes with a field that expires, by database.
+    databases: Vec<(DbIndex, [usize; 3])>,
+    /// Channels, patterns and shard channels that any client in the cluster is subscribed to.
+    subscriptions: [usize; 3],
+    scripts: Scripts,
+    loading: bool,
+}
+
+type Section = fn(&InfoSource<'_>, &mut String);
+
+/// The sections in Redis' order: name, whether `INFO` without arguments shows it, and its lines.
+const SECTIONS: [(&str, bool, Section); 14] = [
+    ("server", true, node::server),
+    ("clients", true, resources::clients),
+    ("memory", true, resources::memory),
+    ("persistence", true, node::persistence),
+    ("stats", true, resources::stats),
+    ("replication", true, node::replication),
+    ("cpu", true, resources::cpu),
+    ("modules", true, modules),
+    ("commandstats", false, commands::commandstats),
+    ("errorstats", true, commands::errorstats),
+    ("latencystats", false, commands::latencystats),
+    ("cluster", true, cluster),
+    ("keyspace", true, keyspace),
+    ("quorate", true, node::quorate),
+];
+
+impl<B: Backend> Session<B> {
+    pub(super) fn info(&mut self, args: Args<'_>) {
+        let wanted = RequestedSections::of(args.from(1));
+        if self.startup_rejection().is_some() {
+            let text = loading_info(&wanted, self.redis_version(), self.backend.context().redis_mode());
+            return self.reply.verbatim("txt", text.as_bytes());
+        }
+        let context = self.backend.context();
+        if context.notifications.tracking.is_on() {
+            // Process queued invalidations first, so that the tracking statistics are current.
+            while context.notifications.deliver_batch(&self.tunables.output_limits) {}
+        }
+        let databases = |state: &quorate_commands::State| {
+            let sizes = |index| {
+                let db = state.keyspace.db(index);
+                (index, [db.len(), db.expiring_len(), db.expiring_fields_len()])
+            };
+            let databases = state.keyspace.indexes().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect();
+            let subscriptions = SubscriptionKind::ALL.map(|kind| state.subscriptions.len(kind));
+            let bytes = state.keyspace.memory_bytes() as u64;
+            let awaited =
+                state.keyspace.indexes().map(|db| state.keyspace.db(db).awaited_len()).sum::<usize>();
+            let waiting = (state.waiters.len(), state.hand_overs.len(), awaited);
+            ((bytes, state.memory.ceiling()), waiting, databases, subscriptions, state.scripts.clone())
+        };
+        let (
+            (data_bytes, ceiling_bytes),
+            (waiters, hand_overs, awaited_keys),
+            databases,
+            subscriptions,
+            scripts,
+        ) = self.reload_settings(databases);
+        let facts = InfoSource {
+            context: self.backend.context(),
+            tunables: &self.tunables,
+            node: self.backend.facts(),
+            durability: self.backend.durability(),
+            redis_version: self.redis_version(),
+            data_bytes,
+            ceiling_bytes,
+            blocked_clients: waiters,
+            pending_deliveries: hand_overs,
+            awaited_keys,
+            databases,
+            subscriptions,
+            scripts,
+            loading: self.backend.admission() == super::Admission::Loading,
+        };
+        let mut text = String::with_capacity(8 * 1024);
+        for (name, default, section) in SECTIONS {
+            if !wanted.has(name, default) {
+                continue;
+            }
+            if !text.is_empty() {
+                text.push_str("\r\n");
+            }
+            text.push_str(&format!("# {}\r\n", heading(name)));
+            section(&facts, &mut text);
+        }
+        self.reply.verbatim("txt", text.as_bytes());
+    }
+}
+
+/// A section's name as Redis writes it above its lines.
+fn heading(name: &str) -> String {
+    if name == "cpu" { "CPU".to_owned() } else { name[..1].to_ascii_uppercase() + &name[1..] }
+}
+
+/// Returns the reduced `INFO` for clients whose permissions are not known yet. It only says that the node is loading.
+fn loading_info(wanted: &RequestedSections<'_>, version: &str, mode: &str) -> String {
+    let mut text = String::new();
+    if wanted.has("server", true) {
+        text.push_str("# Server\r\n");
+        line(&mut text, "redis_version", version);
+        line(&mut text, "redis_mode", mode);
+    }
+    if wanted.has("persistence", true) {
+        text.push_str(if text.is_empty() { "# Persistence\r\n" } else { "\r\n# Persistence\r\n" });
+        line(&mut text, "loading", 1);
+        line(&mut text, "async_loading", 0);
+        // Clients retry after this time.
+        line(&mut text, "loading_eta_seconds", 1);
+    }
+    text
+}
+
+struct RequestedSections<'a> {
+    names: &'a [&'a [u8]],
+}
+
+impl<'a> RequestedSections<'a> {
+    fn of(names: &'a [&'a [u8]]) -> RequestedSections<'a> {
+        RequestedSections { names }
+    }
+
+    fn has(&self, section: &str, default: bool) -> bool {
+        let is_named = |word: &str| self.names.iter().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
+        (default && (self.names.is_empty() || is_named("default")))
+            || is_named("all")
+            || is_named("everything")
+            || is_named(section)
+            || (section == "modules" && is_named("module_list"))
+    }
+}
+
+fn line(text: &mut String, name: &str, value: impl std::fmt::Display) {
+    use std::fmt::Write as _;
+    let written = write!(text, "{name}:{value}\r\n");
+    debug_assert!(written.is_ok(), "writing to a String cannot fail");
+}
+
+/// Adds a memory field and its `_human` variant.
+fn memory(text: &mut String, name: &str, bytes: u64) {
+    line(text, name, bytes);
+    line(text, &format!("{name}_human"), human(bytes));
+}
+
+/// Formats bytes like Redis' `bytesToHuman`.
+fn human(bytes: u64) -> String {
+    const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
+    if bytes < 1024 {
+        return format!("{bytes}B");
+    }
+    let mut value = bytes as f64 / 1024.0;
+    let mut unit = 0;
+    while value >= 1024.0 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    format!("{value:.2}{}", UNITS[unit])
+}
+
+fn modules(_: &InfoSource<'_>, _: &mut String) {}
+
+fn cluster(facts: &InfoSource<'_>, text: &mut String) {
+    line(text, "cluster_enabled", u8::from(facts.context.cluster_emulation().is_some()));
+}
+
+fn keyspace(facts: &InfoSource<'_>, text: &mut String) {
+    for (db, [keys, expires, hashes]) in &facts.databases {
+        // Omitted when 0, so that the line stays as it was for parsers that expect three values.
+        let subexpiry = if *hashes > 0 { format!(",subexpiry={hashes}") } else { String::new() };
+        line(text, &format!("db{db}"), format_args!("keys={keys},expires={expires},avg_ttl=0{subexpiry}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sections_are_chosen_as_in_redis() {
+        let check = |names: &[&str], section, default, expected| {
+            let names: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
+            assert_eq!(RequestedSections::of(&names).has(section, default), expected, "{names:?} {section}");
+        };
+        check(&[], "server", true, true);
+        check(&[], "commandstats", false, false);
+        check(&["ALL"], "commandstats", false, true);
+        check(&["everything"], "commandstats", false, true);
+        check(&["commandSTATS"], "commandstats", false, true);
+        check(&["commandstats"], "server", true, false);
+        check(&["cpu", "default"], "memory", true, true);
+        check(&["cpu", "sentinel"], "memory", true, false);
+        check(&["module_list"], "modules", true, true);
+    }
+
+    #[test]
+    fn a_starting_node_reports_loading_in_the_requested_sections() {
+        let check = |names: &[&str], expected: &str| {
+            let names: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
+            let lines =
+                loading_info(&RequestedSections::of(&names), "VERSION", "standalone").replace("\r\n", "|");
+            assert_eq!(lines, expected, "{names:?}");
+        };
+        let server = "# Server|redis_version:VERSION|redis_mode:standalone|";
+        let persistence = "# Persistence|loading:1|async_loading:0|loading_eta_seconds:1|";
+        check(&[], &format!("{server}|{persistence}"));
+        check(&["persistence"], persistence);
+        check(&["server"], server);
+        check(&["keyspace"], "");
+    }
+
+    #[test]
+    fn memory_is_shown_as_redis_shows_it() {
+        let shown = [0, 1023, 1024, 1536, 1 << 20, 5 << 30].map(human);
+        assert_eq!(shown, ["0B", "1023B", "1.00K", "1.50K", "1.00M", "5.00G"]);
+    }
+}

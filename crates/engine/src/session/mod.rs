@@ -1,0 +1,385 @@
+//! Sessions: the state of one client connection, and the execution of its requests.
+//!
+//! ```text
+//!  requests ──► Session::execute ──► resolve ──┬─ reads ──────► read index, then the state  ─┐
+//!                   (in order)                 ├─ writes ─────► one group ──► Backend::write ├──► replies
+//!                                              └─ session commands: HELLO, CLIENT, INFO, …  ─┘   (in order)
+//! ```
+//!
+//! A session does no I/O. Its caller is a connection task of `quorate-server`, or the in-process client.
+//!
+//! Invariants:
+//! - Replies are in request order, one per request unless the client has turned them off.
+//! - A request never sees an older state than an earlier request of its connection saw or wrote.
+//! - Between calls of [`Session::execute`] no request is in progress, except for reads deferred by [`Flow::More`].
+//! - Memory is bounded: a group by [`GROUP_REQUESTS_MAX`], [`GROUP_READS_MAX`] and [`GROUP_BYTES_MAX`], a transaction
+//!   by [`TRANSACTION_BYTES_MAX`], read replies by [`OUTPUT_BYTES_PAUSE`] plus one reply, and pushes by
+//!   [`PUSH_BYTES_MAX`]. The bounds on replies shrink with the clients' share of memory (`crate::clients::memory`).
+
+mod acl;
+mod admit;
+mod backend;
+mod blocking;
+mod client;
+mod cluster;
+mod connection;
+mod debug;
+mod diagnosis;
+mod execute;
+mod expiry_check;
+mod in_memory;
+mod info;
+mod log_level;
+mod migrate;
+mod monitor;
+mod psync;
+mod pushes;
+pub(crate) mod remote_clients;
+mod replica_feed;
+mod replies;
+mod save;
+mod server;
+mod subscribe;
+#[cfg(test)]
+mod tests;
+mod tracking;
+mod transaction;
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_commands::{Command, Error, User, Users};
+use quorate_keyspace::{DbIndex, Millis};
+use quorate_resp::{Limits, Protocol, Reply};
+
+pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode};
+use self::blocking::UnflushedDeliveries;
+pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
+pub use self::in_memory::InMemoryBackend;
+use self::monitor::MonitorGuard;
+use self::subscribe::Subscriber;
+use self::tracking::TrackingMode;
+use self::transaction::Multi;
+pub use self::transaction::TRANSACTION_BYTES_MAX;
+pub use crate::clients::blocked::Reader;
+pub use crate::clients::context::{ServerContext, Tunables};
+pub use crate::clients::host_hooks::{Answers, ClusterEmulation, Log, Lost, Target, Targets};
+pub use crate::clients::latency::LatencyMonitor;
+pub use crate::clients::memory::{BufferUsage, COUNTED_CHUNK_BYTES_MIN, ClientAccount};
+pub use crate::clients::pause::{Pause, PauseScope};
+pub use crate::clients::push_queue::{OUTPUT_BYTES_UNCOUNTED, OutputLimits, PUSH_BYTES_MAX};
+pub use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient, Names, Registration};
+pub use crate::clients::slowlog::{SlowEntry, Slowlog};
+pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, StatsIndex};
+use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
+use crate::host::process;
+use crate::requests::group::{Failure, Slot, Style};
+use quorate_machine::level::LEVEL;
+
+/// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
+/// version reports that one.
+pub const REDIS_VERSION: &str = quorate_commands::REDIS_VERSION;
+
+/// The reply while the node does not serve yet. Clients know it from Redis.
+pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
+/// The reply of a removed node, except to commands about the node itself.
+pub(crate) const REMOVED: &str =
+    "CLUSTERDOWN This node has been removed from its cluster; connect to another one";
+
+/// The largest reply buffer that a session keeps between requests.
+const REPLY_CAPACITY_MAX: usize = 64 * 1024;
+
+/// The expected reply to a read in a session's first group.
+const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
+
+/// The next action for the owner of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use = "a connection that must be closed cannot be served further"]
+pub enum Flow {
+    /// All requests were executed: write the replies and continue.
+    Continue,
+    /// The output is large: write it, then call [`Session::execute`] again.
+    More,
+    /// Write the replies and close the connection. The remaining requests are dropped.
+    Close,
+}
+
+/// One connection.
+#[derive(Debug)]
+pub struct Session<B: Backend> {
+    backend: Arc<B>,
+    client: Registration,
+    db: DbIndex,
+    authenticated: bool,
+    /// It connected before the node had caught up, so its authentication is still undecided.
+    awaits_startup: bool,
+    user: Arc<User>,
+    /// Whether the user lacks any permission.
+    restricted: bool,
+    /// An in-process caller, which is exempt from ACLs.
+    trusted: bool,
+    reply_mode: ReplyMode,
+    multi: Multi,
+    /// Declared after `client`, which must be dropped first so that a closed client is not registered again.
+    subscriber: Option<Subscriber>,
+    tracking: Option<Box<TrackingMode>>,
+    monitor: Option<MonitorGuard>,
+    handshake: psync::Handshake,
+    /// `None` until the first pending delivery.
+    deliveries: Option<Box<UnflushedDeliveries<B>>>,
+    read_mode: ReadMode,
+    tunables: Arc<Tunables>,
+    tunables_version: u64,
+    /// Requests that will run together, and the ready replies between them.
+    pending: Vec<Slot>,
+    pending_bytes: usize,
+    pending_reads: usize,
+    pending_writes: bool,
+    /// The replies that may gather before the connection must take them.
+    reply_allowance_bytes: usize,
+    /// The expected reply to a read that joins a group, from the last such group.
+    read_reply_bytes: usize,
+    /// The cluster time of pending reads that were deferred because the output is full.
+    reading_at: Option<Millis>,
+    /// Whether a pending write may change settings or users.
+    pending_settings: bool,
+    reply: Reply,
+    /// Output that precedes `reply`.
+    output: Vec<Bytes>,
+    /// Seeds reads with random results.
+    seed: u64,
+    last_command: Option<(&'static Command, StatsIndex)>,
+    now: Instant,
+    /// How long the running session command has waited for the state lock.
+    lock_wait: Duration,
+}
+
+/// `CLIENT REPLY`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ReplyMode {
+    /// Everything is answered.
+    On,
+    /// The next request is not answered.
+    Skip,
+    /// Nothing is answered.
+    Off,
+}
+
+impl<B: Backend> Session<B> {
+    /// Opens a session.
+    pub fn new(backend: Arc<B>, origin: ClientOrigin) -> Session<B> {
+        // Check this before loading the users, which are current once the node has caught up.
+        let awaits_startup = backend.admission().is_unsettled();
+        backend.with_state(|state| backend.context().refresh(state));
+        let context = backend.context();
+        let tunables_version = context.version();
+        let tunables = context.tunables();
+        let client = context.clients.register(origin);
+        client.set_user(Arc::clone(tunables.users.default_user()));
+        // Differs between connections and processes, and cannot be guessed.
+        let seed = RandomState::new().hash_one(client.id);
+        Session {
+            client,
+            db: DbIndex::default(),
+            authenticated: tunables.default_is_open && !awaits_startup,
+            awaits_startup,
+            restricted: !tunables.users.default_user().is_unrestricted(),
+            user: Arc::clone(tunables.users.default_user()),
+            trusted: false,
+            reply_mode: ReplyMode::On,
+            multi: Multi::default(),
+            subscriber: None,
+            tracking: None,
+            monitor: None,
+            handshake: psync::Handshake::default(),
+            deliveries: None,
+            read_mode: backend.read_mode(),
+            tunables,
+            tunables_version,
+            pending: Vec::new(),
+            pending_bytes: 0,
+            pending_reads: 0,
+            reply_allowance_bytes: OUTPUT_BYTES_PAUSE,
+            read_reply_bytes: FIRST_READ_REPLY_BYTES,
+            reading_at: None,
+            pending_writes: false,
+            pending_settings: false,
+            reply: Reply::new(Protocol::Resp2),
+            output: Vec::new(),
+            seed,
+            last_command: None,
+            lock_wait: Duration::ZERO,
+            now: Instant::now(),
+            backend,
+        }
+    }
+
+    /// Grants all permissions. For in-process callers, which own the node anyway.
+    pub fn trust(&mut self) {
+        self.authenticated = true;
+        self.awaits_startup = false;
+        self.trusted = true;
+        self.set_user(Arc::clone(Users::default().default_user()));
+    }
+
+    /// Sets the consistency of this connection's reads.
+    pub fn set_read_mode(&mut self, mode: ReadMode) {
+        self.read_mode = mode;
+    }
+
+    /// The connection's entry in the registry.
+    pub fn client(&self) -> &ConnectedClient {
+        &self.client
+    }
+
+    /// Returns a shared handle to that entry.
+    pub fn client_handle(&self) -> Arc<ConnectedClient> {
+        self.client.handle()
+    }
+
+    /// Returns the node.
+    pub fn backend(&self) -> &Arc<B> {
+        &self.backend
+    }
+
+    /// Returns the session's copy of the settings.
+    pub fn tunables(&self) -> &Tunables {
+        &self.tunables
+    }
+
+    /// Returns the negotiated protocol version.
+    pub fn protocol(&self) -> Protocol {
+        self.reply.protocol()
+    }
+
+    /// Returns the current limits for decoding. While the client is unauthenticated, decode one request at a time.
+    pub fn limits(&self) -> Limits {
+        Limits {
+            bulk_bytes_max: self.tunables.bulk_bytes_max,
+            request_bytes_max: self
+                .tunables
+                .request_bytes_max
+                .min(self.backend.context().memory.request_bytes_max()),
+            unauthenticated: self.must_authenticate(),
+            ..Limits::default()
+        }
+    }
+
+    /// Whether only `AUTH`, `HELLO` and the like are served.
+    pub fn must_authenticate(&self) -> bool {
+        !self.authenticated && !self.tunables.default_is_open
+    }
+
+    /// Replies to malformed input. The caller must then close the connection.
+    pub fn protocol_error(&mut self, error: &quorate_resp::ProtocolError) {
+        if *error == quorate_resp::ProtocolError::RequestTooBig {
+            self.client.note_input_limit_exceeded();
+        } else if self.reply_mode != ReplyMode::Off {
+            self.reply.protocol_error(error);
+        }
+        self.backend.context().stats.error(b"ERR");
+    }
+
+    /// Picks up changed settings. Cheap if there are none.
+    pub fn refresh(&mut self) {
+        let has_caught_up = self.awaits_startup && !self.backend.admission().is_unsettled();
+        let context = self.backend.context();
+        let version = context.version();
+        if version != self.tunables_version {
+            self.tunables_version = version;
+            self.tunables = context.tunables();
+            self.refresh_user();
+        }
+        if has_caught_up {
+            self.awaits_startup = false;
+            self.authenticated = self.tunables.default_is_open;
+        }
+    }
+
+    /// Bytes of replies that have not been taken.
+    pub fn output_bytes(&self) -> usize {
+        self.output.iter().map(Bytes::len).sum::<usize>() + self.reply.len()
+    }
+
+    /// Takes the output in order, in as few chunks as possible without copying large ones. Call
+    /// [`ConnectedClient::note_written`] once all of it is written; otherwise, popped elements are put back.
+    pub fn take_output(&mut self) -> Vec<Bytes> {
+        self.finish_chunk();
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.mark_writing();
+        }
+        std::mem::take(&mut self.output)
+    }
+
+    /// Frees spare buffer capacity. For idle and paused connections.
+    pub fn release(&mut self) {
+        if self.reply.is_empty() {
+            self.reply = Reply::new(self.reply.protocol());
+        }
+        self.output.shrink_to_fit();
+        self.pending.shrink_to_fit();
+    }
+
+    /// Returns the capacity of the request and reply buffers, in bytes.
+    pub fn room_bytes(&self) -> usize {
+        self.reply.capacity() + self.pending.capacity() * size_of::<Slot>()
+    }
+
+    fn renew_reply_allowance(&mut self) {
+        self.reply_allowance_bytes = self.client.memory.node.reply_allowance_bytes().min(OUTPUT_BYTES_PAUSE);
+    }
+
+    /// Whether the output must be written before more requests run.
+    fn is_output_full(&self) -> bool {
+        self.output_bytes() >= self.reply_allowance_bytes
+    }
+
+    fn finish_chunk(&mut self) {
+        if self.reply.is_empty() {
+            return;
+        }
+        let is_last = self.reply.len() > REPLY_CAPACITY_MAX;
+        let chunk = self.client.take_chunk(&mut self.reply, is_last);
+        self.output.push(self.backend.context().memory.count_replies(chunk));
+    }
+
+    /// The version of Redis to report. A starting node does not know the cluster's level yet, and reports its own:
+    /// libraries keep the first version that they see, and some silently skip features if it is too low.
+    fn redis_version(&self) -> &'static str {
+        quorate_commands::redis_version(if self.awaits_startup {
+            LEVEL
+        } else {
+            self.backend.context().feature_level()
+        })
+    }
+
+    fn style(&self, silent: bool) -> Style {
+        Style { protocol: self.reply.protocol(), silent }
+    }
+
+    fn set_protocol(&mut self, protocol: Protocol) {
+        self.reply.set_protocol(protocol);
+        self.client.resp.store(if protocol == Protocol::Resp3 { 3 } else { 2 }, Relaxed);
+    }
+
+    fn set_db(&mut self, db: DbIndex) {
+        self.db = db;
+        self.client.db.store(db.as_u8(), Relaxed);
+    }
+}
+
+/// Returns the error reply of a session command that could not obtain a read index.
+fn read_error(failure: Failure) -> Error {
+    match failure {
+        Failure::Refused(text) => Error::text(text),
+        Failure::Unknown => Error::text("CLUSTERDOWN The cluster is down"),
+    }
+}
+
+/// Converts an unsigned number to a RESP integer, saturating.
+fn signed(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}

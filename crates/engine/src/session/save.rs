@@ -1,0 +1,163 @@
+//! `SAVE`, `BGSAVE`, `LASTSAVE` and `BGREWRITEAOF`: a snapshot of this node, and optionally an RDB file.
+//!
+//! Backup scripts request a `dump.rdb`, wait for `LASTSAVE` to change, and copy the file. So the file is replaced
+//! atomically, includes every write that any node acknowledged before the request, and exists before `LASTSAVE`
+//! changes.
+
+use std::ffi::OsStr;
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+
+use quorate_commands::rdb::FieldExpiries;
+use quorate_commands::{Args, Error};
+use quorate_keyspace::DrainOrder;
+use quorate_storage::{Disk, RealDisk};
+
+use super::Session;
+use super::backend::{Backend, NodeFacts, ReadMode};
+use crate::clients::audit;
+use crate::clients::replicas::{RdbEncoder, RdbParts, RdbSource};
+use crate::clients::saves::SaveStatus;
+use crate::host::clock::unix_time;
+
+/// The suffix of the file while it is being written.
+const PARTIAL: &str = ".partial";
+
+/// Marks a save as running until it is dropped.
+struct SaveGuard<B: Backend>(Arc<B>);
+
+impl<B: Backend> Drop for SaveGuard<B> {
+    fn drop(&mut self) {
+        self.0.context().saves.is_running.store(false, Release);
+    }
+}
+
+impl SaveStatus {
+    /// Returns whether a save is running. Without an RDB file, the node's own snapshots count too.
+    pub(super) fn is_running(&self, facts: &NodeFacts) -> bool {
+        self.is_running.load(Acquire) || self.file.is_none() && facts.snapshot_running
+    }
+
+    /// Whether the last one failed.
+    pub(super) fn has_failed(&self, facts: &NodeFacts) -> bool {
+        if self.file.is_some() { self.has_failed.load(Relaxed) } else { facts.snapshot_failed }
+    }
+
+    /// When the last one was complete, or the node started, in seconds since the Unix epoch.
+    pub(super) fn last_unix_seconds(&self, facts: &NodeFacts) -> u64 {
+        let started = unix_time().saturating_sub(facts.uptime).as_secs();
+        let last = match self.file {
+            Some(_) => self.ended_unix_seconds.load(Relaxed),
+            None => facts.snapshot_unix_seconds,
+        };
+        last.max(started)
+    }
+}
+
+impl<B: Backend> Session<B> {
+    /// `SAVE`
+    pub(super) async fn save(&mut self) -> Result<(), Error> {
+        let running = self.begin_save("ERR Background save already in progress")?;
+        audit::accepted(&self.client, "SAVE");
+        write_file(&running.0).await?;
+        running.0.snapshot().await.map_err(|reason| Error::text(format!("ERR {reason}")))?;
+        self.reply.ok();
+        Ok(())
+    }
+
+    /// `BGSAVE [SCHEDULE]`
+    pub(super) fn save_in_background(&mut self, args: Args<'_>) -> Result<(), Error> {
+        if args.len() > 2 || args.len() == 2 && !args.is(1, "SCHEDULE") {
+            return Err(Error::Syntax);
+        }
+        let running = self.begin_save("ERR Background save already in progress")?;
+        audit::accepted(&self.client, "BGSAVE");
+        let has_file = running.0.context().saves.file.is_some();
+        tokio::spawn(async move {
+            if let Err(error) = write_file(&running.0).await {
+                tracing::warn!(%error, "BGSAVE: cannot write the RDB file");
+            }
+            let backend = Arc::clone(&running.0);
+            // Clients that copy the file need not wait for the snapshot.
+            let _running = (!has_file).then_some(running);
+            snapshot(&*backend).await;
+        });
+        // Scripts match the first words.
+        self.reply.simple(match has_file {
+            true => "Background saving started",
+            false => "Background saving started (snapshot only; set rdb-file to also write a dump.rdb)",
+        });
+        Ok(())
+    }
+
+    /// `BGREWRITEAOF`
+    pub(super) fn rewrite_log(&mut self) -> Result<(), Error> {
+        let running = self.begin_save("ERR Background append only file rewriting already in progress")?;
+        tokio::spawn(async move { snapshot(&*running.0).await });
+        self.reply.simple("Background append only file rewriting started");
+        Ok(())
+    }
+
+    fn begin_save(&self, busy_error: &'static str) -> Result<SaveGuard<B>, Error> {
+        let backend = Arc::clone(&self.backend);
+        if backend.context().saves.is_running.swap(true, Acquire) {
+            return Err(Error::text(busy_error));
+        }
+        Ok(SaveGuard(backend))
+    }
+}
+
+async fn snapshot(backend: &impl Backend) {
+    if let Err(reason) = backend.snapshot().await {
+        tracing::warn!(%reason, "the snapshot requested by a client failed");
+    }
+}
+
+/// Writes the RDB file, if one is configured.
+async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
+    let saves = &backend.context().saves;
+    let Some(file) = saves.file.clone() else { return Ok(()) };
+    let written = async {
+        let read_index = backend.confirm_read(ReadMode::Index).await;
+        read_index.map_err(|failure| io::Error::other(failure.to_string()))?;
+        let source = backend.with_state(RdbSource::of);
+        let counted = backend.context().memory.captures.count(1, ());
+        let written = tokio::task::spawn_blocking(move || (write(source, &file), counted).0).await;
+        written.map_err(io::Error::other)?
+    }
+    .await;
+    saves.has_failed.store(written.is_err(), Relaxed);
+    written.map_err(|error| Error::text(format!("ERR cannot write the RDB file: {error}")))?;
+    // Make `LASTSAVE` change even if the save took less than a second.
+    let facts = backend.facts();
+    let ended = unix_time().as_secs().max(saves.last_unix_seconds(&facts) + 1);
+    saves.ended_unix_seconds.store(ended, Relaxed);
+    Ok(())
+}
+
+/// Writes and fsyncs a temporary file, then renames it to `path`.
+fn write(source: RdbSource, path: &Path) -> io::Result<()> {
+    let name = path.file_name().and_then(OsStr::to_str);
+    let name = name.ok_or_else(|| io::Error::other("rdb-file must be the path of a file"))?;
+    let dir = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let disk = RealDisk::new(dir)?;
+    let partial = format!("{name}{PARTIAL}");
+    let written = (|| {
+        let file = disk.create(&partial)?;
+        let mut copier = RdbEncoder::new(source, RdbParts::ALL, FieldExpiries::Kept, DrainOrder::Interleaved);
+        let mut offset = 0;
+        while let Some(piece) = copier.next_chunk() {
+            file.write_at(offset, &[IoSlice::new(&piece)])?;
+            offset += piece.len() as u64;
+        }
+        file.sync_data()?;
+        disk.rename(&partial, name)?;
+        disk.sync_dir("")
+    })();
+    if written.is_err() {
+        let _removed = disk.remove(&partial);
+    }
+    written
+}

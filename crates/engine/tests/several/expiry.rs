@@ -1,0 +1,66 @@
+//! A client that times a TTL itself finds the key gone as soon as the TTL has passed.
+
+use std::time::Duration;
+
+use quorate_engine::session::ReadMode;
+use quorate_engine::{Node, NodeOptions};
+
+use crate::site::{Site, in_memory};
+
+/// Nodes that read in this mode, and serve.
+pub(crate) async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
+    let site = Site::new(name);
+    let mut nodes = Vec::new();
+    for number in 1..=3 {
+        let options = NodeOptions { read_mode, ..site.options(number) };
+        nodes.push(in_memory(options, number).await.0);
+    }
+    for node in &nodes {
+        node.serving().await.expect("it serves");
+    }
+    nodes
+}
+
+/// Runs each read on another node than the write, right after the key `k` has expired.
+async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
+    let nodes = cluster(name, read_mode).await;
+    let reads = [
+        ("GET k", "Null"),
+        ("EXISTS k", "Integer(0)"),
+        ("PTTL k", "Integer(-2)"),
+        ("DBSIZE", "Integer(0)"),
+        ("KEYS *", "Array([])"),
+        ("EVAL_RO return{redis.call('get','k')} 0", "Array([Null])"),
+        ("HLEN h", "Integer(0)"),
+    ];
+    let time = Duration::from_millis(3);
+    for round in 0..10 {
+        for (i, (line, expected)) in reads.iter().enumerate() {
+            let (setting, asking) =
+                (nodes[(i + round) % 3].client(), nodes[(i + round + 1 + round % 2) % 3].client());
+            // Another key expires at almost the same time.
+            for key in ["k", "other"] {
+                setting.set_for(key, "value", time).await.expect("it is set");
+            }
+            setting.execute(&["HSET", "h", "field", "value"]).await.expect("it is set");
+            setting.execute(&["HPEXPIRE", "h", "3", "FIELDS", "1", "field"]).await.expect("it will expire");
+            tokio::time::sleep(time).await;
+            let words: Vec<&str> = line.split(' ').collect();
+            let reply = asking.execute(&words).await.expect("a reply");
+            assert_eq!(format!("{reply:?}"), *expected, "{line}, round {round}");
+        }
+    }
+    for node in nodes {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_gone_after_its_time_on_every_node() {
+    every_node_finds_it_gone("gone-index", ReadMode::Index).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_gone_after_its_time_for_reads_by_lease() {
+    every_node_finds_it_gone("gone-lease", ReadMode::Lease).await;
+}

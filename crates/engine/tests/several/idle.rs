@@ -1,0 +1,110 @@
+//! An idle cluster: the log does not grow, and each node still knows that it is up to date.
+
+use std::time::{Duration, Instant};
+
+use quorate_engine::admin::Call;
+use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::{Membership, Node, NodeOptions};
+use quorate_resp::Value;
+
+use crate::site::{Site, in_memory};
+
+const STALENESS_MAX: Duration = Duration::from_secs(3);
+
+fn last_entry(nodes: &[Node]) -> Option<u64> {
+    nodes.iter().map(|node| node.report().last_log).max()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_quorum() {
+    let site = Site::new("idle");
+    let mut nodes = Vec::new();
+    for number in 1..=3 {
+        let (read_mode, election) = (ReadMode::Local, Duration::from_secs(2));
+        let options =
+            NodeOptions { read_mode, election, staleness_max: STALENESS_MAX, ..site.options(number) };
+        nodes.push(in_memory(options, number).await.0);
+    }
+    for node in &nodes {
+        node.serving().await.expect("it serves");
+    }
+    nodes[0].client().set("key", "value").await.expect("it is set");
+
+    // Startup, or an election on a busy machine, adds entries. Start over if so.
+    let idle = async {
+        let mut still = (last_entry(&nodes), Instant::now());
+        loop {
+            let is_long = still.1.elapsed() > STALENESS_MAX * 3 / 2;
+            let mut answered = 0;
+            for node in &nodes {
+                answered += usize::from(node.client().get("key").await == Ok(Some("value".into())));
+            }
+            if last_entry(&nodes) != still.0 {
+                still = (last_entry(&nodes), Instant::now());
+            } else if is_long && answered == nodes.len() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(50), idle).await.expect("all answer while the log stands still");
+
+    // The leader still believes that it leads.
+    let leader = nodes.iter().position(|node| node.report().leader == node.id().map(|id| id.0));
+    let leader = nodes.remove(leader.expect("one leads"));
+    for node in nodes {
+        node.kill().await;
+    }
+    let refused = async {
+        loop {
+            match leader.client().get("key").await {
+                Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+                Err(error) => return error,
+            }
+        }
+    };
+    let refused = tokio::time::timeout(Duration::from_secs(50), refused).await.expect("it notices");
+    assert_eq!(refused.code(), Some("CLUSTERDOWN"));
+    leader.kill().await;
+}
+
+/// A cluster of one.
+async fn single_node(name: &str) -> Node {
+    let mut options = Site::new(name).options(1);
+    if let Membership::Static { peers, .. } = &mut options.membership {
+        peers.retain(|number, _| *number == 1);
+    }
+    let (node, _) = in_memory(options, 1).await;
+    node.serving().await.expect("it serves");
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn eviction_goes_on_though_nothing_is_written() {
+    let node = single_node("evicting").await;
+    let keys = (0..5_000).flat_map(|key| [format!("key:{key}"), "value".to_owned()]);
+    let fill: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
+    node.client().execute(&fill).await.expect("they are set");
+    let limit = ["CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", "1060000"];
+    node.client().execute(&limit).await.expect("it is set");
+    let evicted = async {
+        while node.report().keys > 1_000 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(50), evicted).await.expect("it does not wait for an idle tick");
+    node.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_is_of_the_time_at_which_it_was_asked_for() {
+    let node = single_node("saved").await;
+    let asked = node.with_state(|state| state.clock.0) + 2_000;
+    while node.time().0 < asked {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    node.admin(Call::Snapshot { node: None }).await.expect("a snapshot");
+    let Ok(Value::Integer(saved)) = node.client().execute(&["LASTSAVE"]).await else { panic!("a time") };
+    assert!(saved >= (asked - 500) / 1_000, "{saved} s is before {asked} ms");
+    node.kill().await;
+}

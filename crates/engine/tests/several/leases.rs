@@ -1,0 +1,71 @@
+//! Lease reads on a follower while the leader takes writes.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::{Client, Node};
+
+use crate::expiry::cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// An embedded client starts in read mode `index`, whatever the node's default is.
+async fn lease_client(node: &Node) -> Client {
+    let client = node.client();
+    client.execute(&["CLIENT", "READMODE", "LEASE"]).await.expect("a reply");
+    client
+}
+
+/// Writes to one key until dropped.
+async fn keep_writing(node: &Node, key: &str) {
+    let client = node.client();
+    loop {
+        client.execute(&["INCR", key]).await.expect("a reply");
+    }
+}
+
+/// Returns once a read was local although an entry was pending from before it began until after it ended.
+async fn read_ahead_of_a_pending_entry(follower: &Node) {
+    let client = lease_client(follower).await;
+    loop {
+        let (before, received) = (follower.metrics(), follower.facts().last_log);
+        let reply = client.execute(&["STRLEN", "k"]).await.expect("a reply");
+        let (is_pending, after) = (follower.applied() < received, follower.metrics());
+        assert_eq!(format!("{reply:?}"), "Integer(1)");
+        let (local, fallback) = (
+            after.lease_reads_local - before.lease_reads_local,
+            after.lease_reads_fallback - before.lease_reads_fallback,
+        );
+        assert_eq!(local + fallback, 1, "each read is counted once");
+        if is_pending && local == 1 {
+            return;
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_stays_local_during_writes_to_other_keys_and_sees_writes_to_its_own() {
+    let nodes = cluster("lease-by-key", ReadMode::Lease).await;
+    nodes[0].client().execute(&["SET", "k", "x"]).await.expect("it is set");
+    let leads = |node: &&Node| node.facts().leader == Some(node.facts().node);
+    let leader = nodes.iter().find(leads).unwrap_or(&nodes[0]);
+    let follower = nodes.iter().find(|node| !leads(node)).expect("a follower");
+    let reads = async {
+        read_ahead_of_a_pending_entry(follower).await;
+        let (writer, reader) = (leader.client(), lease_client(follower).await);
+        for _ in 0..100 {
+            let written = writer.execute(&["APPEND", "k", "x"]).await.expect("a reply");
+            let read = reader.execute(&["STRLEN", "k"]).await.expect("a reply");
+            assert_eq!(format!("{read:?}"), format!("{written:?}"));
+        }
+    };
+    tokio::select! {
+        _ = join_all(["a", "b", "c", "d"].map(|key| keep_writing(leader, key))) => unreachable!("writers do not end"),
+        result = tokio::time::timeout(TIMEOUT, reads) => result.expect("a read is local while an entry is pending"),
+    }
+    for node in nodes {
+        node.kill().await;
+    }
+}

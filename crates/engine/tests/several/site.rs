@@ -1,0 +1,42 @@
+//! Addresses and data directories for a cluster of three nodes.
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_engine::{Components, Membership, Node, NodeOptions};
+use quorate_storage::disk::sim::SimDisk;
+
+pub(crate) struct Site {
+    dir: PathBuf,
+    peers: BTreeMap<u32, String>,
+}
+
+impl Site {
+    /// Starts with an empty directory, which nodes keep across restarts.
+    pub(crate) fn new(name: &str) -> Site {
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        // Remove what an earlier run has left.
+        let _nothing = std::fs::remove_dir_all(&dir);
+        let held: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
+        let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
+        Site { dir, peers: (1..).zip(addresses).collect() }
+    }
+
+    /// The options of one node, small enough for a test.
+    pub(crate) fn options(&self, number: u32) -> NodeOptions {
+        let membership = Membership::Static { number, peers: self.peers.clone() };
+        let dir = self.dir.join(number.to_string());
+        let mut options = NodeOptions::new(dir, membership, self.peers[&number].clone());
+        options.segment_bytes = 1 << 20;
+        options
+    }
+}
+
+/// Starts a node on a disk in memory.
+pub(crate) async fn in_memory(options: NodeOptions, seed: u32) -> (Node, SimDisk) {
+    let disk = SimDisk::new(seed.into());
+    let components = Components { disk: Some(Arc::new(disk.clone())), ..Components::real() };
+    (Node::start(options, components).await.expect("a node"), disk)
+}

@@ -1,0 +1,130 @@
+//! The footprint of a log entry: which keys it can change, judged before it is applied. Lease reads use it to skip
+//! pending entries.
+//!
+//! An entry changes a key in one of three ways:
+//! - A request names the key. Only the name counts, in any database, because `MOVE` and `COPY` write to another one.
+//! - It does something whose keys are unknown: a script, a flush, a change of settings, users or members, or the return
+//!   of pending deliveries. Its footprint is then [everything](Footprint::Everything).
+//! - As a side effect: its timestamp expires the key, it evicts the key, or it serves a blocked client that names the
+//!   key. That depends on the state ([`is_exposed_to_side_effects`]).
+//!
+//! Invariant: every answer errs on the side of a change. What is not known to be harmless can change everything.
+
+use std::hash::{DefaultHasher, Hasher};
+
+use quorate_commands::{Args, Command, Flag, KeyPositions, State};
+use quorate_keyspace::{DbIndex, Millis};
+use quorate_mutations::Mutation;
+use quorate_raft_types::Payload;
+
+use super::internal;
+use crate::log::batch::{BatchItem, BatchRequest, EntryData};
+
+/// The keys that an entry can change, apart from side effects.
+#[derive(Debug)]
+pub enum Footprint {
+    Keys {
+        /// The sorted hashes of the names. A collision only makes a read wait.
+        hashes: Vec<u64>,
+        /// The entry's timestamp.
+        time: Millis,
+    },
+    Everything,
+}
+
+impl Footprint {
+    pub fn of(payload: &Payload) -> Footprint {
+        match payload {
+            Payload::Blank => Footprint::Keys { hashes: Vec::new(), time: Millis(i64::MIN) },
+            Payload::Members(_) => Footprint::Everything,
+            Payload::Data(data) => Footprint::of_data(data).unwrap_or(Footprint::Everything),
+        }
+    }
+
+    fn of_data(data: &[u8]) -> Option<Footprint> {
+        let entry = EntryData::decode(data).ok()?;
+        let (time, mut hashes) = (entry.timestamp().time, Vec::new());
+        match entry {
+            EntryData::Tick(_) | EntryData::Check(_) => {}
+            // Like a node timeout, the first batch after a restart returns the node's pending deliveries.
+            EntryData::Batch { sequence: 1, .. }
+            | EntryData::NodeTimedOut(..)
+            | EntryData::Level(..)
+            | EntryData::LossReport(_) => {
+                return None;
+            }
+            EntryData::Batch { requests, .. } => {
+                for item in requests {
+                    add_item(&item.ok()?, &mut hashes)?;
+                }
+            }
+        }
+        hashes.sort_unstable();
+        Some(Footprint::Keys { hashes, time })
+    }
+}
+
+/// Adds the keys of an item. `None` if they are unknown.
+fn add_item(item: &BatchItem<'_>, hashes: &mut Vec<u64>) -> Option<()> {
+    match item {
+        BatchItem::Request(request, _) => add_request(request, hashes),
+        BatchItem::Transaction { requests, .. } => {
+            requests.iter().try_for_each(|request| add_request(request, hashes))
+        }
+        BatchItem::Internal(args) => internal::leaves_keys_unchanged(args).then_some(()),
+        BatchItem::Unblock { .. } => Some(()),
+    }
+}
+
+fn add_request(request: &BatchRequest<'_>, hashes: &mut Vec<u64>) -> Option<()> {
+    let command = request.command?;
+    if !command.flags.has(Flag::Pubsub) {
+        let keys = named_keys(command, &request.args)?;
+        hashes.extend(keys.iter().map(|key| hash(request.args[key.index])));
+    }
+    Some(())
+}
+
+/// Returns the keys that a request accesses, or `None` if its arguments do not determine them.
+pub fn named_keys(command: &Command, args: &[&[u8]]) -> Option<KeyPositions> {
+    if command.runs_script || command.asks_user {
+        return None;
+    }
+    let args = Args::new(args);
+    let mut keys = quorate_commands::keys(command, args)?;
+    if let Some(parsed_keys) = command.parsed_keys {
+        keys.extend(parsed_keys(args));
+    }
+    (!keys.is_empty()).then_some(keys)
+}
+
+pub fn hash(key: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key);
+    hasher.finish()
+}
+
+/// Returns the latest timestamp of the entries, provided that no footprint includes a key with one of these hashes.
+pub fn latest_time_if_disjoint<'a>(
+    footprints: impl IntoIterator<Item = &'a Footprint>,
+    keys: &[u64],
+) -> Option<Millis> {
+    let mut latest = Millis(i64::MIN);
+    for footprint in footprints {
+        let Footprint::Keys { hashes, time } = footprint else { return None };
+        if keys.iter().any(|key| hashes.binary_search(key).is_ok()) && !Mutation::PendingWriteIgnored.is_on()
+        {
+            return None;
+        }
+        latest = latest.max(*time);
+    }
+    Some(latest)
+}
+
+/// Returns whether a key can change through entries that follow `state`, have timestamps up to `by`, and do not include
+/// it in their footprints.
+pub fn is_exposed_to_side_effects(state: &State, db: DbIndex, key: &[u8], by: Millis) -> bool {
+    let entry = state.keyspace.db(db).get(key, state.clock);
+    entry.is_some_and(|entry| entry.expires_between(state.clock, by) || state.may_evict(entry))
+        || state.waiters.may_change(key, entry)
+}

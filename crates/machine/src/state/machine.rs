@@ -1,0 +1,312 @@
+//! The replicated state, the steps by which one entry changes it, and its part of a snapshot.
+//!
+//! Invariants: the state is a pure function of the log, and a batch takes effect exactly once
+//! ([`crate::log::origins`]).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_commands::{Events, Evicted, PendingDelivery, State, Unblocker};
+use quorate_keyspace::{Rng, Seed, Version};
+use quorate_mutations::Mutation;
+use quorate_raft_types::{Members, NodeId};
+
+use super::cost::{evicts_much, expires_much, has_many_waiters};
+use super::effects::{Effect, EntryStats, Frontend, WaiterEffects, Writer, emit_changes, emit_events};
+use super::execution::{Batch, BatchId};
+use super::expiry;
+use super::voter_memory::VoterMemory;
+use crate::ids;
+use crate::log::batch::{DecodeError, EntryData, Origin, POSITION_BITS, Requests, Timestamp};
+use crate::log::origins::{Order, Origins};
+
+/// An unreachable node's pending deliveries are put back when the newest is this old, in cluster time.
+pub const PUT_BACK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The rounds of expiry and eviction in a tick, which has no requests to delay. Other entries have one round.
+const ROUNDS_PER_TICK_MAX: usize = 8;
+/// Separates the random numbers of eviction from those of the batch's commands.
+const EVICTION_SEED: u64 = 0x6576_6963_7469_6f6e;
+/// The same for waiters that are served outside commands.
+const WAITERS_SEED: u64 = 0x7761_6974_6572_7321;
+/// The format version of a snapshot's first block.
+pub const HEAD_FORMAT: u8 = 1;
+
+/// Everything that is replicated.
+#[derive(Debug)]
+pub struct Replicated {
+    pub state: State,
+    pub origins: Origins,
+    /// The highest id that each node number ever had.
+    pub highest_ids: BTreeMap<u32, NodeId>,
+    /// The cluster's feature level ([`crate::level`]).
+    pub level: u32,
+    /// Whether the first timestamp has seeded the hash maps.
+    pub seeded: bool,
+    /// The memory limits of the members.
+    pub memory: VoterMemory,
+}
+
+impl Default for Replicated {
+    fn default() -> Replicated {
+        Replicated::new()
+    }
+}
+
+impl Replicated {
+    pub fn new() -> Replicated {
+        Replicated {
+            state: State::new(Seed([0; 16])),
+            origins: Origins::default(),
+            highest_ids: BTreeMap::new(),
+            level: 0,
+            seeded: false,
+            memory: VoterMemory::default(),
+        }
+    }
+
+    /// Applies the data entry at `index`. An error is fatal, because the log's checksums matched.
+    pub fn apply<F: Frontend>(
+        &mut self,
+        index: u64,
+        data: EntryData<'_>,
+        frontend: &mut F,
+    ) -> Result<(), DecodeError> {
+        let (timestamp, is_check) = (data.timestamp(), matches!(data, EntryData::Check(_)));
+        let is_tick = matches!(data, EntryData::Tick(_)) && self.level >= State::MEMORY_BUDGET;
+        let last_time = self.state.clock;
+        let mut entry = Entry::new(self, index, timestamp.seed, frontend);
+        let before_bytes = entry.begin(timestamp);
+        match data {
+            EntryData::Tick(_) | EntryData::Check(_) => {}
+            // A raise that was proposed twice, or by a leader that has been replaced since, changes nothing.
+            EntryData::Level(_, level) => entry.replicated.level = entry.replicated.level.max(level),
+            EntryData::LossReport(_) => {
+                let State { settings, clock, .. } = &mut entry.replicated.state;
+                settings.report_loss(last_time, *clock);
+            }
+            EntryData::NodeTimedOut(_, origin) => entry.time_out_node(origin),
+            EntryData::Batch { origin, sequence, requests, .. } => entry.batch(origin, sequence, requests)?,
+        }
+        let state = &entry.replicated.state;
+        let takes_long = evicts_much(state, before_bytes) || expires_much(state);
+        F::run_step(takes_long, || entry.finish(before_bytes, if is_tick { ROUNDS_PER_TICK_MAX } else { 1 }));
+        // An idle cluster may not apply another entry for a minute, and clients must see a raised level at once.
+        if self.state.feature_level != self.level {
+            self.state.feature_level = self.level;
+            frontend.emit(Effect::Settings(&self.state));
+        }
+        if is_check {
+            frontend.emit(Effect::StateCheck(&self.state));
+        }
+        Ok(())
+    }
+
+    /// Applies the membership entry at `index`: forgets the nodes that have left, and their clients.
+    pub fn apply_members(&mut self, index: u64, members: &Members, frontend: &mut impl Frontend) {
+        for id in members.nodes.keys() {
+            let highest = self.highest_ids.entry(ids::number_of(*id)).or_insert(*id);
+            *highest = (*highest).max(*id);
+        }
+        let is_member = |node| members.nodes.contains_key(&NodeId(node));
+        self.origins.retain(|node| is_member(node.0) && !Mutation::MembersForgotten.is_on());
+        self.state.subscriptions.retain(is_member);
+        Entry::new(self, index, 0, frontend)
+            .unblock(|unblocker| unblocker.remove_clients(|waiter| !is_member(waiter.node)));
+        self.set_members(members);
+    }
+
+    /// Sets the members whose memory limits count, after a membership entry or a snapshot.
+    pub fn set_members(&mut self, members: &Members) {
+        self.memory.set_members(members);
+        self.set_ceiling();
+    }
+
+    /// Sets the memory ceiling for the next entry. It follows from the replicated state alone, so a snapshot restores it.
+    fn set_ceiling(&mut self) {
+        self.state.memory = self.memory.ceiling(self.state.used_bytes());
+    }
+}
+
+/// An entry that is being applied.
+struct Entry<'a, F> {
+    replicated: &'a mut Replicated,
+    frontend: &'a mut F,
+    index: u64,
+    seed: u64,
+    stats: EntryStats,
+}
+
+impl<'a, F: Frontend> Entry<'a, F> {
+    fn new(replicated: &'a mut Replicated, index: u64, seed: u64, frontend: &'a mut F) -> Self {
+        Entry { replicated, frontend, index, seed, stats: EntryStats::default() }
+    }
+
+    /// Returns the version of the changes that no request makes.
+    fn last_version(&self) -> Version {
+        Version((self.index << POSITION_BITS) | ((1 << POSITION_BITS) - 1))
+    }
+
+    /// Advances the clock and times out waiters. Returns the memory in use.
+    fn begin(&mut self, timestamp: Timestamp) -> usize {
+        let Replicated { state, seeded, level, .. } = self.replicated;
+        if !std::mem::replace(seeded, true) {
+            // The first timestamp seeds the hash maps, which are still empty.
+            let mut rng = Rng::from_u64(timestamp.seed);
+            let mut seed = [0; 16];
+            seed[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
+            seed[8..].copy_from_slice(&rng.next_u64().to_le_bytes());
+            *state = State::new(Seed(seed));
+        }
+        let before = state.clock;
+        state.begin(timestamp.time, *level);
+        let (now, audience) = (state.clock, self.frontend.audience());
+        assert!(now >= before, "cluster time never decreases");
+        state.keyspace.track_changes(audience.trackers);
+        state.keyspace.feed_changes(audience.replicas);
+        let before_bytes = state.used_bytes();
+        self.frontend.prepare_keyspace(&mut state.keyspace);
+        if state.waiters.next_deadline().is_some_and(|next| next <= now) {
+            self.unblock(|unblocker| unblocker.handle_timeouts(now));
+        }
+        before_bytes
+    }
+
+    /// Removes the waiters of an unreachable node, and ends its pending deliveries.
+    fn time_out_node(&mut self, origin: Origin) {
+        let is_gone = |node, incarnation| node == origin.node.0 && incarnation <= origin.incarnation;
+        let is_lost = |delivery: &PendingDelivery| is_gone(delivery.node, delivery.incarnation);
+        // Put back all at once, to keep their order, and only when the node can no longer be writing any to a client.
+        let State { hand_overs, clock, .. } = &self.replicated.state;
+        let newest = hand_overs.iter().filter(|delivery| is_lost(delivery)).map(|lost| lost.since.0).max();
+        let is_over =
+            clock.0.saturating_sub(newest.unwrap_or(i64::MAX)) >= PUT_BACK_TIMEOUT.as_millis() as i64;
+        self.unblock(|unblocker| {
+            unblocker.remove_clients(|waiter| is_gone(waiter.node, waiter.incarnation));
+            if is_over {
+                unblocker.end_unconfirmed(is_lost);
+            }
+        });
+    }
+
+    /// Runs a batch if it is the next of its origin.
+    fn batch(&mut self, origin: Origin, sequence: u64, requests: Requests<'_>) -> Result<(), DecodeError> {
+        let order = self.replicated.origins.admit(origin, sequence);
+        if order == Order::Gap {
+            self.frontend.emit(Effect::BatchSkipped(origin));
+        }
+        if order != Order::Next {
+            return Ok(());
+        }
+        assert!(self.replicated.origins.last(origin) == sequence, "a batch takes effect once");
+        if sequence == 1 {
+            self.forget_earlier_incarnations(origin);
+        }
+        let id = BatchId { index: self.index, origin, sequence, seed: self.seed };
+        let Replicated { state, level, memory, .. } = self.replicated;
+        let reports = Batch::run(id, requests, state, &mut self.stats, self.frontend)?;
+        reports.iter().for_each(|(node, report)| memory.apply(*level, *node, *report));
+        if !reports.is_empty() && *level >= State::MEMORY_BUDGET {
+            // This entry starts to evict down to a lowered ceiling, and ticks continue.
+            self.replicated.set_ceiling();
+        }
+        Ok(())
+    }
+
+    /// Removes the subscriptions, waiters and pending deliveries that a node had before it restarted.
+    fn forget_earlier_incarnations(&mut self, origin: Origin) {
+        self.replicated.state.subscriptions.remove_node(origin.node.0);
+        let is_gone = |node, incarnation| node == origin.node.0 && incarnation < origin.incarnation;
+        self.unblock(|unblocker| {
+            unblocker.remove_clients(|waiter| is_gone(waiter.node, waiter.incarnation));
+            unblocker.end_unconfirmed(|delivery| is_gone(delivery.node, delivery.incarnation));
+            unblocker.serve_ready_keys();
+        });
+    }
+
+    /// Expires and evicts keys, serves the waiters on them, and emits the effects of the entry as a whole.
+    fn finish(mut self, before_bytes: usize, rounds: usize) {
+        let rng = &mut Rng::from_u64(self.seed ^ EVICTION_SEED);
+        if self.expire_and_evict(before_bytes, rng) && rounds > 1 {
+            F::run_step(true, || (1..rounds).all(|_| self.expire_and_evict(before_bytes, rng)));
+        }
+        self.frontend.emit(Effect::Stats(std::mem::take(&mut self.stats)));
+        self.frontend.emit(Effect::Settings(&self.replicated.state));
+        if self.replicated.state.keyspace.has_ready_keys() {
+            self.unblock(|unblocker| unblocker.serve_ready_keys());
+        }
+        let keyspace = &mut self.replicated.state.keyspace;
+        if self.frontend.audience().replicas {
+            self.frontend.emit(Effect::ReplicaFeed(keyspace.take_feed_changes()));
+        }
+        self.frontend.emit(Effect::Garbage(keyspace.take_garbage()));
+        self.replicated.set_ceiling();
+    }
+
+    /// Runs one round of expiry and eviction. Returns whether work remains.
+    fn expire_and_evict(&mut self, before_bytes: usize, rng: &mut Rng) -> bool {
+        let (version, state, frontend) =
+            (self.last_version(), &mut self.replicated.state, &mut *self.frontend);
+        let mut events = Events::new(state.settings.events());
+        let is_due = expiry::run_round(state, version, &mut events, &mut self.stats, frontend)
+            && expiry::is_due(state);
+        // While keys are due, no live key is evicted and memory is not full.
+        let mut evicted = if is_due && state.feature_level >= State::MEMORY_BUDGET {
+            Evicted::default()
+        } else {
+            frontend.measure("eviction-cycle", || state.evict(before_bytes, rng, version, &mut events))
+        };
+        frontend.written(state, Writer::Eviction);
+        evicted.keys += self.stats.evicted.keys;
+        self.stats.evicted = evicted;
+        emit_changes(frontend, state);
+        emit_events(frontend, state, &mut events);
+        is_due || evicted.has_more
+    }
+
+    /// Operates on the waiters outside a batch's requests.
+    fn unblock(&mut self, operation: impl FnOnce(&mut Unblocker<'_, WaiterEffects<'_, F>>)) {
+        let (version, state) = (self.last_version(), &mut self.replicated.state);
+        let events = &mut Events::new(state.settings.events());
+        let (rng, sink) =
+            (&mut Rng::from_u64(self.seed ^ WAITERS_SEED), &mut WaiterEffects(&mut *self.frontend));
+        F::run_step(has_many_waiters(state), || {
+            operation(&mut Unblocker { state, version, rng, events, sink })
+        });
+        emit_events(self.frontend, state, events);
+    }
+}
+
+/// Encodes a snapshot's first block: the replicated data outside `State`.
+pub fn encode_head(replicated: &Replicated) -> Vec<u8> {
+    let mut head = vec![HEAD_FORMAT, u8::from(replicated.seeded)];
+    head.extend_from_slice(&u16::try_from(replicated.level).unwrap_or(u16::MAX).to_le_bytes());
+    let origins =
+        if Mutation::SnapshotWithoutOrigins.is_on() { &Origins::default() } else { &replicated.origins };
+    origins.encode(&mut head);
+    head.extend_from_slice(&u32::try_from(replicated.highest_ids.len()).unwrap_or(u32::MAX).to_le_bytes());
+    for id in replicated.highest_ids.values() {
+        head.extend_from_slice(&id.0.to_le_bytes());
+    }
+    replicated.memory.encode(replicated.level, &mut head);
+    head
+}
+
+/// Decodes a snapshot's first block, with an empty `State`.
+pub fn decode_head(head: &[u8]) -> Option<Replicated> {
+    let (fixed, rest) = head.split_first_chunk::<4>()?;
+    if fixed[0] != HEAD_FORMAT {
+        return None;
+    }
+    let (origins, rest) = Origins::decode(rest)?;
+    let (count, mut rest) = rest.split_first_chunk::<4>()?;
+    let mut highest_ids = BTreeMap::new();
+    for _ in 0..u32::from_le_bytes(*count) {
+        let (id, after) = rest.split_first_chunk::<8>()?;
+        let id = NodeId(u64::from_le_bytes(*id));
+        highest_ids.insert(ids::number_of(id), id);
+        rest = after;
+    }
+    let level = u16::from_le_bytes([fixed[2], fixed[3]]).into();
+    let (seeded, memory) = (fixed[1] == 1, VoterMemory::decode(level, rest)?);
+    Some(Replicated { state: State::new(Seed([0; 16])), origins, highest_ids, level, seeded, memory })
+}

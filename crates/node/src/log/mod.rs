@@ -1,4 +1,0 @@
-//! The encoding of log entries, and the deduplication of resent batches.
-
-pub(crate) mod batch;
-pub(crate) mod origins;

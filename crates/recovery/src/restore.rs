@@ -1,0 +1,182 @@
+//! The first snapshot of a restored cluster: a backup's state and index, with term 0 and the new members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_keyspace::Seed;
+use quorate_machine::ids;
+use quorate_machine::log::origins::Origins;
+use quorate_machine::state::machine::{self, Replicated};
+use quorate_machine::state::voter_memory::VoterMemory;
+use quorate_raft_types::{LeaderId, LogId, Members, NodeId, NodeInfo, membership};
+use quorate_storage::{
+    DataDir, DataDirOptions, LogEngineKind, LogOptions, RealDisk, SnapshotInfo, SnapshotReader,
+    SnapshotStore, SnapshotWriter, Staged,
+};
+
+use crate::backup::{BackupError, Contents, contents, read};
+
+/// The options for restoring one node of a new cluster from a backup.
+#[derive(Debug, Clone)]
+pub struct Restore {
+    /// The new node's data directory, which must be empty or absent.
+    pub data_dir: PathBuf,
+    /// The node's number.
+    pub number: u32,
+    /// Peer addresses by number, including this node's. All become voters.
+    pub peers: BTreeMap<u32, String>,
+    /// The cluster id that the first node's restore returned, or `None` to generate one.
+    pub cluster: Option<u128>,
+    /// Whether to restore users and passwords.
+    pub users: bool,
+    /// Whether to restore cluster settings.
+    pub settings: bool,
+    /// The log's format on disk.
+    pub log_engine: LogEngineKind,
+    /// Size of one log segment.
+    pub segment_bytes: u64,
+}
+
+/// The result of a restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Restored {
+    /// The new cluster's id. Pass it to the restores of the other nodes.
+    pub cluster: u128,
+    /// A summary of the restored backup.
+    pub contents: Contents,
+}
+
+impl Restore {
+    /// Creates the data directory of one node of a new cluster.
+    ///
+    /// # Errors
+    /// Nothing is written unless the whole backup is readable. If writing fails, the directory belongs to no cluster
+    /// and must be removed.
+    pub fn from_file(&self, file: &Path) -> Result<Restored, BackupError> {
+        if !self.peers.contains_key(&self.number) {
+            return Err(BackupError::NotAPeer(self.number));
+        }
+        let io = |error: std::io::Error| quorate_storage::Error::Io {
+            action: "make",
+            path: self.data_dir.display().to_string(),
+            source: error,
+        };
+        if !RealDisk::is_blank(&self.data_dir).map_err(io)? {
+            return Err(BackupError::NotEmpty(self.data_dir.clone()));
+        }
+        let mut reader = SnapshotReader::open_file(file)?;
+        reader.verify()?;
+        let cluster = self.cluster_id(reader.info())?;
+        let mut replicated = read(file, &mut reader)?;
+        reset(&mut replicated, self.users, self.settings, &self.peers);
+
+        let disk = Arc::new(RealDisk::new(&self.data_dir).map_err(io)?);
+        let options = DataDirOptions {
+            log: LogOptions { segment_bytes: self.segment_bytes, ..LogOptions::default() },
+            engine: self.log_engine,
+            ..DataDirOptions::new(ids::first_id(self.number))
+        };
+        let mut directory = DataDir::open(disk, options)?;
+        let info =
+            FirstSnapshot::of(&replicated, reader.info(), &directory.snapshots)?.finish(self.members())?;
+        // From here on it is a node of the new cluster.
+        directory.set_cluster_id(cluster)?;
+        Ok(Restored {
+            cluster,
+            contents: Contents {
+                id: info.id.to_string(),
+                ..contents(reader.info(), Some(&replicated.state))
+            },
+        })
+    }
+
+    /// Returns the peers as members. Each node advertises its other addresses when it starts.
+    fn members(&self) -> BTreeMap<NodeId, NodeInfo> {
+        let node = |(number, peer): (&u32, &String)| {
+            let info = NodeInfo { number: *number, peer: peer.clone(), ..NodeInfo::default() };
+            (ids::first_id(*number), info)
+        };
+        self.peers.iter().map(node).collect()
+    }
+
+    /// Returns the new cluster's id: random, except for a 32-bit fingerprint of the inputs that all nodes must share.
+    fn cluster_id(&self, backup: &SnapshotInfo) -> Result<u128, BackupError> {
+        let inputs = format!("{} {:?} {} {}", backup.id, self.peers, self.users, self.settings);
+        // Any fixed seed will do: this is a checksum, not a hash table.
+        let fingerprint = u128::from(Seed(*b"quorate restored").hash(inputs.as_bytes()) as u32);
+        let with_fingerprint = |id: u128| (id & !u128::from(u32::MAX)) | fingerprint;
+        match self.cluster {
+            Some(given) if with_fingerprint(given) == given => Ok(given),
+            Some(given) => Err(BackupError::OtherCluster { given: format!("{given:032x}") }),
+            None => {
+                // The hasher's keys come from the operating system, and differ each time.
+                let seeds = || RandomState::new().hash_one(());
+                Ok(with_fingerprint((u128::from(seeds()) << 64 | u128::from(seeds())).max(1 << 32)))
+            }
+        }
+    }
+}
+
+/// Prepares a restored state for the new cluster of `peers`.
+fn reset(replicated: &mut Replicated, users: bool, settings: bool, peers: &BTreeMap<u32, String>) {
+    if !users {
+        replicated.state.forget_users();
+    }
+    if !settings {
+        replicated.state.forget_settings();
+    }
+    // The report is about the old cluster.
+    replicated.state.settings.forget_loss();
+    replicated.origins = Origins::default();
+    // The new nodes report their own limits.
+    replicated.memory = VoterMemory::default();
+    replicated.highest_ids = peers.keys().map(|number| (*number, ids::first_id(*number))).collect();
+}
+
+/// The first snapshot of a restored cluster, complete except for its members. Dropping it deletes its file.
+pub struct FirstSnapshot {
+    writer: SnapshotWriter,
+    index: u64,
+    time_ms: u64,
+}
+
+impl FirstSnapshot {
+    /// Writes the staged state in `file` for the new cluster of `peers`.
+    pub fn write(
+        file: &Path,
+        staged: Staged,
+        peers: &BTreeMap<u32, String>,
+        snapshots: &SnapshotStore,
+    ) -> Result<Self, BackupError> {
+        let mut reader = SnapshotReader::open_file(file)?;
+        reader.verify()?;
+        let mut replicated = read(file, &mut reader)?;
+        reset(&mut replicated, staged.users, staged.settings, peers);
+        Self::of(&replicated, reader.info(), snapshots)
+    }
+
+    fn of(
+        replicated: &Replicated,
+        old: &SnapshotInfo,
+        snapshots: &SnapshotStore,
+    ) -> Result<Self, BackupError> {
+        let mut writer = snapshots.create()?;
+        writer.write_block(&machine::encode_head(replicated))?;
+        for block in replicated.state.capture().encode() {
+            writer.write_block(&block)?;
+        }
+        let Contents { index, time_ms, .. } = contents(old, None);
+        Ok(Self { writer, index, time_ms })
+    }
+
+    /// Makes the snapshot durable, with all `nodes` as voters.
+    pub fn finish(self, nodes: BTreeMap<NodeId, NodeInfo>) -> Result<SnapshotInfo, quorate_storage::Error> {
+        // Term 0 precedes every term in which a leader can be elected.
+        let position = Some(LogId { leader: LeaderId { term: 0, node: 0 }, index: self.index });
+        let members =
+            Members { voters: vec![nodes.keys().copied().collect()], learners: BTreeSet::new(), nodes };
+        self.writer.finish(position, membership::encode_stored(position, &members).into(), self.time_ms)
+    }
+}
