@@ -13,6 +13,7 @@ use quorate_keyspace::Compaction;
 
 use super::shared::SharedState;
 use crate::clients::node_memory::NodeMemory;
+use crate::host::allocator::ProcessMemory;
 
 /// Less fragmentation is never worth a pass.
 const FRAGMENTED_BYTES_MIN: u64 = 4 << 20;
@@ -39,10 +40,44 @@ pub(crate) struct Compactor(Mutex<Progress>);
 #[derive(Debug, Default)]
 struct Progress {
     pass: Option<Compaction>,
-    /// The fragmentation at the start of `pass`.
-    initial_bytes: u64,
-    /// The fragmentation that a pass could not lower. It is not in the keyspace, so another pass would not remove it.
+    /// The fragmentation and the applied index at the start of `pass`.
+    initial: (u64, u64),
+    /// The fragmentation that a pass could not lower, perhaps because writes left new holes behind it.
     remaining_bytes: u64,
+    /// The fragmentation that a pass without concurrent writes could not lower. It is not in the keyspace.
+    immovable_bytes: u64,
+}
+
+impl Progress {
+    /// Returns whether to start or continue a pass.
+    fn is_worthwhile(&mut self, stats: ProcessMemory, applied: u64, urgency: Urgency) -> bool {
+        let fragmented = stats.fragmented_bytes();
+        self.remaining_bytes = self.remaining_bytes.min(fragmented);
+        self.immovable_bytes = self.immovable_bytes.min(fragmented);
+        if self.pass.is_some() {
+            return true;
+        }
+        let (kept, divisor) = match urgency {
+            Urgency::Busy => (self.remaining_bytes, 10),
+            Urgency::Quiet | Urgency::Soon => (self.remaining_bytes, 64),
+            // Writes are paused, so this pass can succeed where the last one failed.
+            Urgency::Full => (self.immovable_bytes, 64),
+        };
+        self.initial = (fragmented, applied);
+        fragmented > kept + (stats.allocated_bytes / divisor).max(FRAGMENTED_BYTES_MIN)
+    }
+
+    /// Ends the pass. One that has gained much is followed by another.
+    fn finish(&mut self, left_bytes: u64, applied: u64) {
+        self.pass = None;
+        let (initial_bytes, initial_applied) = self.initial;
+        if left_bytes > initial_bytes / 4 * 3 {
+            self.remaining_bytes = left_bytes;
+            if applied == initial_applied {
+                self.immovable_bytes = left_bytes;
+            }
+        }
+    }
 }
 
 impl Compactor {
@@ -52,20 +87,14 @@ impl Compactor {
             return false;
         };
         let mut progress = self.0.lock();
-        progress.remaining_bytes = progress.remaining_bytes.min(stats.fragmented_bytes());
-        let (divisor, pause_factor) = match urgency {
-            Urgency::Busy => (10, 19),
-            Urgency::Quiet | Urgency::Soon => (64, 1),
-            Urgency::Full => (64, 0),
-        };
-        let tolerated =
-            progress.remaining_bytes + (stats.allocated_bytes / divisor).max(FRAGMENTED_BYTES_MIN);
-        if progress.pass.is_none() {
-            if stats.fragmented_bytes() <= tolerated {
-                return false;
-            }
-            progress.initial_bytes = stats.fragmented_bytes();
+        if !progress.is_worthwhile(stats, shared.applied(), urgency) {
+            return false;
         }
+        let pause_factor = match urgency {
+            Urgency::Busy => 19,
+            Urgency::Quiet | Urgency::Soon => 1,
+            Urgency::Full => 0,
+        };
         (allocator.use_data_arena)();
         (allocator.set_thread_cache)(false);
         let began = Instant::now();
@@ -73,12 +102,8 @@ impl Compactor {
         while memory.captures.get() == 0 && began.elapsed() < SLICE_INTERVAL {
             let (pass, step_began) = (progress.pass.get_or_insert_default(), Instant::now());
             if shared.try_change_layout(|keyspace| keyspace.compact(pass)) == Some(true) {
-                progress.pass = None;
-                // Concurrent writes leave holes behind a pass, so one that has gained much is followed by another.
                 let left = memory.allocator_stats().unwrap_or_default().fragmented_bytes();
-                if left > progress.initial_bytes / 4 * 3 {
-                    progress.remaining_bytes = left;
-                }
+                progress.finish(left, shared.applied());
                 (allocator.release)();
                 break;
             }
@@ -93,5 +118,27 @@ impl Compactor {
         let is_running = progress.pass.is_some();
         memory.is_compacting.store(is_running, std::sync::atomic::Ordering::Relaxed);
         is_running && memory.captures.get() == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_that_writes_have_undone_does_not_keep_a_full_node_from_compacting() {
+        let stats = ProcessMemory {
+            allocated_bytes: 800 << 20,
+            active_bytes: 1000 << 20,
+            ..ProcessMemory::default()
+        };
+        let mut progress = Progress::default();
+        assert!(progress.is_worthwhile(stats, 1, Urgency::Soon));
+        progress.finish(stats.fragmented_bytes(), 5000);
+        assert!(!progress.is_worthwhile(stats, 5000, Urgency::Soon));
+        assert!(progress.is_worthwhile(stats, 5000, Urgency::Full));
+        // Without writes it has gained nothing either, so another pause would be in vain.
+        progress.finish(stats.fragmented_bytes(), 5000);
+        assert!(!progress.is_worthwhile(stats, 5001, Urgency::Full));
     }
 }
