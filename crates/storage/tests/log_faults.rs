@@ -538,3 +538,15 @@ fn one_write_and_one_sync_per_group() {
     assert_eq!(metrics.syncs.load(Relaxed), 10);
     assert_eq!(metrics.sync_time.count(), 10);
 }
+
+#[test]
+#[should_panic(expected = "the vote went back")]
+fn a_vote_for_an_earlier_term_is_never_written() {
+    let options = quorate_storage::DataDirOptions {
+        executor: Executor::Inline,
+        ..quorate_storage::DataDirOptions::new(quorate_storage::NodeId(1))
+    };
+    let directory = quorate_storage::DataDir::open(Arc::new(SimDisk::new(1)), options).unwrap();
+    save_vote(&directory.log, vote(4)).unwrap();
+    let _unreachable = save_vote(&directory.log, vote(3));
+}

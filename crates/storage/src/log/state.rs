@@ -76,6 +76,32 @@ impl State {
         }
     }
 
+    /// Panics if the log could report an entry as durable that is not, or serve a wrong one.
+    pub(super) fn assert_invariants(&self) {
+        let stored = self.view.indexes();
+        assert!(
+            self.durable_end <= stored.end,
+            "the durable end {} is beyond the log {stored:?}",
+            self.durable_end
+        );
+        if let (Some(first), Some(last)) = (self.tail.front(), self.tail.back()) {
+            let tail = first.id.index..last.id.index.saturating_add(1);
+            assert!(
+                stored.start <= tail.start
+                    && tail.end == stored.end
+                    && tail.end - tail.start == self.tail.len() as u64,
+                "the {} entries in memory, {tail:?}, are not the contiguous end of the log {stored:?}",
+                self.tail.len()
+            );
+        }
+    }
+
+    /// Panics if the vote goes back: this node could then vote twice in one term.
+    pub(super) fn set_vote(&mut self, vote: Vote) {
+        let last = self.vote.replace(vote).unwrap_or_default();
+        assert!(last.leader <= vote.leader, "the vote went back from {last:?} to {vote:?}");
+    }
+
     pub(super) fn check_open(&self) -> Result<(), Error> {
         match &self.poisoned {
             Some(reason) => Err(Error::Poisoned { reason: reason.clone() }),

@@ -125,6 +125,7 @@ impl Handle {
         }
         state.tail_bytes += bytes;
         state.evict(self.shared.options.recent_bytes_max);
+        state.assert_invariants();
         let records = entries.into_iter().map(Record::Entry).collect();
         self.shared.submit(state, Operation { records, bytes, is_append: true, is_lazy, done: Some(done) });
     }
@@ -139,7 +140,7 @@ impl Handle {
 
     pub(super) fn save_vote(&self, vote: Vote, done: Done) {
         self.submit_record(Record::Vote(vote), done, |state| {
-            state.vote = Some(vote);
+            state.set_vote(vote);
             true
         });
     }
@@ -407,6 +408,7 @@ impl Shared {
                 self.metrics.groups.fetch_add(1, Relaxed);
                 state.advance_durable(&records);
                 state.evict(self.options.recent_bytes_max);
+                state.assert_invariants();
                 let has_caught_up = self.waits_for_space() && state.queue.is_empty();
                 if has_caught_up || group.iter().any(|operation| operation.is_append) {
                     state.disk_full = false;
