@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 const PATCH: &str = "lua-5.1.5.patch";
+/// Set by `tests/lua-checks/run`. It is not a Cargo feature, because `--all-features` must give a normal build.
+const CHECKS: &str = "QUORATE_LUA_CHECKS";
 
 fn main() {
     for input in ["build", "c", PATCH] {
         println!("cargo::rerun-if-changed={input}");
     }
+    println!("cargo::rerun-if-env-changed={CHECKS}");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("Cargo sets OUT_DIR"));
     let patched = out.join("lua-5.1.5");
     copy_files(&sources::dir(&out), &patched);
@@ -33,10 +36,21 @@ fn main() {
     if env::var_os("CARGO_CFG_UNIX").is_some() {
         build.define("LUA_USE_POSIX", None);
     }
+    if env::var_os(CHECKS).is_some() {
+        enable_checks(&mut build);
+    }
     build.compile("lua5.1");
     // The whole archive, because the linker may see it before the code that calls it.
     println!("cargo::rustc-link-search=native={}", out.display());
     println!("cargo::rustc-link-lib=static:+whole-archive=lua5.1");
+}
+
+/// Enables Lua's assertions and GCC's AddressSanitizer.
+fn enable_checks(build: &mut cc::Build) {
+    // With `LUA_USE_APICHECK`, luaconf.h includes assert.h.
+    build.define("LUA_USE_APICHECK", None).define("lua_assert", "assert");
+    build.flag("-fsanitize=address").opt_level(1).debug(true).force_frame_pointer(true);
+    println!("cargo::rustc-link-lib=asan");
 }
 
 /// Copies contents only: `fs::copy` would keep the permissions of read-only sources.
