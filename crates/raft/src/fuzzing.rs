@@ -194,7 +194,10 @@ mod tests {
 
     #[test]
     fn any_memberships() {
-        let valid = fixture("membership").map(|(_, bytes)| bytes).collect();
+        let valid = kept::records("../raft-types/fixtures/v1/membership.txt")
+            .into_iter()
+            .map(|(_, bytes)| bytes)
+            .collect();
         // The decoder trusts a length up to its limit of 16 MiB.
         Parser::new("raft-memberships", memberships, valid)
             .rejects_truncated()
