@@ -41,7 +41,7 @@ pub trait AdminBackend: Send + Sync + 'static {
         None
     }
 
-    /// See [`quorate::Node::accept_loss`].
+    /// See [`quorate_engine::Node::accept_loss`].
     fn accept_loss(&self) -> bool {
         false
     }

@@ -1,6 +1,6 @@
 //! Request and response schemas of the admin API.
 //!
-//! Responses are the types of [`quorate::admin`], which do not depend on OpenAPI. [`doc`] mirrors them, and a test
+//! Responses are the types of [`quorate_engine::admin`], which do not depend on OpenAPI. [`doc`] mirrors them, and a test
 //! checks the mirror against real responses.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The RESP listener: client sockets, each with a task and a `quorate::session::Session`.
+//! The RESP listener: client sockets, each with a task and a `quorate_engine::session::Session`.
 //!
 //! ```text
 //!  accept ──► admitted? ──► one task per connection:   read ──► decode ──► Session::execute ──► write
