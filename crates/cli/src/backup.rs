@@ -1,6 +1,6 @@
 //! `quorate backup` and `quorate verify`.
 //!
-//! [`quorate::backup`] defines the format. This module downloads a backup over the admin API and
+//! [`quorate_recovery::backup`] defines the format. This module downloads a backup over the admin API and
 //! reports the results.
 //!
 //! Invariant: a file gets the requested name only once it is complete, verified and fsynced.
