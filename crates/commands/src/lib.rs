@@ -82,7 +82,7 @@ pub use introspection::syntax;
 pub use key_search::{KeyPosition, KeyPositions, keys};
 pub use levels::{FEATURE_LEVEL_MAX, FEATURES, Feature};
 pub use local_node::{CallOutcome, LocalNode};
-pub use quorate_script::LogLevel;
+pub use quorate_script::{Interpreter, LogLevel};
 pub use reply_time::ReplyTime;
 pub use scripting::declares_no_writes;
 pub use settings::Settings;

@@ -63,6 +63,9 @@ pub struct State {
     lua: *mut lua_State,
 }
 
+// SAFETY: the value owns all of the state, and neither Lua nor our C code has static or thread-local variables.
+unsafe impl Send for State {}
+
 impl State {
     /// A new state. `power` computes the operator `^`.
     pub fn new(power: extern "C" fn(f64, f64) -> f64) -> State {

@@ -4,7 +4,7 @@
 //! `quorate-commands` stores the scripts, checks permissions and, as the [`Host`], runs their commands.
 //!
 //! ```text
-//!  EVAL ──► commands ──► eval() ──► runtime (one Lua state per thread) ──► script ──► redis.call ──► Host ──► commands
+//!  EVAL ──► commands ──► eval() ──► runtime (a reused Lua state) ──► script ──► redis.call ──► Host ──► commands
 //! ```
 //!
 //! There are two [`Runtime`]s: `v2` from feature level 5, and the frozen `v1` for older log entries.
@@ -40,3 +40,4 @@ pub use host::{Host, LogLevel};
 pub use library::{Function, Library};
 pub use limits::{Limits, Runtime};
 pub use shebang::{Flag, Flags, script_flags};
+pub use v2::Interpreter;

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
-use quorate_commands::State;
+use quorate_commands::{Interpreter, State};
 use quorate_keyspace::{Keyspace, Millis};
 use quorate_raft::{LeaderId, LogId, NodeId, Payload};
 use tokio::sync::{Notify, watch};
@@ -75,6 +75,8 @@ pub(crate) struct SharedState {
     is_loading: AtomicBool,
     /// When the apply task took the entries that it is applying now.
     applying_since: Mutex<Option<Instant>>,
+    /// The Lua state of the apply task, which changes threads after each long command.
+    interpreter: Mutex<Interpreter>,
     pub(crate) batch_observer: OnceLock<BatchObserver>,
     pub(crate) entry_observer: OnceLock<EntryObserver>,
 }
@@ -100,6 +102,7 @@ impl SharedState {
             has_more_to_evict: AtomicBool::new(false),
             is_loading: AtomicBool::new(false),
             applying_since: Mutex::default(),
+            interpreter: Mutex::default(),
             batch_observer: OnceLock::new(),
             entry_observer: OnceLock::new(),
         })
@@ -150,7 +153,7 @@ impl SharedState {
     /// Runs `apply`, which applies entries. Meanwhile the node may become [busy](SharedState::is_busy).
     pub(crate) fn applying<R>(&self, apply: impl FnOnce() -> R) -> R {
         *self.applying_since.lock() = Some(Instant::now());
-        let result = apply();
+        let result = self.interpreter.lock().lend(apply);
         *self.applying_since.lock() = None;
         result
     }

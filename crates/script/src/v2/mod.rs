@@ -37,6 +37,21 @@ thread_local! {
     static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
 }
 
+/// The Lua state of a task that moves between threads. Otherwise each of them would keep a state, with its garbage and
+/// its own compiled code.
+#[derive(Default)]
+pub struct Interpreter(Option<Machine>);
+
+impl Interpreter {
+    /// Runs `work`, whose scripts use this state instead of the thread's.
+    pub fn lend<R>(&mut self, work: impl FnOnce() -> R) -> R {
+        let own = MACHINE.replace(self.0.take());
+        let result = work();
+        self.0 = MACHINE.replace(own);
+        result
+    }
+}
+
 /// Takes the thread's machine, and puts it back unless `work` is aborted or panics.
 fn with_machine<R>(
     redis_version: &'static str,
@@ -116,4 +131,23 @@ pub(crate) fn registered_functions(
             _ => LoadError::Timeout,
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interpreter_leaves_no_state_on_the_threads_that_it_visits() {
+        let has_machine = || MACHINE.with_borrow(Option::is_some);
+        let mut interpreter = Interpreter::default();
+        for is_used in [false, true] {
+            let visit = || {
+                assert_eq!(interpreter.lend(has_machine), is_used);
+                interpreter.lend(|| check_script("7.2.0", "sha", b"return 1")).expect("it compiles");
+                assert!(!has_machine());
+            };
+            std::thread::scope(|scope| scope.spawn(visit).join()).expect("no panic");
+        }
+    }
 }
