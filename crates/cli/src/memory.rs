@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use parking_lot::Mutex;
 use quorate_server::{Allocator, ProcessMemory};
 use tikv_jemalloc_ctl::{
     Access, AsName, arenas, background_thread, epoch, max_background_threads, opt, stats,
@@ -39,6 +40,9 @@ fn release_large_at_once() -> tikv_jemalloc_ctl::Result<()> {
 /// Returns all freed memory to the system now. Otherwise it stays resident for seconds, and only threads of the same arena
 /// can reuse it.
 fn release() {
+    // A second caller would return before the pages are gone, and could restore the first one's decay time of zero.
+    static RELEASING: Mutex<()> = Mutex::new(());
+    let _alone = RELEASING.lock();
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
         // Only a decay time of zero purges at once while the background thread runs. This fails for an arena that was never used.
         let name = format!("arena.{arena}.dirty_decay_ms\0");
