@@ -115,7 +115,10 @@ class Load:
             nonlocal client, rejected
             try:
                 client = client or node.client(timeout=PROGRESS_TIMEOUT / 2)
-                client.socket.sendall(request)
+                # Unlike that of `sendall`, this timeout starts again with each piece that the node accepts.
+                unsent = memoryview(request)
+                while unsent:
+                    unsent = unsent[client.socket.send(unsent) :]
                 replies = [client.reply() for _ in range(batch.count)]
             except OSError:
                 if client:
