@@ -81,7 +81,8 @@ impl Progress {
 }
 
 impl Compactor {
-    /// Compacts for a short time, if that is worthwhile. Returns whether a pass is unfinished. Blocks.
+    /// Compacts for a short time, if that is worthwhile. Returns whether to call again: a pass that has
+    /// just ended may have begun long ago, and need a successor. Blocks.
     pub(crate) fn run(&self, shared: &SharedState, memory: &NodeMemory, urgency: Urgency) -> bool {
         let (Some(allocator), Some(stats)) = (memory.allocator.get(), memory.allocator_stats()) else {
             return false;
@@ -115,9 +116,8 @@ impl Compactor {
             }
         }
         (allocator.set_thread_cache)(true);
-        let is_running = progress.pass.is_some();
-        memory.is_compacting.store(is_running, std::sync::atomic::Ordering::Relaxed);
-        is_running && memory.captures.get() == 0
+        memory.is_compacting.store(progress.pass.is_some(), std::sync::atomic::Ordering::Relaxed);
+        memory.captures.get() == 0
     }
 }
 

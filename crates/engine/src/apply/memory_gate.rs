@@ -18,7 +18,6 @@ use super::compaction::{Compactor, Urgency};
 use super::long_commands::run_blocking;
 use super::shared::SharedState;
 use crate::clients::context::ServerContext;
-#[cfg(doc)]
 use crate::host::budget::Budget;
 use crate::host::process;
 
@@ -50,10 +49,28 @@ pub(crate) struct MemoryGate {
 #[derive(Debug, Default)]
 struct Checks {
     next: Option<Instant>,
-    /// The use that the last attempt could not lower, and when that was.
-    stuck: Option<(usize, Instant)>,
+    /// The last attempt, if it failed.
+    stuck: Option<Attempt>,
     /// A wait for the present captures has timed out.
     has_given_up: bool,
+}
+
+/// An attempt to free memory that left the node full.
+#[derive(Debug, Clone, Copy)]
+struct Attempt {
+    used_bytes: usize,
+    ended: Instant,
+    /// Within an entry, the state is locked.
+    could_compact: bool,
+}
+
+impl Attempt {
+    /// Whether another attempt may achieve more.
+    fn is_outdated(self, used_bytes: usize, can_compact: bool, budget: Budget) -> bool {
+        (can_compact && !self.could_compact)
+            || used_bytes >= self.used_bytes + budget.step_bytes()
+            || self.ended.elapsed() >= RETRY_BACKOFF
+    }
 }
 
 impl MemoryGate {
@@ -89,16 +106,18 @@ impl MemoryGate {
         let left_ms = (budget.headroom_bytes(used) / GROWTH_BYTES_PER_MS_MAX) as u64;
         let interval = Duration::from_millis(left_ms).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
         checks.next = Some(Instant::now() + interval);
-        let is_stuck = |(bytes, since): (usize, Instant)| {
-            used < bytes + budget.step_bytes() && since.elapsed() < RETRY_BACKOFF
-        };
+        let is_stuck = |last: Attempt| !last.is_outdated(used, unlocked.is_some(), budget);
         if used <= budget.pause_bytes() || checks.stuck.is_some_and(is_stuck) {
             return;
         }
         drop(checks);
         run_blocking(|| self.free(0, unlocked));
-        let used = used_bytes(&self.context);
-        self.checks.lock().stuck = (used > budget.pause_bytes()).then(|| (used, Instant::now()));
+        let attempt = Attempt {
+            used_bytes: used_bytes(&self.context),
+            ended: Instant::now(),
+            could_compact: unlocked.is_some(),
+        };
+        self.checks.lock().stuck = (attempt.used_bytes > budget.pause_bytes()).then_some(attempt);
     }
 
     /// Frees memory until `needed` bytes fit, or nothing is left to free.
@@ -208,7 +227,7 @@ fn fits(context: &ServerContext, bytes: usize) -> bool {
     !is_measured(context) || used_bytes(context) + bytes <= context.memory.budget().pause_bytes()
 }
 
-/// The present use of the tightest limit.
+/// The present use of the tightest limit, with what the log and the archiver may still take while apply waits.
 fn used_bytes(context: &ServerContext) -> usize {
-    process::resident_bytes() as usize + context.memory.measured.others_bytes.load(Relaxed)
+    context.measure_claimed_bytes(process::resident_bytes())
 }

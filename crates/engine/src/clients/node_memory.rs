@@ -69,6 +69,10 @@ pub(crate) struct Measured {
     pub(crate) used_bytes: AtomicU64,
     /// The part of the use that is not this process's resident memory.
     pub(crate) others_bytes: AtomicUsize,
+    /// What all parts but the clients use or reserve. Apply measures it too.
+    taken_bytes: AtomicUsize,
+    /// Whether the archiver may use its share.
+    pub(crate) is_archived: AtomicBool,
     /// The lasting use beyond the data.
     pub(crate) overhead_bytes: AtomicUsize,
     /// [`MemoryParts::process`] before the present captures.
@@ -169,7 +173,20 @@ impl NodeMemory {
 
     /// The share of all client buffers.
     pub(crate) fn clients_bytes_max(&self) -> usize {
-        self.budget().clients_bytes(self.lasting_bytes())
+        self.budget().clients_bytes(self.lasting_bytes(), self.measured.taken_bytes.load(Relaxed))
+    }
+
+    /// The unused part of the archiver's share.
+    pub(crate) fn archiver_reserve_bytes(&self) -> usize {
+        let share = if self.measured.is_archived.load(Relaxed) { self.budget().archiver_bytes() } else { 0 };
+        share.saturating_sub(self.archiver.get())
+    }
+
+    /// The unused part of the log's share.
+    fn log_reserve_bytes(&self) -> usize {
+        let held =
+            self.measured.log_backlog_bytes.load(Relaxed) + self.measured.log_cache_bytes.load(Relaxed);
+        self.budget().log_backlog_bytes().saturating_sub(held as usize)
     }
 
     /// The largest request that a connection may receive. Its buffer is copied when it grows.
@@ -214,6 +231,15 @@ impl NodeMemory {
 }
 
 impl ServerContext {
+    /// Returns how much of the tightest limit is in use or reserved, and adapts the clients' share to it.
+    pub(crate) fn measure_claimed_bytes(&self, resident_bytes: u64) -> usize {
+        let (memory, measured) = (&self.memory, &self.memory.measured);
+        let reserved = memory.log_reserve_bytes() + memory.archiver_reserve_bytes();
+        let claimed = resident_bytes as usize + measured.others_bytes.load(Relaxed) + reserved;
+        measured.taken_bytes.store(claimed.saturating_sub(self.client_bytes()), Relaxed);
+        claimed
+    }
+
     /// Divides `resident_bytes` into parts.
     pub(crate) fn memory_parts(&self, resident_bytes: u64) -> MemoryParts {
         let (memory, measured) = (&self.memory, &self.memory.measured);
@@ -254,6 +280,19 @@ mod tests {
         assert_eq!(memory.read_reply_bytes_max(&state, 100), before - (4 << 20) - 100);
         drop(unsent);
         assert_eq!(memory.read_reply_bytes_max(&state, 0), before);
+    }
+
+    #[test]
+    fn the_unused_shares_of_the_log_and_the_archiver_are_reserved() {
+        let context = ServerContext::new(Settings::default());
+        let (memory, claimed_mib) = (&context.memory, || context.measure_claimed_bytes(900 << 20) >> 20);
+        memory.measured.limit_bytes.store(1 << 30, Relaxed);
+        assert_eq!(claimed_mib(), 932);
+        memory.measured.is_archived.store(true, Relaxed);
+        assert_eq!((claimed_mib(), memory.clients_bytes_max() >> 20), (964, 36));
+        memory.measured.log_cache_bytes.store(30 << 20, Relaxed);
+        let _upload = memory.archiver.count(20 << 20, ());
+        assert_eq!(claimed_mib(), 914);
     }
 
     #[test]

@@ -10,9 +10,11 @@
 //! |---|---|---|
 //! | data | the replicated ceiling | evict or reject |
 //! | process, connections, fragmentation | up to 90 %, with the data | compact, then lower the ceiling ([`Pressure`]) |
-//! | unwritten entries, log cache, archiver | fixed | pause, or drop from the cache |
-//! | client buffers | half of the headroom | pause, then disconnect the largest |
+//! | unwritten entries, log cache, archiver | fixed, and reserved while unused | pause, or drop from the cache |
+//! | client buffers | half of the headroom, if it is still free | pause, then disconnect the largest |
 //! | snapshot copies | what the others leave | pause apply |
+//!
+//! A pause of apply stops only the data from growing. So the other parts must fit into the limit at their full shares.
 //!
 //! Scripts run on all nodes, so their share follows from the ceiling. See `docs/decisions/0030-memory-ceiling.md`.
 
@@ -65,9 +67,10 @@ impl Budget {
         self.pause_bytes().saturating_sub(used_bytes)
     }
 
-    /// The share of client buffers.
-    pub(crate) fn clients_bytes(self, used_bytes: usize) -> usize {
-        (self.headroom_bytes(used_bytes) / 2).max(CLIENTS_BYTES_MIN)
+    /// The share of client buffers. `taken_bytes` is all that other parts use or reserve now, lasting or not.
+    pub(crate) fn clients_bytes(self, lasting_bytes: usize, taken_bytes: usize) -> usize {
+        let free = self.headroom_bytes(taken_bytes).saturating_add(CLIENTS_BYTES_MIN);
+        (self.headroom_bytes(lasting_bytes) / 2).clamp(CLIENTS_BYTES_MIN, free)
     }
 
     /// What connections without buffers may take even on a full node. It is less than the limit leaves above
@@ -143,6 +146,13 @@ mod tests {
     #[test]
     fn clients_keep_a_share_on_a_full_node() {
         let budget = Budget::of(Some(1024 << 20));
-        assert_eq!([792, 1024].map(|used| budget.clients_bytes(used * MIB) / MIB), [100, 8]);
+        assert_eq!([792, 1024].map(|used| budget.clients_bytes(used * MIB, used * MIB) / MIB), [100, 8]);
+    }
+
+    #[test]
+    fn clients_get_no_memory_that_snapshot_copies_have_taken() {
+        let budget = Budget::of(Some(1024 << 20));
+        let share = |copies: usize| budget.clients_bytes(792 * MIB, (792 + copies) * MIB) / MIB;
+        assert_eq!([100, 150, 200, 220].map(share), [100, 58, 8, 8]);
     }
 }

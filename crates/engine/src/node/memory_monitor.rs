@@ -84,6 +84,8 @@ impl Monitor {
         let parts = context.memory_parts(resident);
         measured.used_bytes.store(usage.used, Relaxed);
         measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);
+        measured.is_archived.store(inner.extensions.holds.is_archived, Relaxed);
+        context.measure_claimed_bytes(resident);
         // A script's heap, a snapshot that is being loaded, and removed values are about to be freed.
         if inner.shared.is_busy() || inner.shared.is_loading() || memory.garbage.get() > 0 {
             return usage.max;
@@ -96,7 +98,9 @@ impl Monitor {
         if self.overheads.len() == LASTING_SAMPLES {
             self.overheads.pop_front();
         }
-        self.overheads.push_back((usage.used.saturating_sub(passing) as usize).saturating_sub(stored));
+        // An upload starts whatever else is in memory, so the data leaves room for it.
+        let lasting = usage.used.saturating_sub(passing) as usize + memory.archiver_reserve_bytes();
+        self.overheads.push_back(lasting.saturating_sub(stored));
         let overhead = self.overheads.iter().copied().min().unwrap_or(0);
         measured.overhead_bytes.store(overhead, Relaxed);
         let data_max = self.pressure.update(budget, stored, stored + overhead);
