@@ -63,7 +63,7 @@ pub struct State {
     lua: *mut lua_State,
 }
 
-// SAFETY: the value owns all of the state, and neither Lua nor our C code has static or thread-local variables.
+// SAFETY: the value owns all of the state, and neither Lua nor our C code has mutable static or thread-local data.
 unsafe impl Send for State {}
 
 impl State {

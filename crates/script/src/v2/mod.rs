@@ -4,8 +4,8 @@
 //!  machine (Lua state, globals, compiled code) ──► run (limits, host) ──► native functions ──► reply
 //! ```
 //!
-//! Each thread keeps one machine, and replaces it after an abort. `quorate-lua` counts steps and memory independently of
-//! earlier runs, so each script runs exactly once.
+//! Each thread or [`Interpreter`] keeps one machine, and replaces it after an abort. `quorate-lua` counts steps and memory
+//! independently of earlier runs, so each script runs exactly once.
 //!
 //! Invariant: whatever a script can reach at its start is read-only, and a run restores what Rust has changed in it.
 
