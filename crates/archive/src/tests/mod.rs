@@ -5,6 +5,7 @@ mod defects;
 mod lineage;
 pub(crate) mod released;
 mod retention;
+mod s3_server;
 mod transfers;
 
 use std::io::Cursor;

@@ -1,0 +1,126 @@
+//! A minimal S3 server on loopback, with the one bucket `bucket`. It checks no signature.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::sync::{Arc, Mutex};
+
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::{Archive, Credentials, Options};
+
+pub(super) const KEY_ID: &str = "TESTKEYID";
+
+#[derive(Default)]
+pub(super) struct Bucket {
+    pub objects: BTreeMap<String, Vec<u8>>,
+    pub is_down: bool,
+}
+
+impl Bucket {
+    fn respond(&mut self, method: &str, target: &str, authorization: &str, body: Vec<u8>) -> (u16, Vec<u8>) {
+        // Like Amazon S3, it echoes the request's credentials.
+        let error = |status, code: &str| {
+            let xml =
+                format!("<Error><Code>{code}</Code><Message>No.</Message><Key>{authorization}</Key></Error>");
+            (status, xml.into_bytes())
+        };
+        let url = reqwest::Url::parse(&format!("http://bucket.invalid{target}")).unwrap();
+        let Some(key) = url.path().strip_prefix("/bucket") else { return error(404, "NoSuchBucket") };
+        match (method, key.trim_start_matches('/')) {
+            _ if self.is_down => error(503, "SlowDown"),
+            _ if !authorization.contains(KEY_ID) => error(403, "InvalidAccessKeyId"),
+            ("GET", "") => (200, self.list(&url.query_pairs().into_owned().collect()).into_bytes()),
+            ("GET", key) => self.objects.get(key).map_or(error(404, "NoSuchKey"), |file| (200, file.clone())),
+            ("PUT", key) => {
+                self.objects.insert(key.to_owned(), body);
+                (200, Vec::new())
+            }
+            ("DELETE", key) => {
+                self.objects.remove(key);
+                (204, Vec::new())
+            }
+            _ => error(501, "NotImplemented"),
+        }
+    }
+
+    fn list(&self, query: &BTreeMap<String, String>) -> String {
+        let parameter = |name: &str| query.get(name).map_or("", String::as_str);
+        let prefix = parameter("prefix");
+        let element = |(key, file): (&String, &Vec<u8>)| {
+            let rest = key.strip_prefix(prefix).filter(|_| key.as_str() > parameter("start-after"))?;
+            Some(match rest.split_once('/').filter(|_| query.contains_key("delimiter")) {
+                Some((name, _)) => {
+                    format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>")
+                }
+                None => format!(
+                    "<Contents><Key>{key}</Key><Size>{}</Size>\
+                     <LastModified>2026-01-01T00:00:00.000Z</LastModified></Contents>",
+                    file.len()
+                ),
+            })
+        };
+        let elements: BTreeSet<_> = self.objects.iter().filter_map(element).collect();
+        format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(elements))
+    }
+}
+
+async fn serve_one(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) -> std::io::Result<()> {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        if stream.read_line(&mut head).await? == 0 {
+            return Ok(());
+        }
+    }
+    let header =
+        |name: &str| head.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
+    let mut body = vec![0; header("content-length:").parse().unwrap_or(0)];
+    stream.read_exact(&mut body).await?;
+    let request: Vec<_> = head.splitn(3, ' ').collect();
+    let (status, body) =
+        bucket.lock().unwrap().respond(request[0], request[1], header("authorization:"), body);
+    let head = format!(
+        "HTTP/1.1 {status} -\r\ncontent-length: {}\r\netag: \"0\"\r\n\
+         last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(&[head.into_bytes(), body].concat()).await
+}
+
+pub(super) struct Server {
+    pub bucket: Arc<Mutex<Bucket>>,
+    pub endpoint: String,
+    pub directory: TempDir,
+}
+
+impl Server {
+    pub(super) async fn start() -> Server {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let server = Server { bucket: Arc::default(), endpoint, directory: tempfile::tempdir().unwrap() };
+        let bucket = server.bucket.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(serve_one(stream, bucket.clone()));
+            }
+        });
+        server.write_credentials(KEY_ID);
+        server
+    }
+
+    pub(super) fn write_credentials(&self, key_id: &str) {
+        let text = format!("aws_access_key_id = {key_id}\naws_secret_access_key = hunter2\n");
+        fs::write(self.directory.path().join("credentials"), text).unwrap();
+    }
+
+    pub(super) fn open(&self, location: &str) -> Archive {
+        let options = Options {
+            endpoint: Some(self.endpoint.clone()),
+            region: Some("test".to_owned()),
+            credentials: Credentials::File(self.directory.path().join("credentials")),
+            ca_file: None,
+        };
+        Archive::open(&location.parse().unwrap(), &options).unwrap()
+    }
+}
