@@ -16,6 +16,7 @@ const PARSERS: &[(&str, Accepts)] = &[
     ("archive-file", quorate_archive::fuzzing::file),
     ("archive-listing", quorate_archive::fuzzing::listing),
     ("archive-location", quorate_archive::fuzzing::location),
+    ("archive-page", quorate_archive::fuzzing::page),
     ("archive-sealed-file", quorate_archive::fuzzing::sealed_file),
     ("commands-pattern", quorate_commands::fuzzing::pattern),
     ("commands-declared", quorate_commands::fuzzing::declared_file),

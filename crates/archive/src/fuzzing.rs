@@ -77,6 +77,14 @@ pub fn credentials(bytes: &[u8]) -> bool {
     true
 }
 
+/// Checks a page of an S3 listing. Only a continuation token may be added.
+pub fn page(bytes: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(bytes);
+    let Ok(page) = crate::store::listing::check(&text, None) else { return false };
+    assert!(page == text || page.contains("<NextContinuationToken>"));
+    true
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_fuzzing::{Allocator, Parser};
@@ -116,6 +124,21 @@ mod tests {
         let valid = vec![names.concat().into_bytes()];
         let words = names.iter().map(String::as_str).chain(["18446744073709551614", "00000000000000000000"]);
         Parser::new("archive-listing", listing, valid).words(words).fuzz(2000);
+    }
+
+    #[test]
+    fn any_page() {
+        let valid = "<ListBucketResult><IsTruncated>true</IsTruncated><Contents><Key>a</Key></Contents></ListBucketResult>";
+        Parser::new("archive-page", page, vec![valid.into()])
+            .words([
+                "<NextMarker>",
+                "<NextContinuationToken>",
+                "<NextContinuationToken/>",
+                "<CommonPrefixes>",
+                "</",
+                "é",
+            ])
+            .fuzz(3000);
     }
 
     #[test]

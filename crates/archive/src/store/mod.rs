@@ -4,6 +4,8 @@
 
 pub(crate) mod credentials;
 mod directory;
+mod http;
+pub(crate) mod listing;
 mod s3;
 
 use std::io;

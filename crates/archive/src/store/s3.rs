@@ -1,6 +1,7 @@
 //! An S3-compatible bucket as object storage.
 //!
-//! Only `PutObject`, `GetObject`, `ListObjectsV2` and `DeleteObject` are used, which every such server implements.
+//! Only `PutObject`, `GetObject`, `ListObjectsV2` and `DeleteObject` are used, and `ListObjects` on a server that
+//! lacks its successor.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -9,17 +10,16 @@ use std::{fmt, io};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::Path;
-use object_store::{BackoffConfig, ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
 use tracing::instrument::WithSubscriber;
 
 use super::Object;
 use super::credentials::{self, Variables};
+use super::http::Transport;
 use crate::location::{Bucket, parse_endpoint, parse_region};
 use crate::{Error, Options};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a response, or for more of its body.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// An upload may take one second longer than [`RESPONSE_TIMEOUT`] for each of this many bytes.
@@ -42,16 +42,6 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Provides our HTTP client, since the library's would need a process-wide crypto provider.
-#[derive(Debug)]
-struct Connector(reqwest::Client);
-
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
-    }
-}
-
 impl Client {
     pub(super) fn new(bucket: &Bucket, options: &Options, variable: Variables<'_>) -> Result<Client, Error> {
         let choose = |option: &Option<String>, own: &Option<String>, names: [&str; 2]| {
@@ -64,6 +54,7 @@ impl Client {
         let region = parse_region(region.as_deref().unwrap_or("us-east-1"))?;
         let is_plaintext = endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
 
+        let transport = Transport::new(endpoint.as_deref(), is_plaintext, &region, options)?;
         let backoff = BackoffConfig { init_backoff: RETRY_BACKOFF, ..BackoffConfig::default() };
         let mut builder = credentials::configure(AmazonS3Builder::new(), &options.credentials, variable)?
             .with_bucket_name(&bucket.name)
@@ -72,11 +63,12 @@ impl Client {
             .with_retry(RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT })
             // TLS already protects the body, and hashing it would occupy a runtime thread.
             .with_unsigned_payload(!is_plaintext)
-            .with_http_connector(Connector(http_client(endpoint.as_deref(), is_plaintext, options)?));
+            .with_http_connector(transport.clone());
         if let Some(endpoint) = endpoint {
             builder = builder.with_endpoint(endpoint);
         }
         let s3 = builder.build().map_err(|error| Error::Location { reason: error.to_string() })?;
+        transport.sign_as(&s3);
         Ok(Client { s3, prefix: bucket.prefix.clone() })
     }
 
@@ -138,34 +130,6 @@ impl Client {
         });
         deletions.buffer_unordered(CONCURRENT_DELETES_MAX).try_collect().await
     }
-}
-
-fn http_client(
-    endpoint: Option<&str>,
-    is_plaintext: bool,
-    options: &Options,
-) -> Result<reqwest::Client, Error> {
-    let trusted = quorate_tls::ClientOptions { ca: options.ca_file.clone(), certificate: None };
-    let tls = match quorate_tls::Client::load(&trusted) {
-        // A minimal container has no CA bundle, and plain HTTP needs none.
-        Err(_) if is_plaintext && options.ca_file.is_none() => quorate_tls::Client::without_roots(),
-        loaded => loaded,
-    };
-    let mut builder = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls.map_err(Error::Tls)?.config())
-        .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
-        .connect_timeout(CONNECT_TIMEOUT)
-        .redirect(reqwest::redirect::Policy::none());
-    if endpoint.is_some_and(is_loopback) {
-        builder = builder.no_proxy();
-    }
-    builder.build().map_err(|error| Error::Location { reason: error.to_string() })
-}
-
-fn is_loopback(endpoint: &str) -> bool {
-    let Ok(url) = reqwest::Url::parse(endpoint) else { return false };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// Awaits a request with a timeout. The library's log line for each retry is dropped: callers report outages.

@@ -60,3 +60,30 @@ async fn errors_give_the_servers_reason_and_no_key() {
     server.write_credentials(KEY_ID);
     archive.register(CLUSTER, 0, None).await.expect("the rotated key is used");
 }
+
+#[tokio::test]
+async fn a_server_that_pages_with_markers_is_listed_completely() {
+    let server = Server::start().await;
+    let writer = Writer::register(server.open("s3://bucket/a")).await;
+    let other = ClusterId::from(u128::MAX);
+    writer.archive.register(other, 0, None).await.unwrap();
+    writer.archive.put_segment(other, entries(0..=0), Vec::new()).await.unwrap();
+    for index in 0..5 {
+        writer.segment(index..=index).await;
+    }
+    server.bucket.lock().unwrap().marker_page = Some(1);
+    assert_eq!(writer.ranges().await, [(0, 4)]);
+    assert_eq!(writer.archive.end(CLUSTER).await.unwrap().next_index(), Some(5));
+    assert_eq!(writer.archive.catalog().await.unwrap().timelines().len(), 2);
+}
+
+#[tokio::test]
+async fn a_web_page_is_neither_a_listing_nor_a_receipt() {
+    let server = Server::start().await;
+    let archive = server.open("s3://bucket/a");
+    server.bucket.lock().unwrap().is_web_page = true;
+    let listed = archive.catalog().await.unwrap_err();
+    assert!(listed.is_transient() && listed.to_string().contains("not an S3 listing"), "{listed}");
+    let written = archive.put_segment(CLUSTER, entries(0..=0), Vec::new()).await.unwrap_err();
+    assert!(written.is_transient() && written.to_string().contains("web page"), "{written}");
+}

@@ -11,11 +11,16 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::{Archive, Credentials, Options};
 
 pub(super) const KEY_ID: &str = "TESTKEYID";
+const WEB_PAGE: &str = "<html><body><h1>We will be back soon</h1></body></html>";
 
 #[derive(Default)]
 pub(super) struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
     pub is_down: bool,
+    /// Whether a proxy replies to every request with its own page.
+    pub is_web_page: bool,
+    /// If set, the server has only `ListObjects`, with pages of this many names.
+    pub marker_page: Option<usize>,
 }
 
 impl Bucket {
@@ -29,6 +34,7 @@ impl Bucket {
         let url = reqwest::Url::parse(&format!("http://bucket.invalid{target}")).unwrap();
         let Some(key) = url.path().strip_prefix("/bucket") else { return error(404, "NoSuchBucket") };
         match (method, key.trim_start_matches('/')) {
+            _ if self.is_web_page => (200, WEB_PAGE.into()),
             _ if self.is_down => error(503, "SlowDown"),
             _ if !authorization.contains(KEY_ID) => error(403, "InvalidAccessKeyId"),
             ("GET", "") => (200, self.list(&url.query_pairs().into_owned().collect()).into_bytes()),
@@ -48,21 +54,34 @@ impl Bucket {
     fn list(&self, query: &BTreeMap<String, String>) -> String {
         let parameter = |name: &str| query.get(name).map_or("", String::as_str);
         let prefix = parameter("prefix");
+        let after = parameter(if self.marker_page.is_some() { "marker" } else { "start-after" });
         let element = |(key, file): (&String, &Vec<u8>)| {
-            let rest = key.strip_prefix(prefix).filter(|_| key.as_str() > parameter("start-after"))?;
-            Some(match rest.split_once('/').filter(|_| query.contains_key("delimiter")) {
-                Some((name, _)) => {
-                    format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>")
-                }
-                None => format!(
-                    "<Contents><Key>{key}</Key><Size>{}</Size>\
+            Some(
+                match key.strip_prefix(prefix)?.split_once('/').filter(|_| query.contains_key("delimiter")) {
+                    Some((name, _)) => (
+                        format!("{prefix}{name}/"),
+                        format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"),
+                    ),
+                    None => (
+                        key.clone(),
+                        format!(
+                            "<Contents><Key>{key}</Key><Size>{}</Size>\
                      <LastModified>2026-01-01T00:00:00.000Z</LastModified></Contents>",
-                    file.len()
-                ),
-            })
+                            file.len()
+                        ),
+                    ),
+                },
+            )
         };
-        let elements: BTreeSet<_> = self.objects.iter().filter_map(element).collect();
-        format!("<ListBucketResult>{}</ListBucketResult>", String::from_iter(elements))
+        let all: BTreeMap<_, _> =
+            self.objects.iter().filter_map(element).filter(|(name, _)| name.as_str() > after).collect();
+        let page: Vec<_> = all.iter().take(self.marker_page.unwrap_or(usize::MAX)).collect();
+        let more = match page.last().filter(|_| page.len() < all.len()) {
+            Some((name, _)) => format!("<IsTruncated>true</IsTruncated><NextMarker>{name}</NextMarker>"),
+            None => String::new(),
+        };
+        let elements: BTreeSet<_> = page.iter().map(|(_, element)| element.as_str()).collect();
+        format!("<ListBucketResult>{more}{}</ListBucketResult>", String::from_iter(elements))
     }
 }
 
@@ -80,8 +99,9 @@ async fn serve_one(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) -> std::io::Re
     let request: Vec<_> = head.splitn(3, ' ').collect();
     let (status, body) =
         bucket.lock().unwrap().respond(request[0], request[1], header("authorization:"), body);
+    let kind = if body == WEB_PAGE.as_bytes() { "text/html" } else { "application/octet-stream" };
     let head = format!(
-        "HTTP/1.1 {status} -\r\ncontent-length: {}\r\netag: \"0\"\r\n\
+        "HTTP/1.1 {status} -\r\ncontent-type: {kind}\r\ncontent-length: {}\r\netag: \"0\"\r\n\
          last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close\r\n\r\n",
         body.len()
     );

@@ -1,0 +1,93 @@
+//! Checks of a page of an S3 listing, before `object_store` parses it.
+//!
+//! That library takes any XML or HTML for a listing, and ends at the first page without a continuation token. But a
+//! server without `ListObjectsV2` continues a truncated page at a *marker*. Such a page gets a token that holds its marker.
+
+use std::borrow::Cow;
+
+/// The start of a token that holds a marker. It needs no escaping in XML or in a URL.
+const MARKER_TOKEN: &str = "quorate-marker-";
+const TOKEN_PARAMETER: &str = "continuation-token";
+
+/// Why a response is not a usable page.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Problem {
+    #[error("the response is not an S3 listing; check the endpoint, and any proxy in front of it")]
+    NotAListing,
+    #[error("the server truncated the listing, and gave no position from which it continues")]
+    Truncated,
+}
+
+/// Returns a page that has a continuation token if it is truncated. `requested` is the token of its request.
+pub(crate) fn check<'a>(page: &'a str, requested: Option<&str>) -> Result<Cow<'a, str>, Problem> {
+    let is_truncated = last_element(page, "IsTruncated").map(str::trim);
+    if is_truncated.is_none() && !page.contains("<ListBucketResult") {
+        return Err(Problem::NotAListing);
+    }
+    if !is_truncated.is_some_and(|text| text.eq_ignore_ascii_case("true") || text == "1") {
+        return Ok(page.into());
+    }
+    // A server that ignores the position would send the same page forever.
+    let advances = |token: &str| requested != Some(&token.replace("&amp;", "&"));
+    if let Some(token) = last_element(page, "NextContinuationToken") {
+        return if advances(token) { Ok(page.into()) } else { Err(Problem::Truncated) };
+    }
+    // Only a listing with a delimiter must state its marker.
+    let last_key = || last_element(page, "Key").filter(|_| !page.contains("<CommonPrefixes>"));
+    let token =
+        last_element(page, "NextMarker").or_else(last_key).map(|marker| format!("{MARKER_TOKEN}{marker}"));
+    let token = token.filter(|token| advances(token)).ok_or(Problem::Truncated)?;
+    let mut page = page
+        .replace("<NextContinuationToken></NextContinuationToken>", "")
+        .replace("<NextContinuationToken/>", "");
+    let end = page.rfind("</").ok_or(Problem::NotAListing)?;
+    page.insert_str(end, &format!("<NextContinuationToken>{token}</NextContinuationToken>"));
+    Ok(page.into())
+}
+
+/// Returns the continuation token of a request.
+pub(super) fn requested_token(url: &reqwest::Url) -> Option<String> {
+    url.query_pairs().find(|(name, _)| name == TOKEN_PARAMETER).map(|(_, token)| token.into_owned())
+}
+
+/// Returns the query for `ListObjects`, if the token in a query for `ListObjectsV2` holds a marker.
+pub(super) fn marker_query(query: &str) -> Option<String> {
+    let start = format!("{TOKEN_PARAMETER}={MARKER_TOKEN}");
+    let marker = query.split('&').find_map(|parameter| parameter.strip_prefix(&start))?;
+    let is_common =
+        |parameter: &&str| parameter.starts_with("prefix=") || parameter.starts_with("delimiter=");
+    Some(
+        query.split('&').filter(is_common).fold(format!("marker={marker}"), |query, more| query + "&" + more),
+    )
+}
+
+/// Returns the text of the last element with this name, unless it is empty. The text stays escaped.
+fn last_element<'a>(page: &'a str, name: &str) -> Option<&'a str> {
+    Some(page.rsplit_once(&format!("<{name}>"))?.1.split_once('<')?.0).filter(|text| !text.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_page_continues_or_fails() {
+        let (keys, empty_token) =
+            ("<Key>a</Key><Key>b</Key>", "<NextContinuationToken/><NextMarker>m</NextMarker>");
+        for (elements, requested, expected) in [
+            ("<NextContinuationToken>t</NextContinuationToken>", None, Some("t")),
+            ("<NextContinuationToken>t</NextContinuationToken>", Some("t"), None),
+            (empty_token, None, Some("quorate-marker-m")),
+            (keys, Some("quorate-marker-a"), Some("quorate-marker-b")),
+            (keys, Some("quorate-marker-b"), None),
+            ("<Key>a</Key><CommonPrefixes></CommonPrefixes>", None, None),
+            ("", None, None),
+        ] {
+            let page =
+                format!("<ListBucketResult><IsTruncated>true</IsTruncated>{elements}</ListBucketResult>");
+            let checked = check(&page, requested);
+            let token = checked.as_deref().map(|page| last_element(page, "NextContinuationToken").unwrap());
+            assert_eq!(token, expected.ok_or(&Problem::Truncated), "{elements} after {requested:?}");
+        }
+    }
+}
