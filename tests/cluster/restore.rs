@@ -296,3 +296,12 @@ fn a_restore_at_startup_survives_the_loss_of_the_founder_at_every_step() {
     crash_at_every_step(&mut new, |cluster| cluster.lose_disk(0));
     check_all(&new, "first");
 }
+
+#[test]
+fn the_parent_directory_of_an_archive_forms_no_empty_cluster() {
+    let past = Past::new();
+    let mut new = prepare_cluster(1, &["--restore-from", &past.path("")]);
+    new.spawn(0);
+    new.wait_logged(0, "which may belong to a backup");
+    assert!(!new.nodes[0].data.join("identity").exists());
+}

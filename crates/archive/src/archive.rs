@@ -44,7 +44,7 @@ impl Archive {
         names.sort();
         let mut timelines = Vec::new();
         for name in &names {
-            if let Some(cluster) = name.parse().ok().filter(|id: &ClusterId| id.to_string() == *name) {
+            if let Some(cluster) = ClusterId::from_directory(name) {
                 timelines.push(self.timeline(cluster).await?);
             }
         }

@@ -26,7 +26,8 @@ impl Catalog {
         Catalog { location, timelines }
     }
 
-    /// Returns whether no cluster has archived any state here.
+    /// Returns whether no cluster has archived any state here. Before an empty cluster forms,
+    /// [`Archive::confirm_empty`](crate::Archive::confirm_empty) must succeed too.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.timelines.is_empty()

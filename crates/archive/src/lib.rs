@@ -17,6 +17,7 @@
 
 mod archive;
 mod catalog;
+mod emptiness;
 mod error;
 mod format;
 #[cfg(any(test, fuzzing))]

@@ -12,6 +12,13 @@ use crate::format::Name;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
+impl ClusterId {
+    /// Parses the name of a cluster's directory, which has only one spelling.
+    pub(crate) fn from_directory(name: &str) -> Option<ClusterId> {
+        name.parse().ok().filter(|id: &ClusterId| id.to_string() == name)
+    }
+}
+
 impl From<u128> for ClusterId {
     fn from(id: u128) -> ClusterId {
         ClusterId(id.to_be_bytes())

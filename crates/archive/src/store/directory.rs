@@ -5,11 +5,11 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::Object;
+use super::{Child, Object, START_BYTES};
 use crate::format::Name;
 
 /// Returns whether a name is that of a file that [`put`] has not finished.
@@ -91,10 +91,19 @@ pub(super) fn list(root: &Path, key: &str, after: Option<&str>) -> io::Result<Ve
     Ok(objects)
 }
 
-pub(super) fn list_root(root: &Path) -> io::Result<Vec<String>> {
-    let mut names = names_in(root)?;
-    names.retain(|name| !root.join(name).is_file());
-    Ok(names)
+pub(super) fn children(root: &Path, key: &str) -> io::Result<Vec<Child>> {
+    let directory = root.join(key);
+    let child = |name: String| {
+        let file = fs::metadata(directory.join(&name)).ok().filter(fs::Metadata::is_file);
+        Child { name, file_bytes: file.map(|file| file.len()) }
+    };
+    Ok(names_in(&directory)?.into_iter().map(child).collect())
+}
+
+pub(super) fn read_start(root: &Path, key: &str) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    File::open(root.join(key))?.take(START_BYTES as u64).read_to_end(&mut start)?;
+    Ok(start)
 }
 
 pub(super) fn delete(root: &Path, keys: &[String]) -> io::Result<()> {

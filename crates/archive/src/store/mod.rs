@@ -17,6 +17,9 @@ pub(crate) use self::directory::is_temporary;
 use crate::location::Kind;
 use crate::{Error, Location, Options, blocking};
 
+/// The most bytes that [`Store::read_start`] returns.
+const START_BYTES: usize = 512;
+
 /// A file in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Object {
@@ -24,6 +27,14 @@ pub(crate) struct Object {
     pub bytes: u64,
     /// By the store's clock, in milliseconds since the Unix epoch.
     pub modified_ms: i64,
+}
+
+/// A name in a directory.
+#[derive(Debug)]
+pub(crate) struct Child {
+    pub name: String,
+    /// `None` for a directory.
+    pub file_bytes: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -89,11 +100,32 @@ impl Store {
 
     /// Lists the names of the directories in the root.
     pub(crate) async fn list_root(&self) -> Result<Vec<String>, Error> {
+        let children = self.children("").await?.into_iter();
+        Ok(children.filter(|child| child.file_bytes.is_none()).map(|child| child.name).collect())
+    }
+
+    /// Lists one level of a directory, or of the root with `""`.
+    pub(crate) async fn children(&self, key: &str) -> Result<Vec<Child>, Error> {
         let result = match &self.backend {
-            Backend::Directory(root) => in_directory(root, "", |root, _| directory::list_root(root)).await,
-            Backend::S3(client) => client.list_root().await,
+            Backend::Directory(root) => in_directory(root, key, directory::children).await,
+            Backend::S3(client) => client.children(key).await,
         };
-        result.map_err(self.failed("list", ""))
+        result.map_err(self.failed("list", key))
+    }
+
+    /// Reads the first bytes of a file.
+    pub(crate) async fn read_start(&self, key: &str) -> Result<Vec<u8>, Error> {
+        let result = match &self.backend {
+            Backend::Directory(root) => in_directory(root, key, directory::read_start).await,
+            Backend::S3(client) => client.read_start(key).await,
+        };
+        result.map_err(self.failed("read", key))
+    }
+
+    /// Returns whether an object has the name of the archive's prefix. A listing does not show it.
+    pub(crate) async fn is_root_a_file(&self) -> Result<bool, Error> {
+        let Backend::S3(client) = &self.backend else { return Ok(false) };
+        client.is_prefix_an_object().await.map_err(self.failed("read", ""))
     }
 
     /// Deletes files below the directory `key`. A file that does not exist is no error.

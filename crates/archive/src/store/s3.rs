@@ -14,9 +14,9 @@ use object_store::path::Path;
 use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
 use tracing::instrument::WithSubscriber;
 
-use super::Object;
 use super::credentials::{self, Variables};
 use super::http::Transport;
+use super::{Child, Object, START_BYTES};
 use crate::location::{Bucket, parse_endpoint, parse_region};
 use crate::{Error, Options};
 
@@ -114,11 +114,46 @@ impl Client {
         Ok(objects)
     }
 
-    pub(super) async fn list_root(&self) -> io::Result<Vec<String>> {
-        let root = self.path("")?;
-        let listing =
-            within(RESPONSE_TIMEOUT, self.s3.list_with_delimiter(Some(&root))).await?.map_err(explain)?;
-        Ok(listing.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    pub(super) async fn children(&self, key: &str) -> io::Result<Vec<Child>> {
+        let directory = self.path(key)?;
+        let listing = within(RESPONSE_TIMEOUT, self.s3.list_with_delimiter(Some(&directory)))
+            .await?
+            .map_err(explain)?;
+        let directories = listing.common_prefixes.iter().map(|path| (path, None));
+        let files = listing.objects.iter().map(|object| (&object.location, Some(object.size)));
+        // A folder marker has the path of its directory.
+        let children = directories.chain(files).filter(|(path, _)| **path != directory);
+        Ok(children
+            .filter_map(|(path, file_bytes)| Some(Child { name: path.filename()?.to_owned(), file_bytes }))
+            .collect())
+    }
+
+    pub(super) async fn read_start(&self, key: &str) -> io::Result<Vec<u8>> {
+        let mut chunks =
+            within(RESPONSE_TIMEOUT, self.s3.get(&self.path(key)?)).await?.map_err(explain)?.into_stream();
+        let mut start = Vec::new();
+        while start.len() < START_BYTES
+            && let Some(chunk) = within(RESPONSE_TIMEOUT, chunks.next()).await?
+        {
+            start.extend_from_slice(&chunk.map_err(explain)?);
+        }
+        start.truncate(START_BYTES);
+        Ok(start)
+    }
+
+    pub(super) async fn is_prefix_an_object(&self) -> io::Result<bool> {
+        if self.prefix.is_empty() {
+            return Ok(false);
+        }
+        match within(RESPONSE_TIMEOUT, self.s3.get(&self.path("")?)).await? {
+            // An empty object is a folder marker.
+            Ok(object) => Ok(object.meta.size > 0),
+            // A policy for `PREFIX/*` denies this request.
+            Err(object_store::Error::NotFound { .. } | object_store::Error::PermissionDenied { .. }) => {
+                Ok(false)
+            }
+            Err(error) => Err(explain(error)),
+        }
     }
 
     pub(super) async fn delete(&self, keys: Vec<String>) -> io::Result<()> {

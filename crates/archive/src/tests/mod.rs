@@ -2,6 +2,7 @@
 
 mod bucket;
 mod defects;
+mod emptiness;
 mod lineage;
 pub(crate) mod released;
 mod retention;

@@ -107,7 +107,11 @@ impl ArchiveSource {
         let (archive, catalog) = runtime
             .block_on(async {
                 let archive = Archive::open(location, options)?;
-                archive.catalog().await.map(|catalog| (archive, catalog))
+                let catalog = archive.catalog().await?;
+                if catalog.is_empty() {
+                    archive.confirm_empty().await?;
+                }
+                Ok((archive, catalog))
             })
             .map_err(failure)?;
         let cluster = cluster.map(ClusterId::from);
