@@ -30,6 +30,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod uptime;
 mod write;
 
 pub use self::archive::Archive;
@@ -44,6 +45,7 @@ pub use self::model::{
 pub use self::read::{LogReader, SnapshotReader};
 pub use self::retention::Pruned;
 pub use self::timeline::{Plan, Target, Timeline};
+pub use self::uptime::ENTRY_INTERVAL_MS_MAX;
 pub use self::write::{
     End, SEGMENT_BYTES_TARGET, segment_bytes_within, segment_upload_bytes, snapshot_upload_bytes,
 };

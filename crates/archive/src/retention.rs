@@ -3,6 +3,8 @@
 //! The *anchor* is the newest complete snapshot at or before the start of the retention period. Every moment in the
 //! period needs only the anchor or later files, so everything before it has expired. Without an anchor nothing has.
 //!
+//! The period is measured in [uptime](crate::uptime), so a clock that jumps ahead expires nothing.
+//!
 //! Files with unknown names, and the files of other clusters, are never deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +12,7 @@ use std::time::Duration;
 
 use crate::format::{Name, SNAPSHOTS, Upload};
 use crate::store::{Object, is_temporary};
+use crate::uptime::Uptime;
 use crate::{Archive, ClusterId, Error, Timeline, blocking};
 
 /// An upload without a new part for this long is abandoned.
@@ -30,8 +33,8 @@ pub struct Pruned {
 }
 
 impl Archive {
-    /// Deletes a cluster's files that no moment since `now_ms - retention` needs, and its abandoned uploads. The newest
-    /// snapshot and the log after it always remain.
+    /// Deletes a cluster's files that no moment in its last `retention` of uptime needs, and its abandoned uploads. The
+    /// newest snapshot and the log after it always remain.
     ///
     /// # Errors
     /// The store is unreachable or denies a deletion. The next call deletes the rest.
@@ -65,8 +68,10 @@ pub(crate) fn select(
     now_ms: i64,
     retention: Duration,
 ) -> Vec<Object> {
-    let ago = |duration: Duration| now_ms.saturating_sub(duration.as_millis().try_into().unwrap_or(i64::MAX));
-    let anchor = timeline.complete_snapshots().rfind(|snapshot| snapshot.at.time_ms <= ago(retention));
+    let millis = |duration: Duration| duration.as_millis().try_into().unwrap_or(i64::MAX);
+    let ago = |duration: Duration| now_ms.saturating_sub(millis(duration));
+    let start_ms = Uptime::of(timeline, Some(now_ms)).start_of_last(millis(retention));
+    let anchor = timeline.complete_snapshots().rfind(|snapshot| Some(snapshot.at.time_ms) <= start_ms);
     let anchor = anchor.map(|snapshot| snapshot.at.index);
     let is_before_anchor = |index: u64| anchor.is_some_and(|anchor| index < anchor);
     // The last segment and any gap after it stay, because they tell the next leader where to continue.

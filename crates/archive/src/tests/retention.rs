@@ -78,3 +78,25 @@ async fn abandoned_uploads_are_deleted() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_clock_that_jumps_ahead_expires_nothing() {
+    const JUMP_MS: i64 = 365 * 24 * HOUR_MS;
+    let (_directory, writer) = Writer::in_directory().await;
+    for first in [0, 10, 20] {
+        writer.segment(first..=first + 9).await;
+        writer.snapshot(first + 9).await;
+    }
+    let oldest = async |now_ms| {
+        let pruned = writer.archive.prune(CLUSTER, now_ms, Duration::from_secs(40)).await.unwrap();
+        pruned.timeline.ranges()[0].first.index
+    };
+    assert_eq!(oldest(JUMP_MS).await, 0);
+
+    // The jump is inside a segment. That leaves 30 s of uptime before it.
+    let mut late = entries(30..=39);
+    late[1..].iter_mut().for_each(|entry| entry.time_ms += JUMP_MS);
+    writer.archive.put_segment(CLUSTER, late, Vec::new()).await.unwrap();
+    assert_eq!(oldest(JUMP_MS + at(39).time_ms).await, 0);
+    assert_eq!(oldest(JUMP_MS + at(39).time_ms + 30_000).await, 19);
+}
