@@ -1,16 +1,22 @@
 //! The clusters in an archive, and their lineage.
 //!
 //! A restored cluster has a new id, and records its parent and the branch point. Clusters with a common ancestor form
-//! a *family*. Readers follow the family's latest cluster back through its parents, like PostgreSQL's timelines. They
-//! never choose between families, or between relatives that were both running at the end.
+//! a *family*. Readers follow the family's *survivor* back through its parents, like PostgreSQL's timelines. They never
+//! choose between families.
+//!
+//! A later timestamp does not make a survivor: a clock may have been wrong, a restored cluster may be a drill, and a
+//! parent may have been abandoned. A cluster *supersedes* a relative only if it began after that one's last entry, or
+//! has clearly outlived it. The survivor is the only cluster that none supersedes.
 
 use std::collections::BTreeSet;
 
+use crate::uptime::Uptime;
 use crate::{ClusterId, Error, Moment, Plan, Target, Timeline};
 
-/// Of two clusters that ran at the same time, one counts as the survivor if it archived for this much longer. An idle
-/// cluster writes an entry only once a minute.
-const SURVIVAL_MS_MIN: i64 = 5 * 60 * 1000;
+/// A cluster that kept running during a drill has outlived the copy after this long.
+const DRILL_SURVIVAL_MS_MIN: i64 = 5 * 60_000;
+/// Any other cluster needs this much uptime after its relative's end: a drill may go on after the original is lost.
+const SURVIVAL_MS_MIN: i64 = 24 * 3_600_000;
 
 /// The timelines of all clusters in an archive.
 #[derive(Debug, Clone)]
@@ -45,7 +51,7 @@ impl Catalog {
         self.timelines.iter().find(|timeline| timeline.cluster() == cluster)
     }
 
-    /// Returns a cluster's timeline, followed by those of its ancestors. The default is the cluster that archived last.
+    /// Returns a cluster's timeline, followed by those of its ancestors. The default is the survivor.
     ///
     /// # Errors
     /// The archive is empty, the cluster is unknown, or none is given and several could be meant.
@@ -77,12 +83,24 @@ impl Catalog {
                 // The restored cluster was lost before it archived anything.
                 Target::Latest if owner.end().is_none() => target = Target::Index(branch.index),
                 Target::Time(time) if time < owner.created_ms() => {}
+                // Both clusters have the branch point, but a restore may have left out users or settings.
+                Target::Index(_) if cluster == Some(owner.cluster()) && owner.plan(target).is_ok() => break,
                 Target::Index(index) if index <= branch.index => {}
                 _ => break,
             }
             owner = ancestor;
         }
         Ok((owner, owner.plan(target)?))
+    }
+
+    /// Returns one of the clusters that could be the survivor, if all of them have a target in common.
+    #[must_use]
+    pub fn any_with(&self, target: Target) -> Option<ClusterId> {
+        let candidates = self.candidates();
+        let mut plans =
+            candidates.iter().map(|one| self.plan(Some(one.cluster()), target).ok().map(|(_, plan)| plan));
+        let first = plans.next()??;
+        (candidates.len() > 1 && plans.all(|plan| plan == Some(first))).then(|| candidates[0].cluster())
     }
 
     fn ancestry<'a>(&'a self, head: &'a Timeline) -> Vec<&'a Timeline> {
@@ -98,24 +116,51 @@ impl Catalog {
     }
 
     fn survivor(&self) -> Result<&Timeline, Error> {
-        let ended_ms =
-            |timeline: &Timeline| timeline.end().map_or(0, |end| end.time_ms).max(timeline.created_ms());
-        let last =
-            self.timelines.iter().max_by_key(|timeline| (ended_ms(timeline), self.ancestry(timeline).len()));
-        let last = last.ok_or_else(|| Error::Empty { location: self.location.clone() })?;
-        let rival_ms = last.created_ms().max(ended_ms(last).saturating_sub(SURVIVAL_MS_MIN));
-        let candidates = self.timelines.iter().filter(|other| {
-            other.cluster() == last.cluster()
-                || self.family(other) != self.family(last)
-                || ended_ms(other) > rival_ms
-        });
-        match summary(candidates) {
-            clusters if clusters.len() > 1 => {
-                Err(Error::Ambiguous { location: self.location.clone(), clusters })
-            }
-            _ => Ok(last),
+        let location = self.location.clone();
+        match self.candidates()[..] {
+            [] => Err(Error::Empty { location }),
+            [survivor] => Ok(survivor),
+            ref several => Err(Error::Ambiguous { location, clusters: summary(several.iter().copied()) }),
         }
     }
+
+    /// Returns the clusters that none supersedes, or all if the evidence contradicts itself.
+    fn candidates(&self) -> Vec<&Timeline> {
+        let all = self.timelines.iter();
+        let left: Vec<_> =
+            all.clone().filter(|one| !all.clone().any(|other| self.supersedes(other, one))).collect();
+        if left.is_empty() { all.collect() } else { left }
+    }
+
+    fn supersedes(&self, one: &Timeline, other: &Timeline) -> bool {
+        if one.cluster() == other.cluster() || self.family(one) != self.family(other) {
+            return false;
+        }
+        let is_older = self.began_before(one, other);
+        let (older, newer) = if is_older { (one, other) } else { (other, one) };
+        // Version 0.3.0 records no ends.
+        if newer.saw_end_of(older).unwrap_or_else(|| ended_ms(older) <= newer.created_ms()) {
+            return !is_older;
+        }
+        let (uptime, end_ms) = (Uptime::of(one, None), ended_ms(other));
+        // The longer both have existed, the less a lead shows.
+        let shared_ms = end_ms.saturating_sub(newer.created_ms());
+        let was_drill = is_older && uptime.includes(other.created_ms());
+        was_drill && ended_ms(one).saturating_sub(end_ms) >= shared_ms.max(DRILL_SURVIVAL_MS_MIN)
+            || uptime.since(end_ms) >= shared_ms.max(SURVIVAL_MS_MIN)
+    }
+
+    fn began_before(&self, one: &Timeline, other: &Timeline) -> bool {
+        let knows = |newer: &Timeline, older: &Timeline| {
+            newer.saw_end_of(older).is_some()
+                || self.ancestry(newer).iter().any(|ancestor| ancestor.cluster() == older.cluster())
+        };
+        knows(other, one) || !knows(one, other) && one.created_ms() < other.created_ms()
+    }
+}
+
+fn ended_ms(timeline: &Timeline) -> i64 {
+    timeline.end().map_or(0, |end| end.time_ms).max(timeline.created_ms())
 }
 
 fn summary<'a>(timelines: impl IntoIterator<Item = &'a Timeline>) -> Vec<(ClusterId, Option<Moment>)> {

@@ -93,7 +93,7 @@ pub(crate) fn select(
     };
 
     objects.retain(|object| match Name::parse(&object.key) {
-        Some(Name::Cluster) => false,
+        Some(Name::Cluster | Name::Seen { .. }) => false,
         Some(Name::Manifest { at, .. }) => is_before_anchor(at.index),
         Some(Name::Part(upload, _)) if finished.contains(&upload) => is_before_anchor(upload.index),
         Some(Name::Part(upload, _)) => is_abandoned(upload),

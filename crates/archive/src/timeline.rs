@@ -70,6 +70,8 @@ pub struct Timeline {
     incomplete: BTreeMap<Upload, u64>,
     segments: Vec<SegmentFile>,
     gaps: Vec<Gap>,
+    /// For each cluster that was here before this one: the first entry that it had not archived then.
+    seen: BTreeMap<ClusterId, u64>,
 }
 
 impl Timeline {
@@ -82,6 +84,7 @@ impl Timeline {
     ) -> Timeline {
         let (mut snapshots, mut segments, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
         let mut parts: BTreeMap<Upload, (BTreeSet<u64>, u64)> = BTreeMap::new();
+        let mut seen = BTreeMap::new();
         for object in objects {
             let stored_bytes = object.bytes;
             match Name::parse(&object.key) {
@@ -97,6 +100,11 @@ impl Timeline {
                     *bytes += stored_bytes;
                 }
                 Some(Name::Gap(gap)) => gaps.push(gap),
+                Some(Name::Seen { cluster, next }) => {
+                    // A registration may have been repeated.
+                    let earliest = seen.entry(cluster).or_insert(next);
+                    *earliest = next.min(*earliest);
+                }
                 Some(Name::Cluster) | None => {}
             }
         }
@@ -111,7 +119,7 @@ impl Timeline {
         snapshots.sort_unstable();
         segments.sort_unstable();
         gaps.sort_unstable();
-        Timeline { cluster, directory, record, snapshots, incomplete, segments, gaps }
+        Timeline { cluster, directory, record, snapshots, incomplete, segments, gaps, seen }
     }
 
     /// Returns the cluster's id.
@@ -305,6 +313,11 @@ impl Timeline {
         is_plain && self.end().is_none() && self.gaps.is_empty()
     }
 
+    /// Returns whether another cluster has archived nothing since this one began, if this one has recorded its end.
+    pub(crate) fn saw_end_of(&self, other: &Timeline) -> Option<bool> {
+        self.seen.get(&other.cluster).map(|next| other.end().is_none_or(|end| end.index < *next))
+    }
+
     pub(crate) fn is_complete(&self, snapshot: &SnapshotFile) -> bool {
         !self.incomplete.contains_key(&Upload::from(snapshot))
     }
@@ -393,7 +406,7 @@ impl Timeline {
         let index = match name {
             Name::Segment { last: at, .. } | Name::Manifest { at, .. } => at.index,
             Name::Part(upload, _) => upload.index,
-            Name::Cluster | Name::Gap(_) => 0,
+            Name::Cluster | Name::Gap(_) | Name::Seen { .. } => 0,
         };
         let mut rest = self.clone();
         rest.remove(name);

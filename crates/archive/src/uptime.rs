@@ -23,14 +23,17 @@ impl Uptime {
         let log = timeline.segments().iter().flat_map(|segment| [segment.first, segment.last]);
         let mut moments: Vec<_> =
             log.chain(timeline.snapshots().iter().map(|snapshot| snapshot.at)).collect();
+        let branch = timeline.parent().map_or(0, |parent| parent.at.index);
+        let is_pruned = moments.iter().all(|moment| moment.index > branch.saturating_add(1));
         moments.retain(|moment| moment.time_ms > 0 && now_ms.is_none_or(|now_ms| moment.time_ms <= now_ms));
         moments.sort_unstable();
         let Some((&first, &last)) = moments.first().zip(moments.last()) else { return Uptime(Vec::new()) };
         moments.extend(now_ms.map(|time_ms| Moment { time_ms, ..last }));
 
-        // Retention has deleted the files before the first.
-        let pruned = timeline.created_ms().clamp(0, first.time_ms)..first.time_ms;
-        let (mut periods, mut previous) = (Vec::from([pruned]), first);
+        // The time that retention has deleted counts in full.
+        let start_ms = if is_pruned { timeline.created_ms().clamp(0, first.time_ms) } else { first.time_ms };
+        let oldest = start_ms..first.time_ms;
+        let (mut periods, mut previous) = (Vec::from([oldest]), first);
         for moment in moments {
             let entries = i64::try_from(moment.index - previous.index).unwrap_or(i64::MAX).max(1);
             let step_ms_max = entries.saturating_mul(ENTRY_INTERVAL_MS_MAX).min(SEGMENT_MS_MAX);
@@ -42,6 +45,15 @@ impl Uptime {
             previous = Moment { time_ms, ..moment };
         }
         Uptime(periods)
+    }
+
+    pub(crate) fn includes(&self, time_ms: i64) -> bool {
+        self.0.iter().any(|period| period.contains(&time_ms))
+    }
+
+    /// Returns for how many milliseconds the cluster has run after a time.
+    pub(crate) fn since(&self, time_ms: i64) -> i64 {
+        self.0.iter().map(|period| period.end - time_ms.clamp(period.start, period.end)).sum()
     }
 
     /// Returns the latest time since which the cluster has run for `duration_ms`, if it has run that long.

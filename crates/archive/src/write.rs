@@ -81,7 +81,26 @@ impl Archive {
             }
             Err(_) => ClusterRecord { created_ms, parent },
         };
+        if parent.is_some() && self.end(cluster).await?.next_index().is_none() {
+            self.record_other_clusters(cluster).await?;
+        }
         self.put(cluster, Name::Cluster, body::encode_cluster(record)).await.map(drop)
+    }
+
+    /// Records how far the other clusters have archived. That later shows, without a clock, whether they have continued.
+    async fn record_other_clusters(&self, own: ClusterId) -> Result<(), Error> {
+        // Their files may be private to another user. Readers then compare timestamps.
+        let names = self.store.list_root().await.unwrap_or_default();
+        for cluster in
+            names.iter().filter_map(|name| ClusterId::from_directory(name)).filter(|cluster| *cluster != own)
+        {
+            if let Ok(end) = self.end(cluster).await {
+                let next =
+                    end.next_index().max(end.snapshot.map(|snapshot| snapshot.at.index + 1)).unwrap_or(0);
+                self.put(own, Name::Seen { cluster, next }, Vec::new()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Finds a cluster's newest files. Unlike [`Archive::timeline`], it lists only the end of the log.

@@ -279,7 +279,7 @@ settings! {
         /// Moment that restore-from and quorate restore return to, such as "2026-03-14 09:26 UTC" or
         /// before-flush. Defaults to the latest. Remove it after the restore.
         RESTORE_TO: Unset = "restore-to", () => restore_to: Option<String> as Moment;
-        /// Id of the cluster to restore, if the archive holds unrelated ones. Remove it after the restore.
+        /// Id of the cluster to restore, if the archive holds several. Remove it after the restore.
         RESTORE_CLUSTER: Unset = "restore-cluster", () => restore_cluster: Option<u128> as ClusterId;
         /// How long a node keeps the snapshot and the log that are needed to undo a FLUSHALL or FLUSHDB, while
         /// disk space allows. It needs no archive. 0s disables it.

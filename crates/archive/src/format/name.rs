@@ -6,18 +6,20 @@
 //! snapshots/INDEX-TIME-ID-BYTES.snapshot   a snapshot's manifest, written after its parts
 //! parts/INDEX-ID-NUMBER.part               a part of that snapshot, numbered from 0
 //! gaps/FIRST-LAST.gap                      entries that were purged before they were archived
+//! seen/CLUSTER-NEXT.seen                   when this cluster began, that one had archived no entry from NEXT on
 //! ```
 //!
 //! Indexes have 20 digits, so that names sort in log order. Each name has exactly one spelling.
 
 use std::fmt;
 
-use crate::{Gap, Moment, SegmentFile, SnapshotFile};
+use crate::{ClusterId, Gap, Moment, SegmentFile, SnapshotFile};
 
 pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const PARTS: &str = "parts";
 pub(crate) const GAPS: &str = "gaps";
+const SEEN: &str = "seen";
 
 /// The identity that the parts of one snapshot share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +41,7 @@ pub(crate) enum Name {
     Manifest { at: Moment, id: u64, bytes: u64 },
     Part(Upload, u64),
     Gap(Gap),
+    Seen { cluster: ClusterId, next: u64 },
 }
 
 impl From<&SegmentFile> for Name {
@@ -71,6 +74,7 @@ impl fmt::Display for Name {
                 write!(f, "{PARTS}/{index:020}-{id:016x}-{number:06}.part")
             }
             Name::Gap(Gap { first, last }) => write!(f, "{GAPS}/{first:020}-{last:020}.gap"),
+            Name::Seen { cluster, next } => write!(f, "{SEEN}/{cluster}-{next:020}.seen"),
         }
     }
 }
@@ -98,13 +102,14 @@ impl Name {
                 Name::Part(Upload { index: number(index)?, id: hex(id)? }, number(part)?)
             }
             (GAPS, [first, last]) => Name::Gap(Gap { first: number(first)?, last: number(last)? }),
+            (SEEN, [cluster, next]) => Name::Seen { cluster: cluster.parse().ok()?, next: number(next)? },
             _ => return None,
         };
         let is_empty = match name {
             Name::Segment { first, last } => first.index > last.index || first.time_ms > last.time_ms,
             Name::Manifest { bytes, .. } => bytes == 0,
             Name::Gap(gap) => gap.first > gap.last,
-            Name::Cluster | Name::Part(..) => false,
+            Name::Cluster | Name::Part(..) | Name::Seen { .. } => false,
         };
         (!is_empty && name.to_string() == text).then_some(name)
     }

@@ -14,7 +14,7 @@ use quorate_archive::{
 use quorate_recovery::replay::{Entry, LogId};
 use tokio::runtime::Runtime;
 
-use super::{Snapshot, Source, Span, Stop};
+use super::{Moment, Snapshot, Source, Span, Stop};
 use crate::exit::{Code, Failure};
 use crate::progress::Progress;
 
@@ -44,6 +44,11 @@ pub(crate) struct ArchiveArgs {
 impl ArchiveArgs {
     /// Opens an archive that must not be empty.
     pub(crate) fn open(&self, location: &str) -> Result<ArchiveSource, Failure> {
+        self.open_for(location, None)
+    }
+
+    /// Like [`ArchiveArgs::open`], with the id of a running cluster as the default of `--cluster`.
+    pub(crate) fn open_for(&self, location: &str, own: Option<u128>) -> Result<ArchiveSource, Failure> {
         let mut options = Options::default();
         options.endpoint.clone_from(&self.archive_endpoint);
         options.region.clone_from(&self.archive_region);
@@ -54,7 +59,8 @@ impl ArchiveArgs {
             None => Credentials::Environment,
         };
         let location = location.parse().map_err(failure)?;
-        let source = ArchiveSource::open(&location, &options, self.cluster.map(u128::from))?;
+        let source =
+            ArchiveSource::open(&location, &options, self.cluster.map(u128::from).or(own), &Moment::Latest)?;
         if source.is_empty() {
             return Err(
                 anyhow!("{location} holds no backup; expected the value of the setting archive").into()
@@ -96,11 +102,12 @@ struct Cursor {
 }
 
 impl ArchiveSource {
-    /// Lists an archive. It must not be called from async code.
+    /// Lists an archive. A `moment` that its clusters have in common needs no `cluster`. It must not be called from async code.
     pub(crate) fn open(
         location: &Location,
         options: &Options,
         cluster: Option<u128>,
+        moment: &Moment,
     ) -> Result<Self, Failure> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().context("cannot start a thread")?;
@@ -114,7 +121,14 @@ impl ArchiveSource {
                 Ok((archive, catalog))
             })
             .map_err(failure)?;
-        let cluster = cluster.map(ClusterId::from);
+        let cluster = cluster.map(ClusterId::from).or_else(|| {
+            catalog.any_with(match moment {
+                Moment::Time(time) => Target::Time(time.ms.try_into().ok()?),
+                Moment::Entry(index) => Target::Index(*index),
+                Moment::Before(position) => Target::Index(position.index),
+                Moment::Latest | Moment::BeforeLastFlush => return None,
+            })
+        });
         let timelines =
             if catalog.is_empty() { Vec::new() } else { catalog.lineage(cluster).map_err(failure)? };
         let lineage = timelines.iter().rev().map(|timeline| timeline.cluster()).collect();

@@ -31,9 +31,10 @@ pub(super) fn open(
     location: &str,
     options: &ServeOptions,
     cluster: Option<u128>,
+    moment: &Moment,
 ) -> Result<ArchiveSource, Failure> {
     let location = location.parse().map_err(replay::archive_failure)?;
-    ArchiveSource::open(&location, &options.archive_options(), cluster)
+    ArchiveSource::open(&location, &options.archive_options(), cluster, moment)
 }
 
 pub(super) fn stage(

@@ -87,7 +87,7 @@ fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> R
     let moment = args.to.clone().map_or_else(|| configured_moment(options), Ok)?;
     moment.announce();
     let stage = open_stage(args, options)?;
-    let source = archive::open(location, options, args.cluster.or(options.restore_cluster))?;
+    let source = archive::open(location, options, args.cluster.or(options.restore_cluster), &moment)?;
     if source.is_empty() {
         return Err(anyhow!("the archive holds no backup; expected the value of the setting archive").into());
     }
@@ -211,7 +211,7 @@ fn stage_at_start(
         report(format!("all nodes are empty; restoring the backup file {from}"));
         stage.stage_backup(file).map_err(|error| backup_failure(file, error))?
     } else {
-        let source = archive::open(from, options, options.restore_cluster)?;
+        let source = archive::open(from, options, options.restore_cluster, moment)?;
         if source.is_empty() {
             // An operator who names a moment or a cluster expects data.
             return match is_whole {

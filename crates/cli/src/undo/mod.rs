@@ -85,7 +85,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
     let mut progress = Progress::new();
     let (mut replay, mut plan) = match &args.archive {
         Some(location) => {
-            let archive = args.store.open(location)?;
+            let archive = args.store.open_for(location, Some(cluster.span().cluster))?;
             build_plan(args, &JoinedSource::new(&archive, &cluster)?, &mut progress)?
         }
         None => build_plan(args, &cluster, &mut progress)?,
