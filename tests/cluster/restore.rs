@@ -305,3 +305,25 @@ fn the_parent_directory_of_an_archive_forms_no_empty_cluster() {
     new.wait_logged(0, "which may belong to a backup");
     assert!(!new.nodes[0].data.join("identity").exists());
 }
+
+#[test]
+fn the_printed_flags_restore_the_same_state_although_a_child_has_that_entry() {
+    let past = Past::new();
+    let (archive, first) = (past.archive(), format!("entry:{}", past.first));
+    let mut child = prepare_cluster(1, &["--archive", &archive, "--archive-interval", "20ms"]);
+    succeeded(&restore(&child, 0, &[&archive, "--to", &first]));
+    child.start_all();
+    (0..30).for_each(|_| set(&child, "discarded"));
+    wait_archived(&child);
+    child.kill_all();
+
+    let mut new = prepare_cluster(1, &[]);
+    let mut command = new.binary_command();
+    command.args(["restore", &archive, "--to", "before-flush"]).args(new.flags(0));
+    let printed = String::from_utf8(command.output().expect("it runs").stdout).expect("text");
+    let (_, flags) = printed.split_once("on another node, use ").expect(&printed);
+    let arguments: Vec<_> = std::iter::once(&archive[..]).chain(flags.split_whitespace()).collect();
+    assert_eq!(succeeded(&restore(&new, 0, &arguments))["parent"].as_str(), Some(&past.cluster[..]));
+    new.start_all();
+    check_all(&new, "second");
+}

@@ -82,7 +82,11 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
             time_ms => format!("{} (entry {})", format_time(time_ms), replay.next_index() - 1),
         };
         let (name, to) = (source.name(), format_time(span.end_ms));
-        progress.note(&format!("reading {name} from {from} to {to} (entry {})", span.last));
+        // A position names a write only together with its cluster.
+        progress.note(&format!(
+            "reading {name} from {from} to {to} (entry {}) of cluster {:032x}",
+            span.last, span.cluster
+        ));
         history.follow(source, span, &mut replay, progress)?;
     }
     if history.writes == 0 {

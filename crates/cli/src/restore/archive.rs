@@ -21,7 +21,9 @@ use crate::replay::{self, ArchiveSource, Moment, Snapshot, Span, Stop, Target};
 pub(super) struct Restored {
     pub(super) lineage: Lineage,
     pub(super) contents: Contents,
-    /// The moment as a log position.
+    /// The cluster whose log was replayed.
+    pub(super) cluster: u128,
+    /// The moment as a position in that log. Its relatives have other entries at the same positions.
     pub(super) exact: Moment,
     /// Whether the replay started from a checkpoint.
     pub(super) is_resumed: bool,
@@ -72,7 +74,7 @@ pub(super) fn stage(
     };
     let lineage = stage.stage_replayed(&file, span.cluster, requests).map_err(anyhow::Error::from)?;
     progress.clear();
-    Ok(Restored { lineage, contents, exact, is_resumed })
+    Ok(Restored { lineage, contents, cluster: span.cluster, exact, is_resumed })
 }
 
 /// Loads the newest intact snapshot before a stop, or the empty state.

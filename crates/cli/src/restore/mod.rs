@@ -95,7 +95,10 @@ fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> R
     let more = json!({ "moment": restored.exact.to_string(), "resumed": restored.is_resumed });
     print_staged(args, options, restored.lineage, &restored.contents, more);
     if !args.json {
-        output::line(&format!("to restore exactly this state on another node, use --to {}", restored.exact));
+        output::line(&format!(
+            "to restore exactly this state on another node, use --to {} --cluster {:032x}",
+            restored.exact, restored.cluster
+        ));
     }
     Ok(())
 }
