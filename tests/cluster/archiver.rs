@@ -157,6 +157,52 @@ fn the_log_outlasts_an_outage_of_the_store_and_a_restart() {
 }
 
 #[test]
+fn a_mount_that_is_missing_after_a_restart_is_not_replaced_by_a_local_directory() {
+    let mut cluster = start_archiving(3, &[]);
+    wait_until("every node remembers the archive", || {
+        cluster.nodes.iter().all(|node| node.data.join("archived").exists())
+    });
+    cluster.kill_all();
+    set_store_reachable(&cluster, false);
+    cluster.start_all();
+    finding(&cluster, 0, "archive-failing");
+    assert!(!archive_dir(&cluster).exists());
+
+    set_store_reachable(&cluster, true);
+    assert_eq!(wait_archived(&cluster, 0)["gaps"], json!([]));
+}
+
+#[test]
+fn a_mount_that_hides_the_directory_in_use_gets_the_entries_that_it_lacks() {
+    let mut cluster = prepare_cluster(1, &["--archive-interval", "50ms"]);
+    let link = archive_dir(&cluster);
+    cluster.add_args(0, &["--archive", &link.display().to_string()]);
+    // Replacing a symbolic link is atomic, like a mount.
+    let mount = |name: &str| {
+        fs::create_dir_all(link.with_file_name(name)).expect("a directory");
+        std::os::unix::fs::symlink(name, link.with_file_name("new")).expect("a link");
+        fs::rename(link.with_file_name("new"), &link).expect("it replaces the link");
+    };
+    mount("share");
+    cluster.start_all();
+    wait_archived(&cluster, 0);
+    cluster.kill(0);
+    mount("local");
+    cluster.start_node(0);
+    call_ok(&mut cluster.client(0), &["SET", "key", "without the share"]);
+    wait_archived(&cluster, 0);
+
+    mount("share");
+    cluster.wait_logged(0, "has disappeared from the archive");
+    call_ok(&mut cluster.client(0), &["SET", "key", "with the share"]);
+    wait_archived(&cluster, 0);
+    cluster.stop(0);
+    let (timeline, segments) = read_archive(&cluster);
+    assert_eq!(timeline.ranges().len(), 1);
+    assert!(has_text(&segments, "without the share") && has_text(&segments, "with the share"));
+}
+
+#[test]
 fn entries_that_were_purged_during_an_outage_become_a_recorded_gap() {
     let cluster = start_archiving(1, &["--log-hold-bytes-max", "16kb"]);
     set_store_reachable(&cluster, false);

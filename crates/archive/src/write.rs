@@ -157,6 +157,14 @@ impl Archive {
         Ok(SegmentFile { first, last, stored_bytes })
     }
 
+    /// Returns whether a segment is gone from a directory, as after a mount or unmount. A bucket is not queried.
+    ///
+    /// # Errors
+    /// The directory is unreachable or does not exist.
+    pub async fn has_disappeared(&self, cluster: ClusterId, segment: &SegmentFile) -> Result<bool, Error> {
+        self.store.is_missing_from_directory(&format!("{cluster}/{}", segment.name())).await
+    }
+
     /// Uploads a snapshot file of `bytes` bytes, one part at a time. The same `id` must always mean the same bytes: a
     /// repeated call skips the parts that have already arrived.
     ///

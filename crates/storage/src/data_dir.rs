@@ -8,6 +8,7 @@
 //! snapshots/    snapshots of the state machine
 //! ledger/       a second record of votes and positions, to detect a rolled-back log
 //! applying      exists while a node runs, and after a crash
+//! archived      the directory in which the cluster has started an archive
 //! restore/      a restored state, until its cluster has formed
 //! ```
 //!
@@ -16,6 +17,7 @@
 use std::{io, sync::Arc};
 
 use crate::{
+    archive_marker::ArchiveMarker,
     corrupt_tail::CorruptTail,
     disk::{Disk, LockGuard},
     error::Error,
@@ -171,6 +173,12 @@ impl DataDir {
             disk,
             _lock: lock,
         })
+    }
+
+    /// Returns access to the file `archived`.
+    #[must_use]
+    pub fn archive_marker(&self) -> ArchiveMarker {
+        ArchiveMarker { disk: Arc::clone(&self.disk), _lock: self._lock.clone() }
     }
 
     /// Durably stores the cluster id after forming or joining a cluster. Idempotent.

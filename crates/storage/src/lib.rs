@@ -12,6 +12,7 @@
 )]
 
 mod apply_trace;
+mod archive_marker;
 mod codec;
 mod corrupt_tail;
 mod crc;
@@ -38,6 +39,7 @@ mod stopped_dir;
 mod unsynced_marker;
 
 pub use apply_trace::{ApplyTrace, Crash, Step};
+pub use archive_marker::ArchiveMarker;
 pub use corrupt_tail::CorruptTail;
 pub use crc::{Crc, crc32c};
 pub use data_dir::{DataDir, DataDirOptions, DirLock};

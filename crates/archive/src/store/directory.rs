@@ -64,6 +64,10 @@ pub(super) fn get(root: &Path, key: &str) -> io::Result<Option<Vec<u8>>> {
     if_exists(root, fs::read(root.join(key)))
 }
 
+pub(super) fn is_missing(root: &Path, key: &str) -> io::Result<bool> {
+    Ok(if_exists(root, fs::metadata(root.join(key)))?.is_none())
+}
+
 pub(super) fn list(root: &Path, key: &str, after: Option<&str>) -> io::Result<Vec<Object>> {
     let mut objects = Vec::new();
     let mut directories = vec![key.to_owned()];

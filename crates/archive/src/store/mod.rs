@@ -128,6 +128,12 @@ impl Store {
         client.is_prefix_an_object().await.map_err(self.failed("read", ""))
     }
 
+    /// Returns whether the store is a directory that lacks a file.
+    pub(crate) async fn is_missing_from_directory(&self, key: &str) -> Result<bool, Error> {
+        let Backend::Directory(root) = &self.backend else { return Ok(false) };
+        in_directory(root, key, directory::is_missing).await.map_err(self.failed("find", key))
+    }
+
     /// Deletes files below the directory `key`. A file that does not exist is no error.
     pub(crate) async fn delete(&self, key: &str, files: Vec<String>) -> Result<(), Error> {
         let result = match &self.backend {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 pub use quorate_raft::{Entry, LeaderId, LogId};
 use quorate_raft::{Leadership, Log, SnapshotStore};
-use quorate_storage::{EntryKind, SnapshotInfo};
+use quorate_storage::{ArchiveMarker, DataDir, EntryKind, SnapshotInfo};
 use tokio::sync::watch;
 
 use crate::membership::admin::{Refusal, RefusalKind};
@@ -155,6 +155,11 @@ impl Node {
         if let Some(running) = self.inner.running.get() {
             running.raft.set_unarchived(index);
         }
+    }
+
+    /// Returns the record of where the cluster has archived, while the node runs. Its methods block on the disk.
+    pub fn archive_marker(&self) -> Option<ArchiveMarker> {
+        self.inner.running.get()?.directory.lock().as_ref().map(DataDir::archive_marker)
     }
 
     /// Subscribes to leadership changes, once the node has an identity.

@@ -155,7 +155,7 @@ impl Leader<'_> {
         // Nothing is written under a cluster's id before the cluster has committed an entry.
         node.sync_applied().await?;
         // Registering creates a missing directory. If the archive has existed, that would hide a lost mount.
-        let has_existed = state.lock().unarchived.is_some();
+        let has_existed = self.archiver.has_archive_existed(self.cluster).await;
         if !has_existed {
             self.register().await?;
         }
@@ -221,15 +221,18 @@ impl Leader<'_> {
 
     async fn upload_log(&self, next: u64) -> Result<Infallible, Error> {
         let Archiver { node, options, .. } = self.archiver;
-        let mut cursor = Cursor::at(next);
+        let (mut cursor, mut previous) = (Cursor::at(next), None);
         let mut ticks = tokio::time::interval(Duration::from_millis(options.archive_interval_ms));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+            self.archiver.remember_archive(self.cluster).await;
             let end = node.retained()?.entries.end;
-            while let Some((segment, bytes)) =
-                self.archiver.upload_segment(self.cluster, &mut cursor, end).await?
-            {
+            loop {
+                self.check_continuity(previous).await?;
+                let uploaded = self.archiver.upload_segment(self.cluster, &mut cursor, end).await?;
+                let Some((segment, bytes)) = uploaded else { break };
+                previous = Some(segment);
                 self.archiver.state.lock().status.advance(segment.last);
                 self.progress.lock().schedule.add_log(bytes);
                 self.set_next(cursor.next);
@@ -238,6 +241,18 @@ impl Leader<'_> {
             }
             self.record(Activity::Log, None);
         }
+    }
+
+    /// Fails if a mount has replaced the directory since the previous upload. Retention keeps the last segment.
+    async fn check_continuity(&self, previous: Option<SegmentFile>) -> Result<(), Error> {
+        let Archiver { archive, state, .. } = self.archiver;
+        let Some(previous) = previous else { return Ok(()) };
+        if !archive.has_disappeared(self.cluster, &previous).await? {
+            return Ok(());
+        }
+        self.progress.lock().timeline = None;
+        state.lock().status.restorable.clear();
+        Err(Error::Replaced)
     }
 
     async fn upload_snapshots(&self) -> Infallible {

@@ -16,6 +16,7 @@
 //! - A panic counts as a failure of its activity, which is restarted. The other activities, and the node, continue.
 
 mod leader;
+mod mount;
 mod schedule;
 mod status;
 #[cfg(test)]
@@ -65,6 +66,8 @@ enum Error {
          directories were rolled back, set archive to a new location"
     )]
     Ahead { archived: u64, applied: u64 },
+    #[error("the last uploaded file has disappeared from the archive; check the mount of its directory")]
+    Replaced,
     #[error("the upload of snapshot {0} was too slow, and its disk space was needed")]
     SnapshotDeleted(String),
     #[error("cannot read this node's snapshot: {0}")]
@@ -213,6 +216,7 @@ impl Archiver {
     async fn follow(&self, cluster: ClusterId) -> Infallible {
         loop {
             let helper = self.adopt_leader_report().await;
+            self.remember_archive(cluster).await;
             if helper.is_some() && helper == self.node.id().map(|id| id.0) {
                 // The leader records a gap if this keeps failing.
                 if let Err(error) = self.upload_applied(cluster).await {

@@ -165,6 +165,8 @@ pub(super) struct State {
     /// On the leader: the follower that is to upload the entries that the leader lacks.
     pub(super) helper: Option<u64>,
     pub(super) totals: Totals,
+    /// Whether the data directory records that the archive exists.
+    pub(super) is_remembered: bool,
     term: Option<u64>,
     location: String,
     failures: BTreeMap<Activity, String>,
