@@ -327,3 +327,32 @@ fn the_printed_flags_restore_the_same_state_although_a_child_has_that_entry() {
     new.start_all();
     check_all(&new, "second");
 }
+
+#[test]
+fn a_cluster_warns_while_it_would_not_restore_itself() {
+    let past = Past::new();
+    let archive = past.archive();
+    let mut new = prepare_cluster(
+        1,
+        &["--archive", &archive, "--archive-interval", "20ms", "--restore-from", &archive],
+    );
+    let problem = |cluster: &Cluster| {
+        let report = cluster.nodes[0].get("/v1/doctor").expect("a report");
+        let mut findings = report["findings"].as_array().expect("a list").iter();
+        findings.find(|finding| finding["id"] == "archive-restore-blocked").map(Json::to_string)
+    };
+    // A backup file names no parent, so the two clusters are unrelated.
+    succeeded(&restore(&new, 0, &[&past.file(), "--stage"]));
+    new.start_all();
+    let warning = until("the doctor warns", STARTUP_TIMEOUT, || problem(&new));
+    assert!(warning.contains(&past.cluster), "{warning}");
+
+    std::fs::rename(Path::new(&archive).join(&past.cluster), past.path("moved")).expect("moved away");
+    until("the warning ends", STARTUP_TIMEOUT, || problem(&new).is_none().then_some(()));
+
+    new.kill_all();
+    new.add_args(0, &["--restore-to", "before-flush"]);
+    new.start_all();
+    let warning = until("the doctor warns", STARTUP_TIMEOUT, || problem(&new));
+    assert!(warning.contains("restore-to is still set"), "{warning}");
+}

@@ -37,7 +37,11 @@ pub(super) async fn lead(archiver: &Archiver, cluster: ClusterId, term: u64) -> 
     let leader = Leader { archiver, cluster, progress: Mutex::new(progress), list: Notify::new() };
     let maintain = async {
         leader.list.notified().await;
-        archiver.supervise(Activity::Retention, || leader.maintain()).await
+        tokio::select! {
+            biased;
+            never = archiver.supervise(Activity::Retention, || archiver.check_restore(cluster)) => never,
+            never = archiver.supervise(Activity::Retention, || leader.maintain()) => never,
+        }
     };
     tokio::select! {
         never = archiver.supervise(Activity::Log, || leader.upload()) => never,

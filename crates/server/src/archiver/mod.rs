@@ -17,6 +17,7 @@
 
 mod leader;
 mod mount;
+mod restore_check;
 mod schedule;
 mod status;
 #[cfg(test)]

@@ -39,6 +39,8 @@ pub struct ArchiveStatus {
     pub stored_bytes: Option<u64>,
     /// Why uploading or retention is failing.
     pub error: Option<String>,
+    /// Why the setting `restore-from` would not restore this cluster after the loss of all disks.
+    pub restore_problem: Option<String>,
 }
 
 /// The state after an entry of the log.

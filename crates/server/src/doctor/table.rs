@@ -259,6 +259,12 @@ findings! {
         doc "warning for {GAP_WARNING_MINUTES} minutes, then info": "Entries were purged before they were archived.";
         alert QuorateArchiveGap Warning [") < {}" = GAP_WARNING_MINUTES * 60];
     }
+    ArchiveRestoreBlocked("archive-restore-blocked", Cluster, Warning) {
+        doc "warning":
+            "After the loss of all disks, [`restore-from`](backup.md#restore-at-startup) would fail, or would select \
+             another cluster or an old moment of this cluster's archive.";
+        alert QuorateArchiveRestoreBlocked Warning [];
+    }
     MixedVersions("mixed-versions", Cluster, Warning) {
         doc "warning": "The members differ in their version, or in the highest feature level that they support.";
         alert QuorateMixedVersions Warning [];

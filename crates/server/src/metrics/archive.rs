@@ -55,6 +55,9 @@ impl Writer<'_> {
         }
         let help = "1 if the last upload or retention run failed, otherwise 0";
         self.gauge("archive_failing", help, None, status.error.is_some().into())?;
+        let help =
+            "1 if restore-from would not restore this cluster after the loss of all disks, otherwise 0";
+        self.gauge("archive_restore_blocked", help, None, status.restore_problem.is_some().into())?;
         self.counter("archive_errors", "Failed uploads and retention runs of this node", totals.errors)?;
         self.counter(
             "archive_uploaded_bytes",

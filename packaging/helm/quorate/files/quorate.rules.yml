@@ -330,6 +330,18 @@ groups:
           summary: Cluster {{ $labels.cluster_id }} has lost log entries before they were archived.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-gap
 
+      - alert: QuorateArchiveRestoreBlocked
+        expr: |
+          max by (job, cluster_id) (
+            (quorate_archive_restore_blocked and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) == 1
+          unless on (job, cluster_id) ALERTS{alertname="QuorateArchiveFailing"}
+        for: 5m
+        labels: { severity: warning, finding: archive-restore-blocked }
+        annotations:
+          summary: Cluster {{ $labels.cluster_id }} would not restore itself after the loss of all disks.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-restore-blocked
+
       - alert: QuorateWriteLoss
         expr: |
           time() - max by (job, cluster_id) (

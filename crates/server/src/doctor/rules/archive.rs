@@ -19,7 +19,8 @@ pub(super) fn status(facts: &Facts) -> Option<(&ArchiveStatus, i64)> {
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let Some((status, now_ms)) = status(facts) else { return Vec::new() };
-    failing(status).or_else(|| behind(status)).into_iter().chain(gap(status, now_ms)).collect()
+    let uploads = failing(status).or_else(|| behind(status));
+    [uploads, gap(status, now_ms), restore_blocked(status)].into_iter().flatten().collect()
 }
 
 fn describe_lag(status: &ArchiveStatus) -> String {
@@ -65,5 +66,16 @@ fn gap(status: &ArchiveStatus, now_ms: i64) -> Option<Finding> {
         Finding::new(Kind::ArchiveGap, severity, None, "Some moments cannot be restored from the archive.")
             .evidence(evidence)
             .remedy("To survive a longer outage of the store, raise `log-hold-bytes-max` or grow the data volumes."),
+    )
+}
+
+fn restore_blocked(status: &ArchiveStatus) -> Option<Finding> {
+    // An outage of the store has its own finding.
+    let problem = status.restore_problem.as_ref().filter(|_| status.error.is_none())?;
+    let summary = "The cluster would not restore itself after the loss of all disks.";
+    Some(
+        Finding::new(Kind::ArchiveRestoreBlocked, Severity::Warning, None, summary)
+            .evidence(format!("The check of `restore-from`: {problem}"))
+            .remedy("Move other clusters' subdirectories out of the archive, and remove `restore-to` and `restore-cluster`."),
     )
 }

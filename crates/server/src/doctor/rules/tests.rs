@@ -335,6 +335,14 @@ fn archives() {
                 |f| (archive(f, 1).lag_ms, archive(f, 1).error) = (99_000, Some("denied".into())),
                 "warning archive-failing",
             ),
+            (|f| archive(f, 1).restore_problem = Some("several".into()), "warning archive-restore-blocked"),
+            (
+                |f| {
+                    (archive(f, 1).restore_problem, archive(f, 1).error) =
+                        (Some("down".into()), Some("down".into()))
+                },
+                "warning archive-failing",
+            ),
             (|f| gap(f, 3_599_999), "warning archive-gap"),
             (|f| gap(f, 3_600_000), "info archive-gap"),
             (|f| set(f, "archive", "/backup"), "warning settings-differ"),
