@@ -1,8 +1,10 @@
 //! `quorate history` and `quorate verify`, which replay the log of a cluster or of its archive.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use quorate_archive::{Archive, Options};
 use quorate_testkit::{Cluster, wait_until};
@@ -172,4 +174,33 @@ fn verify_detects_a_log_that_leads_to_another_state() {
     let problems = verify(&cluster, &dir, &[])["problems"].to_string();
     assert!(problems.contains("differs from the replay of the log"), "{problems}");
     assert!(problems.contains("but the cluster recorded"), "{problems}");
+}
+
+#[test]
+fn verify_skips_the_files_that_retention_deletes_meanwhile() {
+    let cluster = archived_cluster();
+    let dir = archive_dir(&cluster);
+    let location = dir.display().to_string();
+    let archive =
+        Archive::open(&location.parse().expect("a directory"), &Options::default()).expect("no credentials");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let id = runtime.block_on(archive.catalog()).expect("a listing").timelines()[0].cluster();
+
+    // The cluster's record is read after the listing. As a pipe, it pauses the command there.
+    let record = dir.join(id.to_string()).join("cluster");
+    let contents = fs::read(&record).expect("a record");
+    fs::remove_file(&record).expect("removed");
+    assert!(Command::new("mkfifo").arg(&record).status().expect("it runs").success());
+    let mut command = cluster.binary_command();
+    command.args(["verify", &location]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let verifying = command.spawn().expect("it runs");
+    let mut pipe = fs::OpenOptions::new().write(true).open(&record).expect("the command reads it");
+    fs::remove_file(&record).and_then(|()| fs::write(&record, &contents)).expect("a file again");
+    assert!(runtime.block_on(archive.prune(id, i64::MAX, Duration::ZERO)).expect("pruned").files > 0);
+    pipe.write_all(&contents).expect("written");
+    drop(pipe);
+
+    let output = verifying.wait_with_output().expect("it ends");
+    let printed = text(&output.stdout) + &text(&output.stderr);
+    assert!(output.status.success() && printed.contains("which retention has just deleted"), "{printed}");
 }

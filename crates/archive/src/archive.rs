@@ -106,7 +106,7 @@ impl Archive {
         decode: fn(Name, Bytes) -> Checked<T>,
     ) -> Result<Checked<T>, Error> {
         let Some(file) = self.store.get(&format!("{cluster}/{name}")).await? else {
-            return Ok(Err(Defect::Missing));
+            return Ok(Err(self.explain_absence(cluster, name).await?));
         };
         Ok(blocking(move || decode(name, frame::decode(cluster, name, &file)?)).await)
     }

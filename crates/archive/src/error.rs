@@ -135,6 +135,9 @@ pub enum Defect {
     /// It does not exist.
     #[error("is missing")]
     Missing,
+    /// Retention has deleted it since the listing. The oldest snapshot is now that of this entry.
+    #[error("has expired since it was listed")]
+    Expired(u64),
     /// It is shorter than it was written.
     #[error("is truncated: it has {bytes} bytes, expected at least {expected}")]
     Truncated {

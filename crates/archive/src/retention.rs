@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::format::{Name, SNAPSHOTS, Upload};
 use crate::store::{Object, is_temporary};
 use crate::uptime::Uptime;
-use crate::{Archive, ClusterId, Error, Timeline, blocking};
+use crate::{Archive, ClusterId, Defect, Error, Timeline, blocking};
 
 /// An upload without a new part for this long is abandoned.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -58,6 +58,22 @@ impl Archive {
             self.store.delete(&cluster.to_string(), keys).await?;
         }
         Ok(Pruned { files, bytes, timeline: self.timeline(cluster).await? })
+    }
+
+    /// Returns why a file does not exist. Retention deletes manifests first, so the anchor is then the oldest snapshot.
+    pub(crate) async fn explain_absence(&self, cluster: ClusterId, name: Name) -> Result<Defect, Error> {
+        let anchor_min = match name {
+            Name::Segment { last, .. } => last.index,
+            Name::Manifest { at, .. } => at.index + 1,
+            Name::Part(upload, _) => upload.index + 1,
+            Name::Cluster | Name::Gap(_) | Name::Seen { .. } => return Ok(Defect::Missing),
+        };
+        let manifests = self.list(cluster, SNAPSHOTS, None).await?;
+        let indexes = manifests.iter().filter_map(|object| match Name::parse(&object.key) {
+            Some(Name::Manifest { at, .. }) => Some(at.index),
+            _ => None,
+        });
+        Ok(indexes.min().filter(|oldest| *oldest >= anchor_min).map_or(Defect::Missing, Defect::Expired))
     }
 }
 

@@ -4,7 +4,8 @@
 //! The cluster left two kinds of evidence: the digests of its state checks, and its snapshots. After each snapshot the
 //! replay continues from that snapshot, so only one state is in memory, and a later run can resume there.
 //!
-//! A defect is reported, and the verification continues behind it. Only an unreachable store ends it.
+//! A defect is reported, and the verification continues behind it. Only an unreachable store ends it. Files that
+//! retention deletes meanwhile are skipped.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -39,6 +40,7 @@ pub(crate) fn archive(source: &ArchiveSource, options: &Options<'_>) -> Result<(
         computed: BTreeMap::new(),
         read: Vec::new(),
         resume_ms: None,
+        expired_up_to: None,
     };
     if let Err(failure) = verifier.run() {
         let Some(time_ms) = verifier.resume_ms else { return Err(failure) };
@@ -69,6 +71,8 @@ struct Verifier<'a> {
     read: Vec<(u128, Range<u64>)>,
     /// The time of the last snapshot that was reached.
     resume_ms: Option<u64>,
+    /// The entry of the oldest snapshot, if retention has overtaken the verification.
+    expired_up_to: Option<u64>,
 }
 
 impl Verifier<'_> {
@@ -94,6 +98,13 @@ impl Verifier<'_> {
         }
         self.read_other_segments()?;
         self.compare_digests();
+        let newest = source.spans().iter().rev().find_map(|span| span.snapshots.last());
+        if self.problems.is_empty() && self.expired_up_to > newest.map(|snapshot| snapshot.index) {
+            self.resume_ms = None;
+            let reason =
+                anyhow!("retention has deleted the newest snapshot that was listed; run the command again");
+            return Err(Failure::new(Code::Unavailable, reason));
+        }
         Ok(())
     }
 
@@ -230,7 +241,7 @@ impl Verifier<'_> {
         let source = self.source;
         self.progress.phase("reading the remaining files", 0, "files");
         for timeline in source.timelines() {
-            let (segments, mut covered) = (timeline.segments(), 0);
+            let (segments, mut covered, mut expired) = (timeline.segments(), 0, None);
             for (at, segment) in segments.iter().enumerate() {
                 let (first, end) = (segment.first.index, segment.last.index + 1);
                 let overlaps =
@@ -239,8 +250,10 @@ impl Verifier<'_> {
                 let was_read = self.read.iter().any(|(cluster, read)| {
                     *cluster == u128::from(timeline.cluster()) && read.start.max(first) < read.end.min(end)
                 });
-                if overlaps || !was_read {
-                    self.tolerate(source.check_segment(timeline, segment))?;
+                if (overlaps || !was_read) && Some(segment.last.index) > expired {
+                    let checked = source.check_segment(timeline, segment);
+                    expired = expired.max(checked.as_ref().err().and_then(replay::expired_up_to));
+                    self.tolerate(checked)?;
                     self.progress.add(1);
                 }
             }
@@ -260,7 +273,16 @@ impl Verifier<'_> {
     fn tolerate<T>(&mut self, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
         match result {
             Err(failure) if failure.code != Code::Unavailable => {
-                self.problem(failure.to_string());
+                match replay::expired_up_to(&failure) {
+                    None => self.problem(failure.to_string()),
+                    Some(oldest) if Some(oldest) > self.expired_up_to => {
+                        self.expired_up_to = Some(oldest);
+                        self.progress.note(&format!(
+                            "skipping the files before entry {oldest}, which retention has just deleted"
+                        ));
+                    }
+                    Some(_) => {}
+                }
                 Ok(None)
             }
             result => result.map(Some),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::format::{Name, Upload};
-use crate::{Gap, Target};
+use crate::{Defect, Gap, Target};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -99,4 +99,19 @@ async fn a_clock_that_jumps_ahead_expires_nothing() {
     writer.archive.put_segment(CLUSTER, late, Vec::new()).await.unwrap();
     assert_eq!(oldest(JUMP_MS + at(39).time_ms).await, 0);
     assert_eq!(oldest(JUMP_MS + at(39).time_ms + 30_000).await, 19);
+}
+
+#[tokio::test]
+async fn a_reader_distinguishes_expired_files_from_missing_ones() {
+    let (_directory, writer) = Writer::in_directory().await;
+    let (old, anchor) = (writer.snapshot(4).await, writer.snapshot(9).await);
+    let (before, after) = (writer.segment(5..=9).await, writer.segment(10..=19).await);
+    let (archive, listed) = (&writer.archive, writer.timeline().await);
+    archive.prune(CLUSTER, at(19).time_ms, Duration::ZERO).await.unwrap();
+    fs::remove_file(writer.path(after.name())).unwrap();
+    fs::remove_file(writer.path(Name::Part(Upload::from(&anchor), 0))).unwrap();
+    for (snapshot, segment, defect) in [(old, before, Defect::Expired(9)), (anchor, after, Defect::Missing)] {
+        assert_eq!(file_error(archive.read_snapshot(&listed, &snapshot).next().await).defect, defect);
+        assert_eq!(file_error(archive.check_segment(&listed, &segment).await).defect, defect);
+    }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_archive::{
-    Archive, Catalog, ClusterId, Credentials, Error, Location, LogReader, Options, SegmentFile,
+    Archive, Catalog, ClusterId, Credentials, Defect, Error, Location, LogReader, Options, SegmentFile,
     SnapshotReader, Target, Timeline,
 };
 use quorate_recovery::replay::{Entry, LogId};
@@ -310,6 +310,15 @@ fn spans_of(timeline: &Timeline) -> Vec<Span> {
 
 fn log_entry(entry: quorate_archive::Entry) -> Entry {
     Entry { id: LogId::new(entry.term, entry.leader, entry.index), kind: entry.kind, payload: entry.data }
+}
+
+/// If a read has failed because retention overtook it, returns the entry of the snapshot that is now the oldest.
+pub(crate) fn expired_up_to(failure: &Failure) -> Option<u64> {
+    let from_reader = || failure.reason.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref();
+    let Error::File(error) = failure.reason.downcast_ref::<Error>().or_else(from_reader)? else {
+        return None;
+    };
+    if let Defect::Expired(oldest) = error.defect { Some(oldest) } else { None }
 }
 
 /// Gives an archive's error its exit status.

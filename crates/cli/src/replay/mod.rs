@@ -14,7 +14,9 @@ mod joined;
 mod moment;
 mod source;
 
-pub(crate) use self::archive::{ArchiveArgs, ArchiveSource, failure as archive_failure, is_archive};
+pub(crate) use self::archive::{
+    ArchiveArgs, ArchiveSource, expired_up_to, failure as archive_failure, is_archive,
+};
 pub(crate) use self::cluster::ClusterSource;
 pub(crate) use self::driver::{
     Target, advance, advance_with_checkpoints, for_each_entry, load, load_from, load_oldest, load_snapshot,
