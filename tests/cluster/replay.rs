@@ -131,6 +131,11 @@ fn verify_counts_its_comparisons_resumes_and_names_defective_files() {
     assert_eq!((&resumed["problems"], &resumed["snapshots"]), (&json!([]), &json!(1)), "{resumed}");
     assert!(resumed["entries"].as_u64() < whole["entries"].as_u64(), "{resumed}");
 
+    let end_s = whole["ranges"][0]["last"]["time_ms"].as_u64().expect("a time") / 1000;
+    let after_the_end = |seconds| verify(&cluster, &archive, &["--since", &format!("@{}", end_s + seconds)]);
+    assert_eq!(after_the_end(60)["problems"], json!([]), "an idle cluster writes one entry a minute");
+    assert!(after_the_end(600)["problems"].to_string().contains("nothing was archived since"));
+
     for file in [files(&archive, "log").remove(0), files(&archive, "parts").remove(1)] {
         let (bytes, name) = (fs::read(&file).expect("a file"), file.display().to_string());
         let mut flipped = bytes.clone();

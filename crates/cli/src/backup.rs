@@ -54,8 +54,8 @@ pub(crate) struct BackupArgs {
 pub(crate) struct VerifyArgs {
     /// The backup file, a node's snapshot file, or an archive: a directory or an s3:// URL.
     file: PathBuf,
-    /// Verify an archive only from its last snapshot before this moment, such as "1 day ago". This also resumes an
-    /// interrupted run.
+    /// Verify an archive only from its last snapshot before this moment, such as "1 day ago". It fails if the archive
+    /// ends before that time. This also resumes an interrupted run.
     #[arg(long, value_name = "MOMENT")]
     since: Option<crate::replay::Moment>,
     #[command(flatten)]

@@ -12,6 +12,7 @@ use std::io::Read;
 use std::ops::{ControlFlow, Range};
 
 use anyhow::anyhow;
+use quorate_archive::ENTRY_INTERVAL_MS_MAX;
 use quorate_recovery::replay::{Entry, Replay, is_state_check};
 use serde_json::json;
 
@@ -82,6 +83,7 @@ impl Verifier<'_> {
             self.problem(error.to_string());
         }
         self.tolerate(source.resolve(None))?;
+        self.check_period();
         let (spans, mut start) = replay::spans_since(source, self.options.since, &mut self.progress)?;
         let skipped = &source.spans()[..source.spans().len() - spans.len()];
         self.read.extend(skipped.iter().map(|span| (span.cluster, 0..span.last + 1)));
@@ -106,6 +108,20 @@ impl Verifier<'_> {
             return Err(Failure::new(Code::Unavailable, reason));
         }
         Ok(())
+    }
+
+    /// Reports an archive that ends before `--since`. An idle cluster may have had no entry to archive in a short period.
+    fn check_period(&mut self) {
+        if let (Some(Moment::Time(since)), Some(newest)) = (self.options.since, self.source.spans().last())
+            && newest.end_ms.saturating_add(ENTRY_INTERVAL_MS_MAX.unsigned_abs()) < since.ms
+        {
+            self.problem(format!(
+                "nothing was archived since {}: the archive ends at {}; check that the cluster runs, and that it \
+                 archives to this location",
+                format_time(since.ms),
+                format_time(newest.end_ms)
+            ));
+        }
     }
 
     fn replay_span(&mut self, span: &Span, from_empty: bool, snapshots: &[Snapshot]) -> Result<(), Failure> {
