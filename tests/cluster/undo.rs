@@ -118,6 +118,34 @@ fn a_flush_is_previewed_and_undone_through_a_load_balancer() {
 }
 
 #[test]
+fn filters_select_the_flush_that_removed_their_keys_and_a_dry_run_lists_all() {
+    let cluster = start_cluster(1, &[]);
+    let (url, mut client) = (all_urls(&cluster), cluster.client(0));
+    for (db, key) in [("0", "order"), ("1", "session"), ("1", "page")] {
+        for command in [&["SELECT", db][..], &["SET", key, "old"], &["FLUSHDB"]] {
+            call_ok(&mut client, command);
+        }
+        cluster.nodes[0].request("POST", "/v1/snapshots", None).expect("a snapshot");
+    }
+    let preview = undo(&cluster, &url, &["--dry-run"]);
+    let flushes = preview["flushes"].as_array().expect("a list");
+    assert_eq!(flushes.iter().map(|flush| flush["db"].clone()).collect::<Json>(), json!([1, 1, 0]));
+    assert_eq!(preview["command"]["position"], flushes[0]["position"]);
+    assert!(text(&run(&cluster, &url, &["undo", "--dry-run"])).contains("removed 1 key of database 0"));
+
+    let never_flushed = run(&cluster, &url, &["undo", "--yes", "--db", "2"]);
+    assert!(!never_flushed.status.success() && text(&never_flushed).contains("keys of database 2"));
+    let unmatched = run(&cluster, &url, &["undo", "--yes", "--pattern", "none"]);
+    assert!(unmatched.status.success() && text(&unmatched).contains("nothing to restore"));
+
+    for (filter, db, key) in [(["--db", "0"], "0", "order"), (["--pattern", "s*"], "1", "session")] {
+        assert_eq!(undo(&cluster, &url, &["--yes", filter[0], filter[1]])["restored"], 1);
+        call_ok(&mut client, &["SELECT", db]);
+        assert_eq!(client.text(&["GET", key]).as_deref(), Some("old"));
+    }
+}
+
+#[test]
 fn an_undo_under_load_overwrites_no_later_write() {
     let keys = count(10_000, 200_000);
     let cluster = start_cluster(3, &[]);

@@ -1,13 +1,14 @@
-//! Finds the last `FLUSHALL` or `FLUSHDB` that removed keys.
+//! Finds the `FLUSHALL` and `FLUSHDB` requests that removed keys.
 //!
-//! The log alone does not show it: a batch may be logged twice, a transaction aborted, and a script may or may not
+//! The log alone does not show them: a batch may be logged twice, a transaction aborted, and a script may or may not
 //! flush. So the search replays the log between two snapshots, newest first, wherever an entry could hold a flush.
 
 use std::fmt;
 use std::ops::ControlFlow;
 
 use anyhow::anyhow;
-use quorate_recovery::replay::{Cause, Data, Observer, Position, Step, may_flush};
+use quorate_recovery::replay::{Cause, Data, Dataset, Observer, Position, Step, may_flush};
+use quorate_recovery::undo::Scope;
 
 use super::driver::load_any;
 use super::{Snapshot, Source, Span, for_each_entry, format_time};
@@ -24,26 +25,53 @@ pub(crate) struct Flush {
     /// The flush, or the command of the script that called it.
     pub(crate) command: String,
     pub(crate) keys: u64,
+    /// The database that it flushed, or `None` for several.
+    pub(crate) db: Option<u8>,
+    /// Whether it removed a key in the scope of the search.
+    pub(crate) is_in_scope: bool,
 }
 
 impl fmt::Display for Flush {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Flush { position, time_ms, node, command, keys } = self;
+        let Flush { position, time_ms, node, command, keys, db, .. } = self;
         let node = node.map(|node| format!(" on node {node}")).unwrap_or_default();
         let plural = if *keys == 1 { "" } else { "s" };
+        let db = db.map(|db| format!(" of database {db}")).unwrap_or_default();
         write!(
             f,
-            "{command} at {} (position {position}){node}, which removed {keys} key{plural}",
+            "{command} at {} (position {position}){node}, which removed {keys} key{plural}{db}",
             format_time(*time_ms)
         )
     }
 }
 
-/// Searches a source from its end.
+/// Returns the last flush of a source.
 pub(super) fn last_flush<'a>(
     source: &'a dyn Source,
     progress: &mut Progress,
 ) -> Result<(&'a Span, Flush), Failure> {
+    let mut last = None;
+    for_each_flush(source, &Scope::default(), progress, |span, flush| {
+        last = Some((span, flush));
+        ControlFlow::Break(())
+    })?;
+    last.ok_or_else(|| no_flush(source, "keys"))
+}
+
+/// Returns the error for a search in which no flush has removed `what`.
+pub(crate) fn no_flush(source: &dyn Source, what: &str) -> Failure {
+    let covered: Vec<_> = source.spans().iter().map(Span::to_string).collect();
+    let (name, covered) = (source.name(), covered.join(", and "));
+    anyhow!("found no FLUSHALL or FLUSHDB that removed {what} in {name}, which covers {covered}").into()
+}
+
+/// Visits the flushes of a source, newest first.
+pub(crate) fn for_each_flush<'a>(
+    source: &'a dyn Source,
+    scope: &Scope,
+    progress: &mut Progress,
+    mut visit: impl FnMut(&'a Span, Flush) -> ControlFlow<()>,
+) -> Result<(), Failure> {
     let mut later: Option<&Span> = None;
     for span in source.spans().iter().rev() {
         if let Some(next) = later.filter(|later| later.cluster == span.cluster).and_then(Span::first_index) {
@@ -56,29 +84,30 @@ pub(super) fn last_flush<'a>(
         let mut last = span.last;
         for count in (usize::from(!span.from_empty)..=span.snapshots.len()).rev() {
             let snapshots = &span.snapshots[..count];
-            if let Some(flush) = last_after(source, span, snapshots, last, progress)? {
-                return Ok((span, flush));
+            for flush in flushes_after(source, span, snapshots, last, scope, progress)?.into_iter().rev() {
+                if visit(span, flush).is_break() {
+                    return Ok(());
+                }
             }
             last = snapshots.last().map_or(0, |snapshot| snapshot.index);
         }
         later = Some(span);
     }
-    let covered: Vec<_> = source.spans().iter().map(Span::to_string).collect();
-    let (name, covered) = (source.name(), covered.join(", and "));
-    Err(anyhow!("found no FLUSHALL or FLUSHDB that removed keys in {name}, which covers {covered}").into())
+    Ok(())
 }
 
 /// Searches the entries after the newest of `snapshots`, up to `last`.
-fn last_after(
+fn flushes_after(
     source: &dyn Source,
     span: &Span,
     snapshots: &[Snapshot],
     last: u64,
+    scope: &Scope,
     progress: &mut Progress,
-) -> Result<Option<Flush>, Failure> {
+) -> Result<Vec<Flush>, Failure> {
     let first = snapshots.last().map_or(0, |snapshot| snapshot.index + 1);
     let mut candidate = None;
-    progress.phase("searching for the last flush", (last + 1).saturating_sub(first), "entries");
+    progress.phase("searching for flushes", (last + 1).saturating_sub(first), "entries");
     for_each_entry(source, span, first..=last, |entry| {
         if may_flush(entry) {
             candidate = Some(entry.id.index);
@@ -86,35 +115,57 @@ fn last_after(
         progress.add(1);
         Ok(ControlFlow::Continue(()))
     })?;
-    let Some(candidate) = candidate else { return Ok(None) };
+    let Some(candidate) = candidate else { return Ok(Vec::new()) };
     let mut replay = load_any(source, span, snapshots.iter().rev(), progress)?;
-    let mut found = LastFlush(None);
-    progress.phase("replaying to find the last flush", candidate + 1 - replay.next_index(), "entries");
+    let mut found = Flushes { scope, before: None, all: Vec::new() };
+    progress.phase("replaying to find flushes", candidate + 1 - replay.next_index(), "entries");
     for_each_entry(source, span, replay.next_index()..=candidate, |entry| {
-        let observer = may_flush(entry).then_some(&mut found as &mut dyn Observer);
+        // The replay starts before `first` if a snapshot is unusable.
+        let observer =
+            (entry.id.index >= first && may_flush(entry)).then_some(&mut found as &mut dyn Observer);
         replay.apply(entry, observer).map_err(anyhow::Error::from)?;
+        found.before = None;
         progress.add(1);
         Ok(ControlFlow::Continue(()))
     })?;
-    Ok(found.0)
+    Ok(found.all)
 }
 
-struct LastFlush(Option<Flush>);
+struct Flushes<'a> {
+    scope: &'a Scope,
+    /// The keys before the current request, if the scope has a filter.
+    before: Option<Dataset>,
+    /// Oldest first.
+    all: Vec<Flush>,
+}
 
-impl Observer for LastFlush {
+impl Observer for Flushes<'_> {
+    fn before_request(&mut self, _: Position, data: Data<'_>) {
+        self.before = (!self.scope.is_everything()).then(|| data.capture());
+    }
+
     fn step(&mut self, step: &Step<'_>, _: Data<'_>) {
-        if let Cause::Command { call, .. } = step.cause
-            && step.flushed_keys > 0
-        {
-            // A transaction may flush several databases.
-            let earlier = self.0.take().filter(|flush| flush.position == step.position);
-            self.0 = Some(Flush {
-                position: step.position,
-                time_ms: step.time_ms,
-                node: step.node,
-                command: call.name(),
-                keys: step.flushed_keys + earlier.map_or(0, |flush| flush.keys),
-            });
+        let Cause::Command { call, .. } = step.cause else { return };
+        if step.flushed_keys == 0 {
+            return;
         }
+        let dbs: Vec<_> = step.replaced_dbs().collect();
+        let has_keys = |before: &Dataset| dbs.iter().any(|db| self.scope.includes_any(before, *db));
+        let mut flush = Flush {
+            position: step.position,
+            time_ms: step.time_ms,
+            node: step.node,
+            command: call.name(),
+            keys: step.flushed_keys,
+            db: dbs.first().copied().filter(|_| dbs.len() == 1),
+            is_in_scope: self.before.as_ref().is_none_or(has_keys),
+        };
+        // A transaction may flush several databases.
+        if let Some(earlier) = self.all.pop_if(|earlier| earlier.position == step.position) {
+            flush.keys += earlier.keys;
+            flush.db = flush.db.filter(|_| flush.db == earlier.db);
+            flush.is_in_scope |= earlier.is_in_scope;
+        }
+        self.all.push(flush);
     }
 }

@@ -22,6 +22,7 @@ pub(crate) use self::driver::{
     Target, advance, advance_with_checkpoints, for_each_entry, load, load_from, load_oldest, load_snapshot,
     locate, read_failure, spans_since,
 };
+pub(crate) use self::flush::{Flush, for_each_flush, no_flush};
 pub(crate) use self::joined::JoinedSource;
 pub(crate) use self::moment::{Moment, format_time};
 pub(crate) use self::source::{Snapshot, Source, Span, Stop};

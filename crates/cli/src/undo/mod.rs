@@ -5,6 +5,7 @@
 //!
 //! Invariant: nothing is written before the preview has been confirmed.
 
+mod flushes;
 mod report;
 mod write_back;
 
@@ -19,7 +20,7 @@ use self::report::Report;
 use crate::credentials::CredentialArgs;
 use crate::exit::{Code, Failure};
 use crate::progress::Progress;
-use crate::replay::{self, ArchiveArgs, ClusterSource, JoinedSource, Moment, Source, Stop};
+use crate::replay::{self, ArchiveArgs, ClusterSource, Flush, JoinedSource, Moment, Source, Stop};
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 use crate::{output, usage};
@@ -28,7 +29,8 @@ use crate::{output, usage};
 #[derive(Debug, Args)]
 pub(crate) struct UndoArgs {
     /// Undo the command at this position in the log, as `quorate history` prints it, such as 812.3. Without
-    /// --command or --at, the last FLUSHALL or FLUSHDB that removed keys is undone.
+    /// --command or --at, the last FLUSHALL or FLUSHDB that removed keys is undone: with --pattern or --db, the
+    /// last that removed such keys.
     #[arg(long, value_name = "POSITION", value_parser = position, conflicts_with = "at")]
     command: Option<Position>,
     /// Bring back keys as they were at this moment, such as "14:05", "10m ago" or "entry:812".
@@ -43,13 +45,13 @@ pub(crate) struct UndoArgs {
     /// Also restore the keys that were written since. Those writes are lost.
     #[arg(long)]
     overwrite: bool,
-    /// Show the preview, and change nothing.
+    /// Show the preview with all flushes that can be undone, and change nothing.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
-    /// List every key, not only the first ones.
+    /// List every key and flush, not only the first ones.
     #[arg(long)]
     list: bool,
     /// The cluster's archive, for a moment that the nodes' own log no longer reaches: a directory or an s3:// URL.
@@ -83,7 +85,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
     }
     let cluster = ClusterSource::open(&args.url, &args.credentials, &args.tls)?;
     let mut progress = Progress::new();
-    let (mut replay, mut plan) = match &args.archive {
+    let (mut replay, mut plan, flushes) = match &args.archive {
         Some(location) => {
             let archive = args.store.open_for(location, Some(cluster.span().cluster))?;
             build_plan(args, &JoinedSource::new(&archive, &cluster)?, &mut progress)?
@@ -94,7 +96,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
     plan.review(replay.time_ms().max(cluster.span().end_ms));
     progress.clear();
 
-    let mut report = Report::new(args);
+    let mut report = Report::new(args, flushes);
     report.preview(&plan, plan.bytes_over_limit(replay.data()));
     if args.dry_run {
         return Ok(());
@@ -111,18 +113,25 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
     result.map_err(|failure| Failure::new(failure.code, failure.reason.context(resume))).and(outcome)
 }
 
-/// Replays from before the mistake to the end of the source.
+/// Replays from before the mistake to the end of the source. Also returns the flushes that a search has found.
 fn build_plan(
     args: &UndoArgs,
     source: &dyn Source,
     progress: &mut Progress,
-) -> Result<(Replay, Plan), Failure> {
-    let moment = args.at.clone().or(args.command.map(Moment::Before)).unwrap_or(Moment::BeforeLastFlush);
+) -> Result<(Replay, Plan, Vec<Flush>), Failure> {
+    let scope = Scope { pattern: args.pattern.clone().map(String::into_bytes), db: args.db };
+    let (moment, flushes) = match args.at.clone().or(args.command.map(Moment::Before)) {
+        Some(moment) => (moment, Vec::new()),
+        None => {
+            let selected = flushes::select(source, &scope, args.dry_run, progress);
+            let (position, flushes) = selected.map_err(|failure| with_archive_hint(args, failure))?;
+            (Moment::Before(position), flushes)
+        }
+    };
     moment.announce();
     let target =
         replay::locate(source, &moment, progress).map_err(|failure| with_archive_hint(args, failure))?;
     let mut replay = replay::load(source, target.span, target.stop, progress)?;
-    let scope = Scope { pattern: args.pattern.clone().map(String::into_bytes), db: args.db };
     let mut plan = match target.stop {
         Stop::Before(position) => {
             if let Some(previous) = position.index.checked_sub(1) {
@@ -146,7 +155,7 @@ fn build_plan(
             anyhow!("no command ran at position {position}; `quorate history KEY` lists the positions");
         return Err(Failure::new(Code::Refused, reason));
     }
-    Ok((replay, plan))
+    Ok((replay, plan, flushes))
 }
 
 fn with_archive_hint(args: &UndoArgs, failure: Failure) -> Failure {

@@ -9,13 +9,15 @@ use serde_json::{Value, json};
 use super::UndoArgs;
 use crate::exit::Failure;
 use crate::output;
-use crate::replay::format_time;
+use crate::replay::{Flush, format_time};
 
-/// Without `--list`, the number of keys that are shown of each kind.
+/// Without `--list`, the number of flushes that are shown, and of keys of each kind.
 const LISTED_MAX: usize = 20;
 
 pub(super) struct Report<'a> {
     args: &'a UndoArgs,
+    /// The flushes that the search has found, newest first.
+    flushes: Vec<Flush>,
     /// The errors of failed keys, by their position in the plan.
     errors: BTreeMap<usize, String>,
     /// The numbers of keys that were restored, and that were written, at the preview.
@@ -25,9 +27,10 @@ pub(super) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(args: &'a UndoArgs) -> Self {
+    pub(super) fn new(args: &'a UndoArgs, flushes: Vec<Flush>) -> Self {
         Report {
             args,
+            flushes,
             errors: BTreeMap::new(),
             restored_before: 0,
             written_before: 0,
@@ -49,6 +52,11 @@ impl<'a> Report<'a> {
                 "warning: the keys would exceed maxmemory by about {bytes} bytes, so that other keys are evicted or \
                  writes are rejected; raise maxmemory first, or use --pattern\n"
             ));
+        }
+        if plan.keys().is_empty() && (self.args.db.is_some() || self.args.pattern.is_some()) {
+            output::note(
+                "warning: --db and --pattern select none of the keys, so there is nothing to restore\n",
+            );
         }
         if self.args.json {
             if self.args.dry_run {
@@ -74,6 +82,29 @@ impl<'a> Report<'a> {
         self.heading(plan, Fate::Expired, "expired since");
         self.heading(plan, Fate::Restored, "already restored");
         self.heading(plan, Fate::Unchanged, "unchanged");
+        self.list_other_flushes(plan);
+    }
+
+    fn list_other_flushes(&self, plan: &Plan) {
+        let undone = plan.target().map(|target| target.position);
+        let others: Vec<_> = self.flushes.iter().filter(|flush| Some(flush.position) != undone).collect();
+        if !others.is_empty() {
+            output::line("other flushes, which --command POSITION undoes:");
+        }
+        for flush in others.iter().take(self.listed_max()) {
+            output::line(&format!("  {flush}"));
+        }
+        self.count_unlisted(others.len());
+    }
+
+    fn listed_max(&self) -> usize {
+        if self.args.list { usize::MAX } else { LISTED_MAX }
+    }
+
+    fn count_unlisted(&self, all: usize) {
+        if all > self.listed_max() {
+            output::line(&format!("  and {} more (--list shows all)", all - self.listed_max()));
+        }
     }
 
     /// Shows what the undo has changed. Fails if a key could not be restored as planned.
@@ -116,8 +147,7 @@ impl<'a> Report<'a> {
     }
 
     fn list(&self, plan: &Plan, fate: Fate) {
-        let listed = if self.args.list { usize::MAX } else { LISTED_MAX };
-        for (i, key) in with_fate(plan, fate).take(listed) {
+        for (i, key) in with_fate(plan, fate).take(self.listed_max()) {
             let detail = match (self.errors.get(&i), key.expires_ms()) {
                 (Some(error), _) => format!(": {error}"),
                 _ if fate != Fate::Pending => String::new(),
@@ -128,9 +158,7 @@ impl<'a> Report<'a> {
             };
             output::line(&format!("  db {} \"{}\"{detail}", key.db(), key.name().escape_ascii()));
         }
-        if let Some(more) = count(plan, fate).checked_sub(listed).filter(|more| *more > 0) {
-            output::line(&format!("  and {more} more (--list shows all)"));
-        }
+        self.count_unlisted(count(plan, fate));
     }
 
     fn json(&self, plan: &Plan) -> Value {
@@ -152,8 +180,19 @@ impl<'a> Report<'a> {
                 "node": target.node,
             })
         });
+        let flushes = self.flushes.iter().map(|flush| {
+            json!({
+                "name": flush.command,
+                "position": flush.position.to_string(),
+                "time_ms": flush.time_ms,
+                "node": flush.node,
+                "db": flush.db,
+                "keys": flush.keys,
+            })
+        });
         let mut object = json!({
             "command": command,
+            "flushes": flushes.collect::<Vec<_>>(),
             "to_restore": count(plan, Fate::Pending),
             "restored": count(plan, Fate::Restored) - self.restored_before,
             "already_restored": self.restored_before,

@@ -54,10 +54,13 @@ impl Dataset {
 
     /// Iterates over the keys that had not expired, by database.
     pub fn keys(&self) -> impl Iterator<Item = Key<'_>> {
-        DbIndex::all().flat_map(move |db| {
-            let live = self.keyspace.entries(db).filter(move |(_, entry)| !entry.is_expired(self.time));
-            live.map(move |(name, entry)| Key { db: db.as_u8(), name, entry })
-        })
+        DbIndex::all().flat_map(move |db| self.keys_in(db.as_u8()))
+    }
+
+    pub(crate) fn keys_in(&self, db: u8) -> impl Iterator<Item = Key<'_>> {
+        let entries = DbIndex::new(db.into()).into_iter().flat_map(move |db| self.keyspace.entries(db));
+        let live = entries.filter(move |(_, entry)| !entry.is_expired(self.time));
+        live.map(move |(name, entry)| Key { db, name, entry })
     }
 }
 

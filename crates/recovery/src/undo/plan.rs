@@ -33,6 +33,18 @@ pub struct Scope {
 }
 
 impl Scope {
+    /// Returns whether it has no filter.
+    #[must_use]
+    pub fn is_everything(&self) -> bool {
+        self.db.is_none() && self.pattern.is_none()
+    }
+
+    /// Returns whether it includes any key that a database has.
+    #[must_use]
+    pub fn includes_any(&self, data: &Dataset, db: u8) -> bool {
+        self.db.is_none_or(|only| only == db) && data.keys_in(db).any(|key| self.includes(db, key.name))
+    }
+
     fn includes(&self, db: u8, key: &[u8]) -> bool {
         self.db.is_none_or(|only| only == db)
             && self.pattern.as_ref().is_none_or(|only| glob::matches(only, key))
