@@ -40,7 +40,11 @@ fn create_one(directory: &Path) -> io::Result<()> {
 
 fn fsync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
+        // Some SMB and FUSE mounts cannot fsync a directory. Their servers decide when a name is durable.
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        result => result,
+    }
 }
 
 pub(super) fn put(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
@@ -123,5 +127,16 @@ fn if_exists<T>(root: &Path, result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound && root.is_dir() => Ok(None),
         result => result.map(Some),
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_need_not_fsync_directories() {
+        assert_eq!(File::open("/proc").unwrap().sync_all().unwrap_err().kind(), ErrorKind::InvalidInput);
+        fsync_parent(Path::new("/proc/self")).unwrap();
     }
 }
