@@ -6,7 +6,10 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use futures_util::future::BoxFuture;
+use md5::{Digest, Md5};
 use object_store::aws::{AmazonS3, AwsAuthorizer, AwsCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -19,6 +22,18 @@ use crate::{Error, Options};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
+
+/// The checksum of an upload, as an extension of its request. A bucket with Object Lock demands one.
+///
+/// The library offers only the headers `x-amz-checksum-*`, which some servers reject. All accept `Content-MD5`.
+#[derive(Clone)]
+pub(super) struct ContentMd5(String);
+
+impl ContentMd5 {
+    pub(super) fn of(body: &[u8]) -> ContentMd5 {
+        ContentMd5(BASE64_STANDARD.encode(Md5::digest(body)))
+    }
+}
 
 /// The HTTP client of one bucket. The library's own would need a process-wide crypto provider.
 #[derive(Debug, Clone)]
@@ -67,8 +82,8 @@ impl Transport {
         let url = Url::parse(&request.uri().to_string()).map_err(failed)?;
         if url.query_pairs().any(|(name, _)| name == "list-type") {
             self.list(request, url).await
-        } else if request.method() == "PUT" && request.headers().contains_key(PAYLOAD_HASH) {
-            self.upload(request).await
+        } else if let Some(checksum) = request.extensions().get::<ContentMd5>().cloned() {
+            self.upload(request, checksum).await
         } else {
             self.client.execute(request).await
         }
@@ -92,7 +107,13 @@ impl Transport {
         Ok(HttpResponse::from_parts(head, page.into_owned().into()))
     }
 
-    async fn upload(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn upload(
+        &self,
+        mut request: HttpRequest,
+        checksum: ContentMd5,
+    ) -> Result<HttpResponse, HttpError> {
+        request.headers_mut().insert("content-md5", checksum.0.parse().map_err(failed)?);
+        self.sign_again(&mut request).await?;
         let response = self.client.execute(request).await?;
         if !response.status().is_success() {
             return Ok(response);

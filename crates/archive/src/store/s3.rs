@@ -11,14 +11,14 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
-use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, PutOptions, RetryConfig};
 use tracing::instrument::WithSubscriber;
 
 use super::credentials::{self, Variables};
-use super::http::Transport;
+use super::http::{ContentMd5, Transport};
 use super::{Child, Object, START_BYTES};
 use crate::location::{Bucket, parse_endpoint, parse_region};
-use crate::{Error, Options};
+use crate::{Error, Options, blocking};
 
 /// The longest wait for a response, or for more of its body.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -79,7 +79,12 @@ impl Client {
     pub(super) async fn put(&self, key: &str, bytes: Bytes) -> io::Result<()> {
         let timeout =
             RESPONSE_TIMEOUT + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
-        within(timeout, self.s3.put(&self.path(key)?, bytes.into())).await?.map(drop).map_err(explain)
+        let (body, mut options) = (bytes.clone(), PutOptions::default());
+        options.extensions.insert(blocking(move || ContentMd5::of(&body)).await);
+        within(timeout, self.s3.put_opts(&self.path(key)?, bytes.into(), options))
+            .await?
+            .map(drop)
+            .map_err(explain)
     }
 
     pub(super) async fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {

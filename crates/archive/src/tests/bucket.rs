@@ -87,3 +87,12 @@ async fn a_web_page_is_neither_a_listing_nor_a_receipt() {
     let written = archive.put_segment(CLUSTER, entries(0..=0), Vec::new()).await.unwrap_err();
     assert!(written.is_transient() && written.to_string().contains("web page"), "{written}");
 }
+
+#[tokio::test]
+async fn an_upload_has_the_signed_checksum_that_object_lock_demands() {
+    let server = Server::start().await;
+    server.open("s3://bucket").store.put("file", "abc".into()).await.unwrap();
+    assert_eq!(server.last_header("content-md5"), "kAFQmDzST7DWlj99KOF/cg==");
+    assert!(server.last_header("authorization").contains("SignedHeaders=content-md5;host;"));
+    assert!(server.last_header("x-amz-content-sha256").starts_with("ba7816bf8f01cfea"));
+}

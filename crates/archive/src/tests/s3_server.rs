@@ -16,6 +16,8 @@ const WEB_PAGE: &str = "<html><body><h1>We will be back soon</h1></body></html>"
 #[derive(Default)]
 pub(super) struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// The request line and the headers of each request.
+    pub requests: Vec<String>,
     pub is_down: bool,
     /// Whether a proxy replies to every request with its own page.
     pub is_web_page: bool,
@@ -96,6 +98,7 @@ async fn serve_one(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) -> std::io::Re
         |name: &str| head.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
     let mut body = vec![0; header("content-length:").parse().unwrap_or(0)];
     stream.read_exact(&mut body).await?;
+    bucket.lock().unwrap().requests.push(head.clone());
     let request: Vec<_> = head.splitn(3, ' ').collect();
     let (status, body) =
         bucket.lock().unwrap().respond(request[0], request[1], header("authorization:"), body);
@@ -132,6 +135,15 @@ impl Server {
     pub(super) fn write_credentials(&self, key_id: &str) {
         let text = format!("aws_access_key_id = {key_id}\naws_secret_access_key = hunter2\n");
         fs::write(self.directory.path().join("credentials"), text).unwrap();
+    }
+
+    /// Returns a header of the last request.
+    pub(super) fn last_header(&self, name: &str) -> String {
+        let head = self.bucket.lock().unwrap().requests.last().cloned().unwrap();
+        head.lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+            .unwrap_or_default()
+            .to_owned()
     }
 
     pub(super) fn open(&self, location: &str) -> Archive {
