@@ -12,7 +12,7 @@ import textwrap
 import tomllib
 
 COMMANDS = ("sh", "console", "python", "toml", "haproxy")
-OTHERS = ("text", "rust", "yaml")
+OTHERS = ("text", "rust", "yaml", "json")
 
 
 class Wrong(Exception):

@@ -143,7 +143,12 @@ mod tests {
 
     #[test]
     fn any_location() {
-        let valid = ["/backup", "file:///backup", "s3://bucket/a/b?endpoint=http://[::1]:9000/x&region=auto"];
+        let valid = [
+            "/backup",
+            "file:///backup",
+            "s3://bucket/a/b?endpoint=http://[::1]:9000/x&region=auto",
+            "s3://bucket?addressing=virtual&sse=aws:kms&sse-kms-key-id=alias/a",
+        ];
         Parser::new("archive-location", location, valid.map(Vec::from).into())
             .words(["://", "/", "?", "&", "@", " ", "..", "https://"])
             .fuzz(5000);

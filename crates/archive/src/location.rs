@@ -10,7 +10,8 @@ use crate::Error;
 
 const EXPECTED: &str = "expected a directory or s3://BUCKET/PREFIX";
 
-/// The address of an archive: a directory, `file:///DIRECTORY`, or `s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME]`.
+/// The address of an archive: a directory, `file:///DIRECTORY`, or `s3://BUCKET[/PREFIX][?NAME=VALUE&…]`. The
+/// parameters are `endpoint`, `region`, `addressing`, `sse` and `sse-kms-key-id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location(pub(crate) Kind);
 
@@ -20,13 +21,18 @@ pub(crate) enum Kind {
     Bucket(Bucket),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Bucket {
     pub name: String,
     /// Has no slash at either end, and may be empty.
     pub prefix: String,
     pub endpoint: Option<String>,
     pub region: Option<String>,
+    /// Whether the bucket's name is part of the host name instead of the path.
+    pub is_virtual_hosted: bool,
+    /// The server-side encryption that uploads request, as its header names it.
+    pub sse: Option<String>,
+    pub sse_kms_key_id: Option<String>,
 }
 
 /// The options for a bucket. A directory ignores them.
@@ -84,7 +90,13 @@ impl fmt::Display for Location {
         f.write_str(&self.describe(""))?;
         if let Kind::Bucket(bucket) = &self.0 {
             let mut separator = '?';
-            for (name, value) in [("endpoint", &bucket.endpoint), ("region", &bucket.region)] {
+            for (name, value) in [
+                ("endpoint", bucket.endpoint.as_deref()),
+                ("region", bucket.region.as_deref()),
+                ("addressing", bucket.is_virtual_hosted.then_some("virtual")),
+                ("sse", bucket.sse.as_deref()),
+                ("sse-kms-key-id", bucket.sse_kms_key_id.as_deref()),
+            ] {
                 if let Some(value) = value {
                     write!(f, "{separator}{name}={value}")?;
                     separator = '&';
@@ -147,14 +159,34 @@ fn parse_bucket(text: &str) -> Result<Bucket, Error> {
     if prefix.ends_with(char::is_whitespace) {
         return Err(invalid("the prefix ends with a space"));
     }
-    let mut bucket =
-        Bucket { name: name.to_owned(), prefix: prefix.to_owned(), endpoint: None, region: None };
+    let mut bucket = Bucket { name: name.to_owned(), prefix: prefix.to_owned(), ..Bucket::default() };
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         match parameter.split_once('=') {
             Some(("endpoint", value)) => bucket.endpoint = Some(parse_endpoint(value)?),
             Some(("region", value)) => bucket.region = Some(parse_region(value)?),
-            _ => return Err(invalid("unknown parameter; expected endpoint=URL or region=NAME")),
+            Some(("addressing", value @ ("path" | "virtual"))) => {
+                bucket.is_virtual_hosted = value == "virtual"
+            }
+            Some(("addressing", _)) => return Err(invalid("expected addressing=path or addressing=virtual")),
+            Some(("sse", value @ ("AES256" | "aws:kms" | "aws:kms:dsse"))) => {
+                bucket.sse = Some(value.to_owned())
+            }
+            Some(("sse", _)) => return Err(invalid("expected sse=AES256, sse=aws:kms or sse=aws:kms:dsse")),
+            Some(("sse-kms-key-id", value)) if is_made_of(value, ".-_:/") => {
+                bucket.sse_kms_key_id = Some(value.to_owned())
+            }
+            Some(("sse-kms-key-id", _)) => {
+                return Err(invalid("expected the id, alias or ARN of a key in sse-kms-key-id"));
+            }
+            _ => {
+                return Err(invalid(
+                    "unknown parameter; expected endpoint, region, addressing, sse or sse-kms-key-id",
+                ));
+            }
         }
+    }
+    if bucket.sse_kms_key_id.is_some() && bucket.sse.as_deref().is_none_or(|sse| sse == "AES256") {
+        return Err(invalid("sse-kms-key-id requires sse=aws:kms"));
     }
     Ok(bucket)
 }
@@ -168,6 +200,12 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<String, Error> {
         return Ok(text.to_owned());
     }
     Err(invalid("expected an endpoint such as https://s3.example.com:9000, without credentials"))
+}
+
+/// Returns the URL of a bucket as a virtual host of a server.
+pub(crate) fn virtual_host(endpoint: &str, bucket: &str) -> Result<String, Error> {
+    let url = endpoint.replacen("://", &format!("://{bucket}."), 1);
+    parse_endpoint(&url).map_err(|_| invalid("addressing=virtual requires an endpoint with a host name"))
 }
 
 pub(crate) fn parse_region(text: &str) -> Result<String, Error> {
@@ -204,6 +242,14 @@ mod tests {
     }
 
     #[test]
+    fn a_virtual_host_needs_a_host_name() {
+        assert_eq!(virtual_host("https://s3.example:9000/s3", "b").unwrap(), "https://b.s3.example:9000/s3");
+        assert!(
+            virtual_host("http://127.0.0.1:9000", "b").is_err() && virtual_host("http://[::1]", "b").is_err()
+        );
+    }
+
+    #[test]
     fn errors_explain_and_repeat_no_secret() {
         for (text, hint) in [
             ("", "empty"),
@@ -219,6 +265,10 @@ mod tests {
             ("s3://bucket?endpoint=minio:9000", "https://"),
             ("s3://bucket?endpoint=http://minio:hunter2", "endpoint"),
             ("s3://bucket?region=", "region"),
+            ("s3://bucket?addressing=hunter2", "addressing=virtual"),
+            ("s3://bucket?sse=hunter2", "sse=aws:kms"),
+            ("s3://bucket?sse=aws:kms&sse-kms-key-id=hunter2 x", "ARN"),
+            ("s3://bucket?sse=AES256&sse-kms-key-id=hunter2", "requires sse=aws:kms"),
         ] {
             let error = text.parse::<Location>().unwrap_err().to_string();
             assert!(error.contains(hint) && !error.contains("hunter2"), "{text}: {error}");

@@ -65,6 +65,8 @@ impl Transport {
         if endpoint.is_some_and(is_loopback) {
             builder = builder.no_proxy();
         }
+        #[cfg(test)]
+        let builder = builder.resolve("bucket.localhost", ([127, 0, 0, 1], 0).into());
         let client = builder.build().map_err(|error| Error::Location { reason: error.to_string() })?;
         Ok(Transport {
             client: HttpClient::new(client),

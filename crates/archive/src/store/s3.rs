@@ -17,7 +17,7 @@ use tracing::instrument::WithSubscriber;
 use super::credentials::{self, Variables};
 use super::http::{ContentMd5, Transport};
 use super::{Child, Object, START_BYTES};
-use crate::location::{Bucket, parse_endpoint, parse_region};
+use crate::location::{Bucket, parse_endpoint, parse_region, virtual_host};
 use crate::{Error, Options, blocking};
 
 /// The longest wait for a response, or for more of its body.
@@ -59,15 +59,27 @@ impl Client {
         let mut builder = credentials::configure(AmazonS3Builder::new(), &options.credentials, variable)?
             .with_bucket_name(&bucket.name)
             .with_region(region)
+            .with_virtual_hosted_style_request(bucket.is_virtual_hosted)
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT })
             // TLS already protects the body, and hashing it would occupy a runtime thread.
             .with_unsigned_payload(!is_plaintext)
             .with_http_connector(transport.clone());
         if let Some(endpoint) = endpoint {
-            builder = builder.with_endpoint(endpoint);
+            let url =
+                if bucket.is_virtual_hosted { virtual_host(&endpoint, &bucket.name)? } else { endpoint };
+            builder = builder.with_endpoint(url);
         }
-        let s3 = builder.build().map_err(|error| Error::Location { reason: error.to_string() })?;
+        let invalid = |error: object_store::Error| Error::Location { reason: error.to_string() };
+        // The library exports these keys only as text.
+        for (key, value) in
+            [("server_side_encryption", &bucket.sse), ("sse_kms_key_id", &bucket.sse_kms_key_id)]
+        {
+            if let Some(value) = value {
+                builder = builder.with_config(key.parse().map_err(invalid)?, value);
+            }
+        }
+        let s3 = builder.build().map_err(invalid)?;
         transport.sign_as(&s3);
         Ok(Client { s3, prefix: bucket.prefix.clone() })
     }

@@ -96,3 +96,30 @@ async fn an_upload_has_the_signed_checksum_that_object_lock_demands() {
     assert!(server.last_header("authorization").contains("SignedHeaders=content-md5;host;"));
     assert!(server.last_header("x-amz-content-sha256").starts_with("ba7816bf8f01cfea"));
 }
+
+#[tokio::test]
+async fn uploads_request_the_encryption_in_the_location() {
+    let server = Server::start().await;
+    let key = "arn:aws:kms:eu-west-1:111122223333:key/1234abcd";
+    for (query, expected) in [
+        (String::new(), ["", ""]),
+        ("?sse=AES256".to_owned(), ["AES256", ""]),
+        ("?sse=aws:kms".to_owned(), ["aws:kms", ""]),
+        (format!("?sse=aws:kms&sse-kms-key-id={key}"), ["aws:kms", key]),
+    ] {
+        Writer::register(server.open(&format!("s3://bucket/a{query}"))).await.segment(0..=0).await;
+        let headers = ["x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id"];
+        assert_eq!(headers.map(|name| server.last_header(name)), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_bucket_is_reached_as_a_virtual_host() {
+    let mut server = Server::start().await;
+    server.endpoint = server.endpoint.replace("127.0.0.1", "localhost");
+    let writer = Writer::register(server.open("s3://bucket/a?addressing=virtual")).await;
+    writer.segment(0..=9).await;
+    assert_eq!(writer.read(0, 9).await.unwrap(), entries(0..=9));
+    assert!(server.last_header("host").starts_with("bucket.localhost:"));
+    assert!(server.bucket.lock().unwrap().objects.keys().all(|key| key.starts_with("a/")));
+}

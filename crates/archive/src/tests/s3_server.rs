@@ -34,7 +34,10 @@ impl Bucket {
             (status, xml.into_bytes())
         };
         let url = reqwest::Url::parse(&format!("http://bucket.invalid{target}")).unwrap();
-        let Some(key) = url.path().strip_prefix("/bucket") else { return error(404, "NoSuchBucket") };
+        let is_virtual_host = self.requests.last().is_some_and(|head| head.contains("host: bucket."));
+        let Some(key) = url.path().strip_prefix(if is_virtual_host { "" } else { "/bucket" }) else {
+            return error(404, "NoSuchBucket");
+        };
         match (method, key.trim_start_matches('/')) {
             _ if self.is_web_page => (200, WEB_PAGE.into()),
             _ if self.is_down => error(503, "SlowDown"),
