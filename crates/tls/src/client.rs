@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::WantsClientCert;
+use rustls::client::{WantsClientCert, WebPkiServerVerifier};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore, StreamOwned, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -13,6 +13,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::{explain_own, is_plaintext_peer, pin_would_help};
 use crate::pin::PinVerifier;
+use crate::self_signed::SelfSignedVerifier;
 use crate::{Error, Files, Pin, Stream, explain, files, provider};
 
 /// The usual paths of the system's CA bundle.
@@ -93,6 +94,19 @@ impl Client {
     pub fn load(options: &ClientOptions) -> Result<Client, Error> {
         let roots = files::roots(&options.trusted()?)?;
         Client::finish(builder()?.with_root_certificates(roots), options)
+    }
+
+    /// Like [`Client::load`], but also accepts a server whose own certificate is in the CA file and is marked as a CA.
+    ///
+    /// # Errors
+    /// The files cannot be used.
+    pub fn accepting_self_signed(options: &ClientOptions) -> Result<Client, Error> {
+        let Some(ca) = &options.ca else { return Client::load(options) };
+        let standard =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(files::roots(ca)?), provider()).build();
+        let standard = standard.map_err(|error| Error::Together(error.to_string()))?;
+        let verifier = Arc::new(SelfSignedVerifier { standard, trusted: files::certs(ca)? });
+        Client::finish(builder()?.dangerous().with_custom_certificate_verifier(verifier), options)
     }
 
     /// Like [`Client::load`], but trusts only the server certificate that has this fingerprint, and no CA.

@@ -68,6 +68,11 @@ pub(crate) fn pin_would_help(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(error)) if defect(error).is_some())
 }
 
+/// Returns whether the peer's certificate was rejected for being marked as a CA.
+pub(crate) fn is_authority(error: &rustls::Error) -> bool {
+    matches!(error, rustls::Error::InvalidCertificate(error) if matches!(defect(error), Some(Defect::Authority)))
+}
+
 /// Why rustls cannot load our own certificate.
 pub(crate) fn explain_own(error: &rustls::Error) -> String {
     if let rustls::Error::InvalidCertificate(error) = error

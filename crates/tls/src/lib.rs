@@ -23,6 +23,7 @@ mod pem;
 mod pin;
 mod poll;
 mod rejections;
+mod self_signed;
 mod server;
 mod watch;
 mod x509;

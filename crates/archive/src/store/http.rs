@@ -52,7 +52,7 @@ impl Transport {
         options: &Options,
     ) -> Result<Transport, Error> {
         let trusted = quorate_tls::ClientOptions { ca: options.ca_file.clone(), certificate: None };
-        let tls = match quorate_tls::Client::load(&trusted) {
+        let tls = match quorate_tls::Client::accepting_self_signed(&trusted) {
             // A minimal container has no CA bundle, and plain HTTP needs none.
             Err(_) if is_plaintext && options.ca_file.is_none() => quorate_tls::Client::without_roots(),
             loaded => loaded,

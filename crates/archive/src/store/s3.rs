@@ -197,6 +197,12 @@ fn explain(error: object_store::Error) -> io::Error {
     let mut cause = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {
+        // An I/O error does not list the error that it wraps as its source.
+        let mut wrapped =
+            std::iter::successors(error.downcast_ref::<io::Error>(), |error| error.get_ref()?.downcast_ref());
+        if let Some(rejection) = wrapped.find(|error| quorate_tls::is_rejection(error)) {
+            return io::Error::other(format!("TLS: {}", quorate_tls::explain(rejection)));
+        }
         (cause, source) = (error.to_string(), error.source());
     }
     io::Error::other(without_response_body(&cause))

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::s3_server::{KEY_ID, Server};
+use quorate_tls::{ClientCertificates, Files, Protocols, ServerOptions};
+
+use super::s3_server::{KEY_ID, Server, serve_one};
 use super::*;
 use crate::Defect;
 
@@ -122,4 +124,41 @@ async fn a_bucket_is_reached_as_a_virtual_host() {
     assert_eq!(writer.read(0, 9).await.unwrap(), entries(0..=9));
     assert!(server.last_header("host").starts_with("bucket.localhost:"));
     assert!(server.bucket.lock().unwrap().objects.keys().all(|key| key.starts_with("a/")));
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_is_accepted_from_the_ca_file_and_otherwise_explained() {
+    let server = Server::start().await;
+    let path = |name: &str| server.directory.path().join(name);
+    for name in ["own", "other"] {
+        let create = format!(
+            "req -config /dev/null -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=s3 -addext \
+             subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:TRUE -keyout {name}.key -out {name}.crt"
+        );
+        let output =
+            std::process::Command::new("openssl").args(create.split(' ')).current_dir(path("")).output();
+        assert!(output.unwrap().status.success());
+    }
+    let files = Files { cert: path("own.crt"), key: path("own.key"), ca: None };
+    let options =
+        ServerOptions { name: "s3", files, clients: ClientCertificates::No, protocols: Protocols::default() };
+    let (tls, bucket) = (quorate_tls::Server::load(options).unwrap(), server.bucket.clone());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("https://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            if let Ok(stream) = tls.accept(stream).await {
+                tokio::spawn(serve_one(stream, bucket.clone()));
+            }
+        }
+    });
+
+    let register = async |ca: &str| {
+        let options =
+            Options { endpoint: Some(endpoint.clone()), ca_file: Some(path(ca)), ..server.options() };
+        Archive::open(&"s3://bucket".parse().unwrap(), &options).unwrap().register(CLUSTER, 0, None).await
+    };
+    register("own.crt").await.unwrap();
+    let error = register("other.crt").await.unwrap_err().to_string();
+    assert!(error.contains("self-signed") && error.contains("openssl"), "{error}");
 }

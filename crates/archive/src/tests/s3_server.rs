@@ -5,8 +5,8 @@ use std::fs;
 use std::sync::{Arc, Mutex};
 
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
 
 use crate::{Archive, Credentials, Options};
 
@@ -90,7 +90,10 @@ impl Bucket {
     }
 }
 
-async fn serve_one(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) -> std::io::Result<()> {
+pub(super) async fn serve_one(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    bucket: Arc<Mutex<Bucket>>,
+) -> std::io::Result<()> {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
     while !head.ends_with("\r\n\r\n") {
         if stream.read_line(&mut head).await? == 0 {
@@ -111,7 +114,8 @@ async fn serve_one(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) -> std::io::Re
          last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close\r\n\r\n",
         body.len()
     );
-    stream.write_all(&[head.into_bytes(), body].concat()).await
+    stream.write_all(&[head.into_bytes(), body].concat()).await?;
+    stream.flush().await
 }
 
 pub(super) struct Server {
@@ -149,13 +153,16 @@ impl Server {
             .to_owned()
     }
 
-    pub(super) fn open(&self, location: &str) -> Archive {
-        let options = Options {
+    pub(super) fn options(&self) -> Options {
+        Options {
             endpoint: Some(self.endpoint.clone()),
             region: Some("test".to_owned()),
             credentials: Credentials::File(self.directory.path().join("credentials")),
             ca_file: None,
-        };
-        Archive::open(&location.parse().unwrap(), &options).unwrap()
+        }
+    }
+
+    pub(super) fn open(&self, location: &str) -> Archive {
+        Archive::open(&location.parse().unwrap(), &self.options()).unwrap()
     }
 }
