@@ -70,7 +70,9 @@ pub fn location(bytes: &[u8]) -> bool {
 
 /// Parses a credentials file. The keys must be valid in an HTTP header.
 pub fn credentials(bytes: &[u8]) -> bool {
-    let Ok(keys) = crate::store::credentials::parse(&String::from_utf8_lossy(bytes)) else { return false };
+    let Ok(keys) = crate::store::credentials::parse(&String::from_utf8_lossy(bytes), "default") else {
+        return false;
+    };
     for key in [keys.key_id, keys.secret_key].into_iter().chain(keys.token) {
         assert!(object_store::HeaderValue::from_str(&key).is_ok());
     }

@@ -53,12 +53,12 @@ pub struct Options {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Credentials {
-    /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally `AWS_SESSION_TOKEN`; or
-    /// `AWS_WEB_IDENTITY_TOKEN_FILE` and `AWS_ROLE_ARN`.
+    /// The first that is set of: `AWS_ACCESS_KEY_ID`, a web identity, `AWS_PROFILE`, and the container credentials of
+    /// ECS or EKS.
     #[default]
     Environment,
     /// A file with the lines `aws_access_key_id = …` and `aws_secret_access_key = …`. It is read for every request, so
-    /// the keys can be rotated.
+    /// the keys can be rotated. `AWS_PROFILE` applies only if the file has no default profile.
     File(PathBuf),
     /// The role of the EC2 instance, from its metadata service.
     InstanceMetadata,

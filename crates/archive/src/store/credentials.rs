@@ -1,22 +1,25 @@
-//! S3 credentials from a file or from environment variables.
+//! S3 credentials from a file, or from the source that environment variables name.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
 
+use super::http::is_local;
 use crate::{Credentials, Error, blocking};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN: &str = "AWS_SESSION_TOKEN";
+const PROFILE: &str = "AWS_PROFILE";
+const DEFAULT_PROFILE: &str = "default";
 
 /// Returns the value of a variable, unless it is unset or empty.
-pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Gives the builder its credentials.
 ///
@@ -30,22 +33,63 @@ pub(super) fn configure(
     match source {
         Credentials::InstanceMetadata => Ok(builder),
         Credentials::File(path) => {
-            read(path)?;
-            Ok(builder.with_credentials(Arc::new(FileProvider(path.clone()))))
+            let profiles = std::iter::once(DEFAULT_PROFILE.to_owned()).chain(variable(PROFILE)).collect();
+            from_file(builder, FileProvider { path: path.clone(), profiles })
         }
-        Credentials::Environment => {
-            let web_identity = variable("AWS_WEB_IDENTITY_TOKEN_FILE").zip(variable("AWS_ROLE_ARN"));
-            if let (None, Some((token_file, role))) = (variable(KEY_ID), web_identity) {
-                return Ok(builder
-                    .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file)
-                    .with_config(AmazonS3ConfigKey::RoleArn, role));
+        Credentials::Environment => from_environment(builder, variable),
+    }
+}
+
+fn from_file(builder: AmazonS3Builder, file: FileProvider) -> Result<AmazonS3Builder, Error> {
+    file.read()?;
+    Ok(builder.with_credentials(Arc::new(file)))
+}
+
+/// Uses the first source that is set, even if it fails.
+fn from_environment(builder: AmazonS3Builder, variable: Variables<'_>) -> Result<AmazonS3Builder, Error> {
+    let invalid = |reason: &str| Error::Credentials { reason: reason.to_owned() };
+    if variable(KEY_ID).is_none() {
+        if let Some((token_file, role)) =
+            variable("AWS_WEB_IDENTITY_TOKEN_FILE").zip(variable("AWS_ROLE_ARN"))
+        {
+            return Ok(builder
+                .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file)
+                .with_config(AmazonS3ConfigKey::RoleArn, role));
+        }
+        if let Some(profile) = variable(PROFILE) {
+            let in_home = || variable("HOME").map(|home| format!("{home}/.aws/credentials"));
+            let path = variable("AWS_SHARED_CREDENTIALS_FILE").or_else(in_home);
+            let path =
+                path.ok_or_else(|| invalid("AWS_PROFILE requires HOME or AWS_SHARED_CREDENTIALS_FILE"))?;
+            return from_file(builder, FileProvider { path: path.into(), profiles: vec![profile] });
+        }
+        if let Some(path) = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+            // The library appends it to the address of the ECS agent.
+            if !path.starts_with('/') {
+                return Err(invalid("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI must start with a slash"));
             }
-            let keys = keys(variable).map_err(|problem| Error::Credentials {
-                reason: format!("{problem}; set {KEY_ID} and {SECRET_KEY}, or name a credentials file"),
+            return Ok(builder.with_config(AmazonS3ConfigKey::ContainerCredentialsRelativeUri, path));
+        }
+        if let Some(url) = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
+            if !reqwest::Url::parse(&url).is_ok_and(|url| url.scheme() == "https" || is_local(&url)) {
+                return Err(invalid(
+                    "AWS_CONTAINER_CREDENTIALS_FULL_URI must use HTTPS, or a loopback or link-local address",
+                ));
+            }
+            let token_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").ok_or_else(|| {
+                invalid("AWS_CONTAINER_CREDENTIALS_FULL_URI requires AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
             })?;
-            Ok(builder.with_credentials(Arc::new(object_store::StaticCredentialProvider::new(keys))))
+            return Ok(builder
+                .with_config(AmazonS3ConfigKey::ContainerCredentialsFullUri, url)
+                .with_config(AmazonS3ConfigKey::ContainerAuthorizationTokenFile, token_file));
         }
     }
+    let keys = keys(variable).map_err(|problem| {
+        invalid(&format!(
+            "{problem}; set {KEY_ID} and {SECRET_KEY}, or {PROFILE}, or name a credentials file"
+        ))
+    })?;
+    Ok(builder.with_credentials(Arc::new(object_store::StaticCredentialProvider::new(keys))))
 }
 
 /// Why a set of variables holds no usable keys.
@@ -72,15 +116,16 @@ fn keys(variable: Variables<'_>) -> Result<AwsCredential, Problem> {
     })
 }
 
-/// Parses the profile `default` of AWS' credentials file, or a file of environment variables.
-pub(crate) fn parse(text: &str) -> Result<AwsCredential, Problem> {
+/// Parses a profile of AWS' credentials file. Lines before the first heading belong to `default`, so a file of
+/// environment variables works too.
+pub(crate) fn parse(text: &str, profile: &str) -> Result<AwsCredential, Problem> {
     keys(&|wanted| {
-        let (mut is_default, mut found) = (true, None);
+        let (mut is_selected, mut found) = (profile == DEFAULT_PROFILE, None);
         for line in text.lines().map(str::trim) {
-            if line.starts_with('[') {
-                is_default = line == "[default]";
+            if let Some(heading) = line.strip_prefix('[') {
+                is_selected = heading.strip_suffix(']') == Some(profile);
             } else if let Some((name, value)) = line.trim_start_matches("export ").split_once('=')
-                && is_default
+                && is_selected
                 && name.trim().eq_ignore_ascii_case(wanted)
             {
                 found = Some(value.trim().trim_matches(['"', '\'']));
@@ -90,21 +135,31 @@ pub(crate) fn parse(text: &str) -> Result<AwsCredential, Problem> {
     })
 }
 
-fn read(path: &Path) -> Result<AwsCredential, Error> {
-    let failed =
-        |reason: fmt::Arguments<'_>| Error::Credentials { reason: format!("{}: {reason}", path.display()) };
-    let bytes =
-        quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| failed(format_args!("{error}")))?;
-    parse(&String::from_utf8_lossy(&bytes)).map_err(|problem| {
-        failed(format_args!(
-            "{problem}; expected the lines `aws_access_key_id = …` and `aws_secret_access_key = …`, under [default] \
-             or no heading"
-        ))
-    })
+#[derive(Debug, Clone)]
+struct FileProvider {
+    path: PathBuf,
+    /// The first of these that has a key id is used.
+    profiles: Vec<String>,
 }
 
-#[derive(Debug)]
-struct FileProvider(PathBuf);
+impl FileProvider {
+    fn read(&self) -> Result<AwsCredential, Error> {
+        let failed = |reason: fmt::Arguments<'_>| Error::Credentials {
+            reason: format!("{}: {reason}", self.path.display()),
+        };
+        let bytes = quorate_tls::read_text(&self.path, FILE_BYTES_MAX)
+            .map_err(|error| failed(format_args!("{error}")))?;
+        let (text, absent) = (String::from_utf8_lossy(&bytes), Problem::Unset(KEY_ID));
+        let mut parsed = self.profiles.iter().map(|profile| parse(&text, profile));
+        let keys = parsed.find(|keys| keys.as_ref().err() != Some(&absent));
+        keys.unwrap_or(Err(absent)).map_err(|problem| {
+            failed(format_args!(
+                "{problem}; expected the lines `aws_access_key_id = …` and `aws_secret_access_key = …` in the profile {}",
+                self.profiles.join(" or ")
+            ))
+        })
+    }
+}
 
 impl CredentialProvider for FileProvider {
     type Credential = AwsCredential;
@@ -117,9 +172,9 @@ impl CredentialProvider for FileProvider {
         'this: 'future,
         Self: 'future,
     {
-        let path = self.0.clone();
+        let file = self.clone();
         Box::pin(async move {
-            let keys = blocking(move || read(&path)).await;
+            let keys = blocking(move || file.read()).await;
             keys.map(Arc::new)
                 .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })
         })
@@ -137,19 +192,53 @@ mod tests {
             "# keys\nexport AWS_ACCESS_KEY_ID='id'\nAWS_SECRET_ACCESS_KEY=\"s=/+\"",
             "[default]\naws_access_key_id=id\naws_secret_access_key=s=/+\n[other]\naws_access_key_id=other",
         ] {
-            let keys = parse(text).unwrap();
+            let keys = parse(text, DEFAULT_PROFILE).unwrap();
             assert_eq!((&keys.key_id[..], &keys.secret_key[..], keys.token), ("id", "s=/+", None), "{text}");
         }
-        assert_eq!(parse("aws_access_key_id = id").err(), Some(Problem::Unset(SECRET_KEY)));
-        assert_eq!(parse("aws_access_key_id = i\u{7}d").err(), Some(Problem::Malformed(KEY_ID)));
+        assert_eq!(parse("aws_access_key_id = id", DEFAULT_PROFILE).err(), Some(Problem::Unset(SECRET_KEY)));
+        assert_eq!(
+            parse("aws_access_key_id = i\u{7}d", DEFAULT_PROFILE).err(),
+            Some(Problem::Malformed(KEY_ID))
+        );
     }
 
     #[test]
     fn an_environment_without_keys_is_an_error() {
-        for set in [&[][..], &[KEY_ID], &[SECRET_KEY], &["AWS_ROLE_ARN"], &["AWS_WEB_IDENTITY_TOKEN_FILE"]] {
+        for set in [
+            &[][..],
+            &[KEY_ID],
+            &[SECRET_KEY],
+            &["AWS_ROLE_ARN"],
+            &["AWS_WEB_IDENTITY_TOKEN_FILE"],
+            &[PROFILE],
+        ] {
             let variable = |name: &str| set.contains(&name).then(|| "value".to_owned());
             let result = configure(AmazonS3Builder::new(), &Credentials::Environment, &variable);
             assert!(matches!(result, Err(Error::Credentials { .. })), "{set:?}");
+        }
+    }
+
+    #[test]
+    fn a_container_names_a_complete_and_safe_source() {
+        let (relative, full) =
+            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI");
+        let token = ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "/token");
+        let configured = |set: &[(&str, &str)]| {
+            let variable =
+                |name: &str| set.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned());
+            configure(AmazonS3Builder::new(), &Credentials::Environment, &variable).ok()
+        };
+        let task = configured(&[(relative, "/v2/credentials/id")]).unwrap();
+        assert_eq!(
+            task.get_config_value(&AmazonS3ConfigKey::ContainerCredentialsRelativeUri).unwrap(),
+            "/v2/credentials/id"
+        );
+        for set in [
+            &[(relative, ".example/")][..],
+            &[(full, "http://localhost/")],
+            &[(full, "http://agent.example/"), token],
+        ] {
+            assert!(configured(set).is_none(), "{set:?}");
         }
     }
 }

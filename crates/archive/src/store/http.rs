@@ -3,6 +3,7 @@
 //! Status 200 does not show that S3 has replied, because a proxy may send its own page with it. So this layer checks
 //! the responses to listings and uploads. It signs a request again if it has changed it.
 
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ use crate::{Error, Options};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const PAYLOAD_HASH: &str = "x-amz-content-sha256";
+/// The address of the EKS Pod Identity agent in an IPv6 cluster.
+const EKS_AGENT_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23);
 
 /// The checksum of an upload, as an extension of its request. A bucket with Object Lock demands one.
 ///
@@ -39,6 +42,8 @@ impl ContentMd5 {
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
     client: HttpClient,
+    /// Uses no proxy, which could not reach a local address and must not see credentials.
+    direct: HttpClient,
     region: String,
     /// Weak, because a provider that fetches credentials holds this client.
     credentials: Arc<OnceLock<Weak<dyn CredentialProvider<Credential = AwsCredential>>>>,
@@ -57,19 +62,23 @@ impl Transport {
             Err(_) if is_plaintext && options.ca_file.is_none() => quorate_tls::Client::without_roots(),
             loaded => loaded,
         };
-        let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls.map_err(Error::Tls)?.config())
-            .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
-            .connect_timeout(CONNECT_TIMEOUT)
-            .redirect(reqwest::redirect::Policy::none());
-        if endpoint.is_some_and(is_loopback) {
-            builder = builder.no_proxy();
-        }
-        #[cfg(test)]
-        let builder = builder.resolve("bucket.localhost", ([127, 0, 0, 1], 0).into());
-        let client = builder.build().map_err(|error| Error::Location { reason: error.to_string() })?;
+        let tls = tls.map_err(Error::Tls)?;
+        let client = |is_direct: bool| {
+            let builder = reqwest::Client::builder()
+                .tls_backend_preconfigured(tls.config())
+                .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
+                .connect_timeout(CONNECT_TIMEOUT)
+                .redirect(reqwest::redirect::Policy::none());
+            #[cfg(test)]
+            let builder = builder.resolve("bucket.localhost", ([127, 0, 0, 1], 0).into());
+            let built = if is_direct { builder.no_proxy() } else { builder }.build();
+            built.map(HttpClient::new).map_err(|error| Error::Location { reason: error.to_string() })
+        };
+        let is_direct =
+            endpoint.and_then(|endpoint| Url::parse(endpoint).ok()).is_some_and(|url| is_local(&url));
         Ok(Transport {
-            client: HttpClient::new(client),
+            client: client(is_direct)?,
+            direct: client(true)?,
             region: region.to_owned(),
             credentials: Arc::default(),
         })
@@ -86,6 +95,8 @@ impl Transport {
             self.list(request, url).await
         } else if let Some(checksum) = request.extensions().get::<ContentMd5>().cloned() {
             self.upload(request, checksum).await
+        } else if is_local(&url) {
+            self.direct.execute(request).await
         } else {
             self.client.execute(request).await
         }
@@ -179,8 +190,12 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
 
-fn is_loopback(endpoint: &str) -> bool {
-    let Ok(url) = Url::parse(endpoint) else { return false };
+/// Returns whether a URL names this host, or an agent on its link.
+pub(super) fn is_local(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+    match host.parse() {
+        Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
+        Ok(IpAddr::V6(address)) => address.is_loopback() || address == EKS_AGENT_V6,
+        Err(_) => host == "localhost",
+    }
 }

@@ -6,7 +6,7 @@ pub(crate) mod credentials;
 mod directory;
 mod http;
 pub(crate) mod listing;
-mod s3;
+pub(crate) mod s3;
 
 use std::io;
 use std::path::{Path, PathBuf};

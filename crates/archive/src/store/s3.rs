@@ -30,7 +30,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(8);
 const CONCURRENT_DELETES_MAX: usize = 16;
 
-pub(super) struct Client {
+pub(crate) struct Client {
     s3: AmazonS3,
     prefix: String,
 }
@@ -43,7 +43,7 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    pub(super) fn new(bucket: &Bucket, options: &Options, variable: Variables<'_>) -> Result<Client, Error> {
+    pub(crate) fn new(bucket: &Bucket, options: &Options, variable: Variables<'_>) -> Result<Client, Error> {
         let choose = |option: &Option<String>, own: &Option<String>, names: [&str; 2]| {
             option.clone().or_else(|| own.clone()).or_else(|| names.into_iter().find_map(variable))
         };
@@ -88,7 +88,7 @@ impl Client {
         Path::parse(format!("{}/{key}", self.prefix)).map_err(io::Error::other)
     }
 
-    pub(super) async fn put(&self, key: &str, bytes: Bytes) -> io::Result<()> {
+    pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> io::Result<()> {
         let timeout =
             RESPONSE_TIMEOUT + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
         let (body, mut options) = (bytes.clone(), PutOptions::default());

@@ -1,6 +1,7 @@
 //! Tests of the public API, against a directory and a minimal S3 server.
 
 mod bucket;
+mod credentials;
 mod defects;
 mod emptiness;
 mod lineage;

@@ -34,6 +34,13 @@ impl Bucket {
             (status, xml.into_bytes())
         };
         let url = reqwest::Url::parse(&format!("http://bucket.invalid{target}")).unwrap();
+        // It stands in for the EKS Pod Identity agent too.
+        if url.path() == "/agent" && authorization == "pod-token" {
+            let keys = format!(
+                r#"{{"AccessKeyId":"{KEY_ID}-pod","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}}"#
+            );
+            return (200, keys.into_bytes());
+        }
         let is_virtual_host = self.requests.last().is_some_and(|head| head.contains("host: bucket."));
         let Some(key) = url.path().strip_prefix(if is_virtual_host { "" } else { "/bucket" }) else {
             return error(404, "NoSuchBucket");
