@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::format::{LOG, Name, body, frame};
-use crate::store::{Object, Store};
-use crate::{Catalog, ClusterId, Defect, Error, Location, Options, Timeline, blocking};
+use crate::store::{Object, Objects, Store};
+use crate::{Catalog, ClusterId, Defect, Error, Location, Options, Timeline};
 
 /// Why a file is not written that readers would ignore or reject.
 const OUT_OF_RANGE: &str = "an index, time or size is out of range";
@@ -27,6 +27,12 @@ impl Archive {
     /// The options are invalid, or a bucket has no credentials.
     pub fn open(location: &Location, options: &Options) -> Result<Archive, Error> {
         Ok(Archive { store: Arc::new(Store::open(location, options)?) })
+    }
+
+    /// Returns an archive in a simulated store. Its work then runs on no other thread.
+    #[must_use]
+    pub fn simulated(objects: Arc<dyn Objects>) -> Archive {
+        Archive { store: Arc::new(Store::simulated(objects)) }
     }
 
     /// Returns the archive's address.
@@ -79,7 +85,11 @@ impl Archive {
         let objects = self.list(cluster, "", None).await?;
         let record = self.get(cluster, Name::Cluster, |_, body| body::decode_cluster(body)).await?;
         let directory = self.location().describe(&cluster.to_string());
-        Ok(blocking(move || (Timeline::new(cluster, directory, record, &objects), objects)).await)
+        Ok(self
+            .store
+            .blocking
+            .run(move || (Timeline::new(cluster, directory, record, &objects), objects))
+            .await)
     }
 
     /// Lists one of a cluster's directories, or all with `""`, optionally from an index on. The keys are relative to
@@ -108,7 +118,7 @@ impl Archive {
         let Some(file) = self.store.get(&format!("{cluster}/{name}")).await? else {
             return Ok(Err(self.explain_absence(cluster, name).await?));
         };
-        Ok(blocking(move || decode(name, frame::decode(cluster, name, &file)?)).await)
+        Ok(self.store.blocking.run(move || decode(name, frame::decode(cluster, name, &file)?)).await)
     }
 
     /// Compresses and uploads a file, and returns its size.
@@ -116,7 +126,7 @@ impl Archive {
         if body.len() as u64 > frame::body_bytes_max(name) {
             return Err(rejected(name, OUT_OF_RANGE));
         }
-        let file = blocking(move || frame::encode(cluster, name, &body)).await;
+        let file = self.store.blocking.run(move || frame::encode(cluster, name, &body)).await;
         self.put_encoded(cluster, name, file.map_err(|error| rejected(name, error))?).await
     }
 

@@ -44,16 +44,12 @@ pub use self::model::{
 };
 pub use self::read::{LogReader, SnapshotReader};
 pub use self::retention::Pruned;
+pub use self::store::{Object, Objects};
 pub use self::timeline::{Plan, Target, Timeline};
 pub use self::uptime::ENTRY_INTERVAL_MS_MAX;
 pub use self::write::{
     End, SEGMENT_BYTES_TARGET, segment_bytes_within, segment_upload_bytes, snapshot_upload_bytes,
 };
-
-/// Runs a function on a blocking thread.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    joined(tokio::task::spawn_blocking(work).await).await
-}
 
 /// Returns a task's result, or resumes its panic.
 async fn joined<T>(result: Result<T, tokio::task::JoinError>) -> T {

@@ -14,8 +14,7 @@ use tokio::task::JoinHandle;
 use crate::archive::Checked;
 use crate::format::{Name, PART_BYTES, Upload, body, crc};
 use crate::{
-    Archive, ClusterId, Defect, Error, Progress, Segment, SegmentFile, SnapshotFile, Timeline, blocking,
-    joined,
+    Archive, ClusterId, Defect, Error, Progress, Segment, SegmentFile, SnapshotFile, Timeline, joined,
 };
 
 /// Small segments need many concurrent requests to hide the store's latency.
@@ -66,12 +65,17 @@ impl Archive {
         let mut reader = self.read_snapshot(timeline, snapshot);
         let (path, total, checksums) = (to.to_owned(), snapshot.bytes, reader.read_manifest().await?);
         let (mut file, mut done) =
-            blocking(move || open_partial(&path, total, &checksums)).await.map_err(failed)?;
+            self.store.blocking.run(move || open_partial(&path, total, &checksums)).await.map_err(failed)?;
         reader.seek(done.div_ceil(PART_BYTES));
         progress(Progress { done, total });
         while let Some(part) = reader.next().await? {
             done += part.len() as u64;
-            file = blocking(move || file.write_all(&part).map(|()| file)).await.map_err(failed)?;
+            file = self
+                .store
+                .blocking
+                .run(move || file.write_all(&part).map(|()| file))
+                .await
+                .map_err(failed)?;
             progress(Progress { done, total });
         }
         Ok(())

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::format::{Name, SNAPSHOTS, Upload};
 use crate::store::{Object, is_temporary};
 use crate::uptime::Uptime;
-use crate::{Archive, ClusterId, Defect, Error, Timeline, blocking};
+use crate::{Archive, ClusterId, Defect, Error, Timeline};
 
 /// An upload without a new part for this long is abandoned.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -40,11 +40,14 @@ impl Archive {
     /// The store is unreachable or denies a deletion. The next call deletes the rest.
     pub async fn prune(&self, cluster: ClusterId, now_ms: i64, retention: Duration) -> Result<Pruned, Error> {
         let (timeline, objects) = self.scan(cluster).await?;
-        let (timeline, expired) = blocking(move || {
-            let expired = select(&timeline, objects, now_ms, retention);
-            (timeline, expired)
-        })
-        .await;
+        let (timeline, expired) = self
+            .store
+            .blocking
+            .run(move || {
+                let expired = select(&timeline, objects, now_ms, retention);
+                (timeline, expired)
+            })
+            .await;
         if expired.is_empty() {
             return Ok(Pruned { files: 0, bytes: 0, timeline });
         }

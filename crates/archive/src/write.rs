@@ -10,7 +10,7 @@ use crate::format::{GAPS, LOG, Name, PART_BYTES, PARTS, SNAPSHOTS, Upload, frame
 use crate::store::Object;
 use crate::{
     Archive, ClusterId, Defect, Digest, Entry, Error, Gap, Moment, Parent, SegmentFile, SnapshotFile,
-    Timeline, blocking,
+    Timeline,
 };
 
 /// The payload size at which a writer should start another segment. Readers hold several segments in memory.
@@ -125,7 +125,7 @@ impl Archive {
                 break;
             }
         }
-        let tail = blocking(move || timeline(&objects)).await;
+        let tail = self.store.blocking.run(move || timeline(&objects)).await;
         Ok(End {
             log: tail.log_end(),
             snapshot: tail.snapshots().last().filter(|snapshot| tail.is_complete(snapshot)).copied(),
@@ -143,7 +143,7 @@ impl Archive {
         entries: Vec<Entry>,
         digests: Vec<Digest>,
     ) -> Result<SegmentFile, Error> {
-        let encoded = blocking(move || {
+        let encoded = self.store.blocking.run(move || {
             let is_consecutive =
                 entries.windows(2).all(|pair| pair[0].index.checked_add(1) == Some(pair[1].index));
             body::segment_bounds(&entries)
@@ -185,7 +185,7 @@ impl Archive {
         let mut checksums = Vec::new();
         for number in 0..bytes.div_ceil(PART_BYTES) {
             let (name, is_uploaded) = (Name::Part(upload, number), uploaded.contains_key(&number));
-            let read = blocking(move || {
+            let read = self.store.blocking.run(move || {
                 let (length, mut checksum) = (body::part_bytes(bytes, number), 0);
                 let mut copy =
                     |to: &mut dyn Write| copy_part(&mut file, length, to).map(|crc| checksum = crc);

@@ -21,9 +21,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("settings", &[]),
     ("raft-types", &[]),
     ("storage", &["mutations", "raft-types", "settings"]),
-    ("tls", &[]),
+    ("service", &[]),
+    ("tls", &["service"]),
     ("client", &["resp", "tls"]),
-    ("archive", &["tls"]),
+    ("archive", &["service", "tls"]),
     ("raft", &["mutations", "raft-types", "settings", "storage", "tls"]),
     ("machine", &["commands", "keyspace", "mutations", "raft-types", "resp"]),
     ("recovery", &["commands", "keyspace", "machine", "raft-types", "resp", "storage"]),
@@ -37,6 +38,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "raft",
             "recovery",
             "resp",
+            "service",
             "settings",
             "storage",
             "tls",
@@ -46,7 +48,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
         "server",
-        &["archive", "client", "commands", "engine", "keyspace", "recovery", "resp", "settings", "tls"],
+        &[
+            "archive", "client", "commands", "engine", "keyspace", "recovery", "resp", "service", "settings",
+            "tls",
+        ],
     ),
     ("load", &["client", "resp", "tls"]),
     ("chaos", &["client", "history", "resp", "tls"]),
@@ -99,6 +104,7 @@ const LAYERS: &[&str] = &[
     "replication",
     "session",
     "cluster",
+    "services",
     "node",
 ];
 

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_commands::{Flag, StateDecoder};
 use quorate_raft_types::{Committed, Payload, membership};
+use quorate_storage::{Disk, EntryKind, Manifest, RealDisk, SnapshotReader, SnapshotStore, SnapshotStream};
 pub use quorate_storage::{Entry, LogId};
-use quorate_storage::{EntryKind, Manifest, RealDisk, SnapshotReader, SnapshotStore, SnapshotStream};
 
 use crate::backup::{Contents, Counts, contents};
 use quorate_machine::level::LEVEL;
@@ -241,14 +241,22 @@ impl Replay {
             path: scratch.display().to_string(),
             source,
         })?;
-        let mut writer = SnapshotStore::open(Arc::new(disk))?.create()?;
+        let (name, contents) = self.save_on(Arc::new(disk))?;
+        Ok((scratch.join(name), contents))
+    }
+
+    /// Writes the state as a backup file on a disk, and returns the file's path there.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn save_on(&self, disk: Arc<dyn Disk>) -> Result<(String, Contents), ReplayError> {
+        let mut writer = SnapshotStore::open(disk)?.create()?;
         writer.write_block(&encode_head(&self.replicated))?;
         for block in self.replicated.state.capture().encode() {
             writer.write_block(&block)?;
         }
         let info = writer.finish(self.last, self.membership.clone(), self.time_ms())?;
-        let file = scratch.join(format!("snapshots/{}.snap", info.id));
-        Ok((file, contents(&info, Some(&self.replicated.state))))
+        Ok((format!("snapshots/{}.snap", info.id), contents(&info, Some(&self.replicated.state))))
     }
 }
 

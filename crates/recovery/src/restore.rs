@@ -13,7 +13,7 @@ use quorate_machine::state::voter_memory::VoterMemory;
 use quorate_raft_types::{LeaderId, LogId, Members, NodeId, NodeInfo, membership};
 use quorate_storage::{
     DataDir, DataDirOptions, LogEngineKind, LogOptions, RealDisk, SnapshotInfo, SnapshotReader,
-    SnapshotStore, SnapshotWriter, Staged,
+    SnapshotStore, SnapshotWriter, Staged, Staging,
 };
 
 use crate::backup::{BackupError, Contents, contents, read};
@@ -143,16 +143,16 @@ pub struct FirstSnapshot {
 }
 
 impl FirstSnapshot {
-    /// Writes the staged state in `file` for the new cluster of `peers`.
+    /// Writes the staged state for the new cluster of `peers`.
     pub fn write(
-        file: &Path,
+        staging: &Staging,
         staged: Staged,
         peers: &BTreeMap<u32, String>,
         snapshots: &SnapshotStore,
     ) -> Result<Self, BackupError> {
-        let mut reader = SnapshotReader::open_file(file)?;
+        let mut reader = staging.open_state()?;
         reader.verify()?;
-        let mut replicated = read(file, &mut reader)?;
+        let mut replicated = read(Path::new("the staged state"), &mut reader)?;
         reset(&mut replicated, staged.users, staged.settings, peers);
         Self::of(&replicated, reader.info(), snapshots)
     }

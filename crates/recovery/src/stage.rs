@@ -4,6 +4,8 @@
 //!
 //! Called by: the command line, for `quorate restore` and as the [`RestoreSource`] of a starting node.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -52,7 +54,7 @@ impl Stage {
             source,
         };
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(data_dir).map_err(io)?);
-        let staging = Staging::of(&disk).expect("a real disk has a directory");
+        let staging = Staging::of(&disk);
         let check_blank = || match staging.is_otherwise_blank()? {
             true => Ok(()),
             false => Err(BackupError::NotEmpty(data_dir.to_owned())),
@@ -79,10 +81,23 @@ impl Stage {
     /// The file is corrupt, or the copy cannot be written.
     pub fn stage_backup(&self, file: &Path) -> Result<(Lineage, Contents), BackupError> {
         let found = verify(file, false)?;
-        let copy = self.staging.copy_in(file)?;
-        let copied = verify(&copy, true)?;
-        let lineage = self.commit(&copy, &copied.id, None, copied.index, copied.time_ms)?;
-        Ok((lineage, found))
+        let mut backup = File::open(file).map_err(|source| quorate_storage::Error::Io {
+            action: "copy",
+            path: file.display().to_string(),
+            source,
+        })?;
+        Ok((self.stage_copy(&mut backup, None)?, found))
+    }
+
+    /// Stages a copy of a backup, which holds a state of the cluster `parent` if that is known.
+    ///
+    /// # Errors
+    /// The backup is corrupt, or the copy cannot be written.
+    pub fn stage_copy(&self, backup: &mut dyn Read, parent: Option<u128>) -> Result<Lineage, BackupError> {
+        let copy = self.staging.copy_in(backup)?;
+        copy.verify()?;
+        let Contents { id, index, time_ms, .. } = contents(copy.info(), None);
+        self.commit(None, &id, parent, index, time_ms)
     }
 
     /// Stages a backup file in the work directory that holds the replayed state of the cluster `parent`. `requests` is
@@ -99,13 +114,13 @@ impl Stage {
         let Contents { index, time_ms, .. } = contents(SnapshotReader::open_file(file)?.info(), None);
         let position = format!("{parent:032x} {index} {requests:?}");
         let branch = index.saturating_sub(u64::from(requests.is_some()));
-        self.commit(file, &position, Some(parent), branch, time_ms)
+        self.commit(Some(file), &position, Some(parent), branch, time_ms)
     }
 
     /// `name` identifies the state.
     fn commit(
         &self,
-        file: &Path,
+        file: Option<&Path>,
         name: &str,
         parent: Option<u128>,
         index: u64,

@@ -3,14 +3,12 @@
 pub mod admin;
 mod archiver;
 mod cluster;
-mod declared_files;
 mod descriptors;
 pub mod doctor;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod inspect;
 mod lifecycle;
-mod managed;
 mod metrics;
 mod multi_listener;
 mod node_admin;
@@ -21,13 +19,13 @@ mod secret;
 mod secret_file;
 mod sentinel;
 mod serve;
-mod supervisor;
+pub mod services;
 mod targets;
+mod task_group;
 #[cfg(test)]
 mod test_node;
 
 pub use archiver::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
-pub use managed::Restart;
 pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;
 pub use options::{
@@ -39,3 +37,4 @@ pub use quorate_engine::{Allocator, ProcessMemory};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};
 pub use secret_file::Secrets;
 pub use serve::{Hooks, ServeError, serve};
+pub use services::Restart;

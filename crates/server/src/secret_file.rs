@@ -101,7 +101,7 @@ pub(crate) async fn watch(mut files: Vec<SecretFile>) {
         files.iter_mut().for_each(SecretFile::reload);
         ControlFlow::Continue(())
     };
-    quorate_tls::poll_files(POLL_INTERVAL, None, check).await;
+    quorate_service::poll_files(quorate_service::Blocking::Threads, POLL_INTERVAL, None, check).await;
 }
 
 #[cfg(test)]

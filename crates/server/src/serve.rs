@@ -13,29 +13,26 @@ use quorate_commands::Settings;
 use quorate_engine::admin::{Addresses, Call};
 use quorate_engine::session::Backend as _;
 use quorate_engine::{
-    Allocator, Components, CriticalTasks, Extensions, FirstPassword, Limits, Membership, Node, NodeOptions,
-    Phase, session,
+    Allocator, Components, FirstPassword, Limits, Membership, Node, NodeOptions, Phase, session,
 };
 use quorate_settings::Choice as _;
 use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::admin::{self, AdminOptions};
-use crate::archiver::Archiver;
 use crate::cluster::{Emulation, TlsPort};
 use crate::descriptors::ConnectionLimit;
-use crate::doctor::Observer;
-use crate::managed::{self, Restart, VotersFile};
+use crate::lifecycle;
 use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
 use crate::secret::{is_world_readable, password};
 use crate::secret_file::{self, SecretFile};
 use crate::sentinel::{Sentinel, SentinelOptions};
+use crate::services::{self, Environment, Files, Restart};
 use crate::targets::Connections;
+use crate::task_group::TaskGroup;
 use crate::{Binds, BoundAddresses, HostPort, OptionsError, PeerTls, Roles, Secret, ServeOptions};
-use crate::{declared_files, lifecycle};
 
 /// How long a failed node may take to stop. It may be waiting for something that never happens.
 const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -157,8 +154,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     options.check()?;
     quorate_engine::check_writable(&options.data_dir)
         .map_err(|error| ServeError::DataDirectory(Box::new(error)))?;
-    let declared_files = declared_files::Watcher::open(&options)?;
-    let voters_file = VotersFile::open(&options)?;
+    let files = Files::open(&options, &services::host_files())?;
     let tls = Tls::load(&options)?;
     let archive = options.open_archive()?;
     let connection_limit = ConnectionLimit::of_process(&options);
@@ -180,22 +176,19 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let mut node_options = node_options(&options, announce, shared, &ports);
     node_options.first_password = first_password.map(FirstPassword::new);
     node_options.config_file = path_text(hooks.config_file.as_deref());
-    let components = Components { tls: tls.peers.clone(), ..Components::real() };
-    let mut extensions = Extensions::default();
-    extensions.holds = options.holds();
-    extensions.settings = quorate_settings::engine_settings_of!(options);
-    extensions.allocator = hooks.allocator;
-    extensions.restore = hooks.restore.clone();
-    if let Some(file) = &voters_file {
-        node_options.membership = file.membership(&options).unwrap_or(node_options.membership);
-        extensions.managed = Some(file.node_extension(&options));
-    }
-    extensions.declared = declared_files.shared();
-    let node = Node::start_with(node_options, components, extensions)
+    let all = tls.all();
+    let environment = Environment {
+        components: Components { tls: tls.peers.clone(), ..Components::real() },
+        files,
+        archive,
+        restore: hooks.restore.clone(),
+        certificates: all.clone(),
+        allocator: hooks.allocator,
+    };
+    let services = services::start(&options, node_options, environment)
         .await
         .map_err(|error| start_error(&options, error))?;
-    let started = archive.map(|archive| Archiver::start(&node, archive, &options)).transpose();
-    let (archiver, archiver_thread) = started.map_err(|error| ServeError::Fault(Box::new(error)))?.unzip();
+    let node = services.node().clone();
     node.context().set_migrate_targets(Arc::new(Connections::default()));
     if let Some(log) = hooks.log.clone() {
         node.context().set_log(log);
@@ -222,20 +215,14 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !secret_files.is_empty() {
         others.run("secrets", secret_file::watch(secret_files));
     }
-    if !declared_files.is_empty() {
-        others.run("declared file reader", declared_files.run());
-    }
     if let Some(report) = hooks.status.clone() {
         admin.run("status", lifecycle::report_status(node.clone(), report));
     }
-    let all = tls.all();
     if !all.is_empty() {
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
     }
-    others
-        .run("doctor", Observer::register(&node, &options, all.clone(), archiver.as_ref()).run(node.clone()));
     crate::inspect::clients::register(&node);
-    let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, archiver));
+    let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, services.archiver.clone()));
     if let Some(listener) = ports.probes {
         admin.tasks.spawn("probe port", admin::run_probe_port(listener, backend.clone(), admin.stop.clone()));
     }
@@ -248,7 +235,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let delay = Duration::from_millis(options.shutdown_delay_ms);
     let (outcome, restart) = tokio::select! {
         outcome = wait_for_stop(&node, &shutdown, delay) => (outcome.map_err(|error| start_error(&options, error)), None),
-        restart = managed::until_restart(voters_file.as_ref(), &node) => (Ok(()), Some(restart)),
+        restart = services.until_restart() => (Ok(()), Some(restart)),
     };
     let has_failed = outcome.is_err();
     let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
@@ -259,9 +246,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         }
         clients.shutdown().await;
         others.shutdown().await;
-        if let Some(thread) = archiver_thread.filter(|_| !has_failed && !is_starting) {
-            thread.finish().await;
-        }
+        services.stop(!has_failed && !is_starting).await;
         // Stopped late, so that it keeps redirecting clients to other nodes.
         sentinel.shutdown().await;
         node.stop().await;
@@ -278,7 +263,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     }
     if let Some(restart) = restart.filter(|_| !shutdown.is_cancelled()) {
         tracing::warn!("{restart}");
-        managed::prepare_restart(restart, node).await.map_err(|error| start_error(&options, error))?;
+        services.prepare_restart(restart).await.map_err(|error| start_error(&options, error))?;
         return if shutdown.is_cancelled() { Ok(()) } else { Err(ServeError::Restart(restart)) };
     }
     outcome
@@ -299,32 +284,6 @@ fn admin_options(options: &ServeOptions, watched: &mut Vec<SecretFile>) -> Resul
         metrics_open: options.metrics_open,
         ..AdminOptions::default()
     })
-}
-
-/// Tasks that are stopped together.
-struct TaskGroup {
-    tasks: CriticalTasks,
-    stop: CancellationToken,
-    running: TaskTracker,
-}
-
-impl TaskGroup {
-    fn of(node: &Node) -> TaskGroup {
-        let (stop, running) = (CancellationToken::new(), TaskTracker::new());
-        TaskGroup { tasks: node.critical_tasks().until(&stop, &running), stop, running }
-    }
-
-    /// Spawns a future that does not watch for shutdown itself; it is dropped when the group stops.
-    fn run(&self, task: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
-        self.tasks.spawn(task, async move { stop.run_until_cancelled(work).await.unwrap_or_default() });
-    }
-
-    async fn shutdown(&self) {
-        self.stop.cancel();
-        self.running.close();
-        self.running.wait().await;
-    }
 }
 
 /// The TLS port as the Redis Cluster emulation needs it.

@@ -108,6 +108,19 @@ pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result
     disk.sync_dir(parent_dir(path))
 }
 
+/// Deletes a directory with its contents, and returns whether it existed. Subdirectories of a simulated disk stay.
+pub(crate) fn remove_tree(disk: &dyn Disk, dir: &str) -> io::Result<bool> {
+    let Some(root) = disk.folder() else {
+        let names = disk.list(dir)?;
+        names.iter().try_for_each(|name| disk.remove(&format!("{dir}/{name}")))?;
+        return Ok(!names.is_empty());
+    };
+    match std::fs::remove_dir_all(root.join(dir)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        removed => removed.map(|()| true),
+    }
+}
+
 pub(crate) fn parent_dir(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }

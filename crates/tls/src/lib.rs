@@ -7,7 +7,7 @@
 //!        changed files
 //! ```
 //!
-//! The server reads and follows its other files with [`read_text`] and [`poll_files`] too.
+//! The server reads its other files with [`read_text`] too.
 //!
 //! Invariants:
 //! - Only `files` reads files. If a reload fails, the previous configuration stays in use.
@@ -21,7 +21,6 @@ mod files;
 mod peers;
 mod pem;
 mod pin;
-mod poll;
 mod rejections;
 mod self_signed;
 mod server;
@@ -37,7 +36,6 @@ pub use self::error::{Error, explain, is_rejection};
 pub use self::files::{Files, Validity, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
 pub use self::pin::Pin;
-pub use self::poll::poll_files;
 pub use self::server::{ClientCertificates, Protocols, ProtocolsError, Server, ServerOptions};
 pub use self::watch::{POLL_INTERVAL, Reload, watch};
 

@@ -8,9 +8,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use quorate_service::{Blocking, poll_files};
 use tokio::sync::Notify;
 
-use crate::{Error, Validity, poll_files};
+use crate::{Error, Validity};
 
 /// How often the files are checked for changes.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +52,7 @@ pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
         }
         ControlFlow::Continue(())
     };
-    poll_files(POLL_INTERVAL, Some(requested), check).await;
+    poll_files(Blocking::Threads, POLL_INTERVAL, Some(requested), check).await;
 }
 
 fn reload(one: &dyn Reload, forced: bool) {

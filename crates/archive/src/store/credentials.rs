@@ -9,7 +9,7 @@ use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
 
 use super::http::is_local;
-use crate::{Credentials, Error, blocking};
+use crate::{Credentials, Error};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
@@ -174,7 +174,7 @@ impl CredentialProvider for FileProvider {
     {
         let file = self.clone();
         Box::pin(async move {
-            let keys = blocking(move || file.read()).await;
+            let keys = quorate_service::Blocking::Threads.run(move || file.read()).await;
             keys.map(Arc::new)
                 .map_err(|error| object_store::Error::Generic { store: "S3", source: error.into() })
         })

@@ -7,23 +7,29 @@ mod directory;
 mod http;
 pub(crate) mod listing;
 pub(crate) mod s3;
+mod simulated;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_service::Blocking;
 
 pub(crate) use self::directory::is_temporary;
+pub use self::simulated::Objects;
 use crate::location::Kind;
-use crate::{Error, Location, Options, blocking};
+use crate::{Error, Location, Options};
 
 /// The most bytes that [`Store::read_start`] returns.
 const START_BYTES: usize = 512;
 
 /// A file in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Object {
+pub struct Object {
+    /// Its path below the root.
     pub key: String,
+    /// Its size.
     pub bytes: u64,
     /// By the store's clock, in milliseconds since the Unix epoch.
     pub modified_ms: i64,
@@ -40,6 +46,7 @@ pub(crate) struct Child {
 #[derive(Debug)]
 pub(crate) struct Store {
     pub location: Location,
+    pub blocking: Blocking,
     backend: Backend,
 }
 
@@ -47,6 +54,7 @@ pub(crate) struct Store {
 enum Backend {
     Directory(PathBuf),
     S3(s3::Client),
+    Simulated(Arc<dyn Objects>),
 }
 
 impl Store {
@@ -58,7 +66,12 @@ impl Store {
                 Backend::S3(s3::Client::new(bucket, options, &variable)?)
             }
         };
-        Ok(Store { location: location.clone(), backend })
+        Ok(Store { location: location.clone(), blocking: Blocking::Threads, backend })
+    }
+
+    pub(crate) fn simulated(objects: Arc<dyn Objects>) -> Store {
+        let location = Location(Kind::Directory("simulated".into()));
+        Store { location, blocking: Blocking::Inline, backend: Backend::Simulated(objects) }
     }
 
     /// Creates the archive's root and a directory in it. A bucket needs neither.
@@ -74,6 +87,7 @@ impl Store {
                 in_directory(root, key, move |root, key| directory::put(root, key, &bytes)).await
             }
             Backend::S3(client) => client.put(key, bytes).await,
+            Backend::Simulated(objects) => objects.put(key, bytes).await,
         };
         result.map_err(self.failed("write", key))
     }
@@ -83,6 +97,7 @@ impl Store {
         let result = match &self.backend {
             Backend::Directory(root) => in_directory(root, key, directory::get).await,
             Backend::S3(client) => client.get(key).await,
+            Backend::Simulated(objects) => objects.get(key).await,
         };
         result.map_err(self.failed("read", key))
     }
@@ -94,6 +109,7 @@ impl Store {
                 in_directory(root, key, move |root, key| directory::list(root, key, after.as_deref())).await
             }
             Backend::S3(client) => client.list(key, after).await,
+            Backend::Simulated(objects) => simulated::list(objects.as_ref(), key, after).await,
         };
         result.map_err(self.failed("list", key))
     }
@@ -109,6 +125,7 @@ impl Store {
         let result = match &self.backend {
             Backend::Directory(root) => in_directory(root, key, directory::children).await,
             Backend::S3(client) => client.children(key).await,
+            Backend::Simulated(objects) => simulated::children(objects.as_ref(), key).await,
         };
         result.map_err(self.failed("list", key))
     }
@@ -118,6 +135,7 @@ impl Store {
         let result = match &self.backend {
             Backend::Directory(root) => in_directory(root, key, directory::read_start).await,
             Backend::S3(client) => client.read_start(key).await,
+            Backend::Simulated(objects) => simulated::read_start(objects.as_ref(), key).await,
         };
         result.map_err(self.failed("read", key))
     }
@@ -141,6 +159,7 @@ impl Store {
                 in_directory(root, key, move |root, _| directory::delete(root, &files)).await
             }
             Backend::S3(client) => client.delete(files).await,
+            Backend::Simulated(objects) => objects.delete(files).await,
         };
         result.map_err(self.failed("delete files in", key))
     }
@@ -156,5 +175,5 @@ async fn in_directory<T: Send + 'static>(
     work: impl FnOnce(&Path, &str) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (root, key) = (root.to_owned(), key.to_owned());
-    blocking(move || work(&root, &key)).await
+    Blocking::Threads.run(move || work(&root, &key)).await
 }

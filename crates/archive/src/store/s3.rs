@@ -12,13 +12,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, PutOptions, RetryConfig};
+use quorate_service::Blocking;
 use tracing::instrument::WithSubscriber;
 
 use super::credentials::{self, Variables};
 use super::http::{ContentMd5, Transport};
 use super::{Child, Object, START_BYTES};
 use crate::location::{Bucket, parse_endpoint, parse_region, virtual_host};
-use crate::{Error, Options, blocking};
+use crate::{Error, Options};
 
 /// The longest wait for a response, or for more of its body.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -92,7 +93,7 @@ impl Client {
         let timeout =
             RESPONSE_TIMEOUT + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
         let (body, mut options) = (bytes.clone(), PutOptions::default());
-        options.extensions.insert(blocking(move || ContentMd5::of(&body)).await);
+        options.extensions.insert(Blocking::Threads.run(move || ContentMd5::of(&body)).await);
         within(timeout, self.s3.put_opts(&self.path(key)?, bytes.into(), options))
             .await?
             .map(drop)

@@ -16,7 +16,7 @@
 //! Invariant: every peer has made FORM durable before the first membership is written. After that, a node without an
 //! identity has lost it.
 //!
-//! A restored cluster forms in the same way, with a snapshot in place of the first membership (`node::restore`).
+//! A restored cluster forms in the same way, with a snapshot in place of the first membership (`services::restore`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The latest introduction of each node that this node has met, and what follows from them.
 //!
 //! Nodes with managed membership introduce themselves to each other, whether or not they belong to the same cluster
-//! ([`crate::node::managed`]). An introduction always describes its sender, so none is second-hand.
+//! ([`crate::services::discovery`]). An introduction always describes its sender, so none is second-hand.
 //!
 //! Invariant: there is one entry per node number.
 

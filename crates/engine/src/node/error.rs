@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::services::restore::RestoreError;
+
 /// The reason that a node failed to start or stopped.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
@@ -46,5 +48,18 @@ impl Error {
             _ => None,
         };
         cause.filter(|cause| cause.kind() == quorate_storage::ErrorKind::Corrupt)
+    }
+}
+
+impl From<RestoreError> for Error {
+    fn from(error: RestoreError) -> Error {
+        let system = |what, source| Error::System { what, source: Arc::new(source) };
+        match error {
+            RestoreError::Storage(error) => Error::Storage(Arc::new(error)),
+            RestoreError::Unfinished(remedy) => {
+                system("the data directory holds an unfinished restore", remedy)
+            }
+            RestoreError::Install(source) => system("cannot install the restored state", source),
+        }
     }
 }

@@ -160,6 +160,7 @@ impl Node {
             telemetry: Telemetry::default(),
             relayed_files: Default::default(),
             run_id,
+            disk: OnceLock::new(),
             running: OnceLock::new(),
             form,
             serving: AtomicBool::new(false),

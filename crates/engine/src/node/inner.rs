@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_raft::{CriticalTasks, NodeId, PeerIdentity, Raft};
-use quorate_storage::{DataDir, SnapshotStore};
+use quorate_storage::{DataDir, Disk, SnapshotStore};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -51,6 +51,8 @@ pub(crate) struct Inner {
     pub(crate) relayed_files: super::cluster_log::RelayedFiles,
     /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
     pub(crate) run_id: String,
+    /// The data directory, once startup has created it.
+    pub(crate) disk: OnceLock<Arc<dyn Disk>>,
     pub(crate) running: OnceLock<Running>,
     pub(crate) form: mpsc::Sender<FormRequest>,
     /// Mirrors the phase for sessions, which check it on every request.

@@ -16,10 +16,10 @@ pub use crate::cluster::formation::Membership;
 use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
 use crate::node::binding::BindAddress;
-use crate::node::declared::DeclaredFiles;
-use crate::node::managed::ManagedMembership;
 use crate::node::retained::Holds;
 use crate::requests::batcher::Limits;
+use crate::services::declared::DeclaredFiles;
+use crate::services::managed::ManagedMembership;
 use crate::session::ReadMode;
 use quorate_machine::level;
 

@@ -6,9 +6,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
-pub use quorate_raft::{Entry, LeaderId, LogId};
-use quorate_raft::{Leadership, Log, SnapshotStore};
-use quorate_storage::{ArchiveMarker, DataDir, EntryKind, SnapshotInfo};
+pub use quorate_raft::{Entry, LeaderId, Leadership, LogId};
+use quorate_raft::{Log, SnapshotStore};
+pub use quorate_storage::ArchiveMarker;
+use quorate_storage::{DataDir, EntryKind, SnapshotInfo};
 use tokio::sync::watch;
 
 use crate::membership::admin::{Refusal, RefusalKind};

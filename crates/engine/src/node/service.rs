@@ -19,7 +19,6 @@ use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::rules;
-use crate::node::managed::discovery;
 use crate::node::{Inner, Node, cluster_log, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
@@ -84,7 +83,7 @@ impl PeerService for Service {
                 }
                 INTRODUCE => {
                     let theirs = read(&body)?;
-                    Ok(json(&discovery::respond(&node, &theirs).await.ok_or("voters-file is not set")?))
+                    Ok(json(&node.discovery().ok_or("voters-file is not set")?.respond(&theirs).await))
                 }
                 JOIN => Ok(json(&join(&node, &body).await?)),
                 CALL => {

@@ -30,11 +30,10 @@ use crate::cluster::addresses;
 use crate::cluster::directory_check::{self, CheckResult};
 use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
 use crate::membership::rules;
-use crate::node::managed;
 use crate::node::memory_limit;
 use crate::node::options::NodeOptions;
 use crate::node::relay;
-use crate::node::restore::{self, PendingRestore};
+use crate::node::services;
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
 use crate::node::{departures, durability, health, readiness, telemetry};
@@ -46,6 +45,7 @@ use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::replication::{self, ledger};
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
+use crate::services::restore::{PendingRestore, Restore};
 use quorate_machine::log::batch::Origin;
 
 /// How often recovery logs its progress.
@@ -134,9 +134,11 @@ impl Startup {
                 Arc::new(disk.map_err(system("cannot create the data directory"))?)
             }
         };
-        managed::discovery::start(&self.inner).await;
-        let (directory, remembered) = self.open_data_dir(&disk).await?;
-        restore::finish(&self.inner, &disk, &directory).await?;
+        self.inner.disk.get_or_init(|| disk.clone());
+        services::start_discovery(&self.inner).await;
+        let restore = services::restore(&self.inner, &disk);
+        let (directory, remembered) = self.open_data_dir(&disk, &restore).await?;
+        restore.finish(&directory).await?;
         let reclaimer = match self.executor {
             Executor::Thread => Reclaimer::threaded().map_err(system("cannot start a thread"))?,
             Executor::Inline | Executor::Later(_) => Reclaimer::inline(),
@@ -146,7 +148,11 @@ impl Startup {
 
     /// Opens the data directory, first forming or joining a cluster if it has no identity. Also returns the last entry
     /// that peers remember this node to have had.
-    async fn open_data_dir(&mut self, disk: &Arc<dyn Disk>) -> Result<(DataDir, Option<LogId>), Error> {
+    async fn open_data_dir(
+        &mut self,
+        disk: &Arc<dyn Disk>,
+        restore: &Restore,
+    ) -> Result<(DataDir, Option<LogId>), Error> {
         let storage = |error| Error::Storage(Arc::new(error));
         let system = |what| move |source: std::io::Error| Error::System { what, source: Arc::new(source) };
         DataDir::finish_quarantine(disk.as_ref()).map_err(storage)?;
@@ -171,7 +177,7 @@ impl Startup {
             };
             let Some(why) = recalled.lost else {
                 let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.vote).unwrap_or_default();
-                restore::load_lineage(&self.inner, disk.as_ref())?;
+                restore.load_lineage().map_err(storage)?;
                 restore_vote(&directory, recalled.vote.max(corrupt.leader)).await.map_err(Error::Storage)?;
                 self.inner.peers.transport().set_identity(identity_of(&directory));
                 return Ok((directory, recalled.committed));
@@ -188,15 +194,16 @@ impl Startup {
             return Err(Error::System { what: "this node has no cluster", source });
         }
         // The lock keeps `quorate restore` from staging a state that this node would not notice.
-        let lock = disk.folder().map(|_| DirLock::take(disk.as_ref())).transpose().map_err(storage)?;
-        let pending = PendingRestore::load(&self.inner, disk, lock.as_ref())?;
+        let lock =
+            restore.is_possible().then(|| DirLock::take(disk.as_ref())).transpose().map_err(storage)?;
+        let pending = restore.pending(lock.as_ref())?;
         // From here on, others may take this node into a new cluster, unless it belonged to one that may still hold its
         // data.
         let is_blank = !DataDir::has_quarantine(disk.as_ref());
         self.inner.is_blank.store(is_blank, Ordering::Release);
         let (found, durable) = self.find_cluster(is_blank, pending).await;
         let mut directory = self.open(disk, found.node_id, lock)?;
-        restore::store_lineage(&self.inner, disk.as_ref(), found.lineage)?;
+        restore.store_lineage(found.lineage).map_err(storage)?;
         directory.set_cluster_id(found.cluster_id).map_err(storage)?;
         self.inner.peers.transport().set_identity(identity_of(&directory));
         if let Some(durable) = durable {
@@ -235,7 +242,7 @@ impl Startup {
     async fn find_cluster(
         &mut self,
         may_form: bool,
-        mut restore: PendingRestore,
+        mut restore: PendingRestore<'_>,
     ) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
         let inner = self.inner.clone();
         let drawn = (u128::from((self.seeds)()) << 64 | u128::from((self.seeds)())).max(1);
@@ -357,7 +364,7 @@ impl Startup {
         tasks.spawn("batches", driver.run(stop.clone()));
         tasks.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
         tasks.spawn("leader priority", cluster.clone().follow_priorities(stop.clone()));
-        managed::follow_voters(&inner, &cluster);
+        services::follow_voters(&inner, &cluster);
         if self.disk.is_none() {
             let keeping = ledger::run(directory.ledger.clone(), raft.clone(), stop.clone());
             tasks.spawn("ledger", keeping);
@@ -435,7 +442,7 @@ impl Startup {
                 .critical_tasks
                 .spawn_once("readiness", readiness::catch_up_later(inner.clone(), first_source));
         }
-        super::declared::start(&inner).await;
+        services::follow_declared_files(&inner).await;
         Ok(())
     }
 

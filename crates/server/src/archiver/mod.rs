@@ -17,6 +17,7 @@
 
 mod leader;
 mod mount;
+mod node;
 mod restore_check;
 mod schedule;
 mod status;
@@ -35,14 +36,15 @@ use quorate_engine::Node;
 use quorate_engine::admin::{Refusal, RefusalKind};
 use quorate_engine::metrics::Reports;
 use quorate_engine::retained::entry_time_ms;
+use quorate_service::{Blocking, restart_on_panic};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use self::node::ArchivedNode;
 pub(crate) use self::status::Totals;
 use self::status::{Activity, Report, State};
 pub use self::status::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
 use crate::ServeOptions;
-use crate::supervisor::restart_on_panic;
 
 /// The name under which nodes exchange their reports.
 const SECTION: &str = "archive";
@@ -86,7 +88,7 @@ impl Error {
 
 /// The archiver of one node.
 pub(crate) struct Archiver {
-    node: Node,
+    node: ArchivedNode,
     archive: Archive,
     options: ServeOptions,
     /// The size at which a segment is complete.
@@ -96,13 +98,13 @@ pub(crate) struct Archiver {
     bug: tests::Bug,
 }
 
-/// The archiver's thread. Dropping it stops the archiver without a last upload.
-pub(crate) struct ArchiverThread {
+/// The running archiver. Dropping it stops the archiver without a last upload.
+pub(crate) struct ArchiverTask {
     finish: oneshot::Sender<()>,
     finished: oneshot::Receiver<()>,
 }
 
-impl ArchiverThread {
+impl ArchiverTask {
     /// Uploads the remaining entries, and stops the archiver. The node must still be running.
     pub(crate) async fn finish(self) {
         if self.finish.send(()).is_ok() {
@@ -118,7 +120,7 @@ impl Archiver {
         node: &Node,
         archive: Archive,
         options: &ServeOptions,
-    ) -> std::io::Result<(Arc<Archiver>, ArchiverThread)> {
+    ) -> std::io::Result<(Arc<Archiver>, ArchiverTask)> {
         let state = Arc::new(Mutex::new(State::new(archive.location().to_string())));
         let reported = Arc::clone(&state);
         node.add_report_section(SECTION, move |node, _| {
@@ -128,7 +130,7 @@ impl Archiver {
         });
         let segment_bytes = quorate_archive::segment_bytes_within(node.archiver_bytes_max());
         let archiver = Arc::new(Archiver {
-            node: node.clone(),
+            node: node.clone().into(),
             archive,
             options: options.clone(),
             segment_bytes,
@@ -139,18 +141,25 @@ impl Archiver {
 
         let (finish, finishing) = oneshot::channel();
         let (ended, finished) = oneshot::channel::<()>();
+        let running = Arc::clone(&archiver);
+        if node.blocking() == Blocking::Inline {
+            tokio::spawn(async move {
+                running.run(finishing).await;
+                drop(ended);
+            });
+            return Ok((archiver, ArchiverTask { finish, finished }));
+        }
         let runtime = tokio::runtime::Builder::new_current_thread()
             .thread_name("quorate-archive")
             .enable_all()
             .build()?;
-        let running = Arc::clone(&archiver);
         std::thread::Builder::new().name("quorate-archive".into()).spawn(move || {
             runtime.block_on(running.run(finishing));
             // A hung store may still block a thread.
             runtime.shutdown_background();
             drop((running, ended));
         })?;
-        Ok((archiver, ArchiverThread { finish, finished }))
+        Ok((archiver, ArchiverTask { finish, finished }))
     }
 
     /// Returns the status as this node last knew it. Does no I/O.
@@ -241,7 +250,7 @@ impl Archiver {
     }
 
     async fn reports(&self) -> Reports<Report> {
-        self.node.collect_reports(SECTION, serde_json::Value::Null, REPORT_TIMEOUT).await
+        self.node.collect_reports(SECTION, REPORT_TIMEOUT).await
     }
 
     /// Keeps the time of the oldest unarchived entry current.
@@ -249,13 +258,13 @@ impl Archiver {
         loop {
             sleep(POLL_INTERVAL).await;
             let unarchived = self.state.lock().unarchived;
-            let node = self.node.clone();
             // Decoded on the blocking thread too: an entry that causes a panic must not hide the lag.
-            let read = move |first: u64| {
+            let read = |node: &ArchivedNode, first: u64| {
                 let entries = node.read_log(first..first.saturating_add(LAG_PROBE_ENTRIES), LAG_PROBE_BYTES);
                 entries.map(|entries| entries.iter().find_map(entry_time_ms))
             };
-            let oldest = upload::blocking(move || unarchived.map(read).transpose()).await;
+            let oldest =
+                self.node.blocking(move |node| unarchived.map(|first| read(node, first)).transpose()).await;
             let mut state = self.state.lock();
             state.unarchived_since_ms = match oldest {
                 Ok(Some(time_ms)) => time_ms,

@@ -6,7 +6,6 @@
 use quorate_archive::ClusterId;
 
 use super::Archiver;
-use super::upload::blocking;
 
 impl Archiver {
     /// Returns whether this node knows that the cluster has used the archive.
@@ -15,7 +14,7 @@ impl Archiver {
             return true;
         }
         let Some((location, marker)) = self.directory().zip(self.node.archive_marker()) else { return false };
-        blocking(move || Ok(marker.names(cluster.into(), &location))).await.unwrap_or(false)
+        self.node.blocking(move |_| Ok(marker.names(cluster.into(), &location))).await.unwrap_or(false)
     }
 
     /// Records in the data directory that the archive exists, once that is known. The next call retries a failure.
@@ -26,7 +25,7 @@ impl Archiver {
         };
         let Some(location) = self.directory().filter(|_| is_due) else { return };
         let Some(marker) = self.node.archive_marker() else { return };
-        let is_stored = blocking(move || Ok(marker.store(cluster.into(), &location).is_ok())).await;
+        let is_stored = self.node.blocking(move |_| Ok(marker.store(cluster.into(), &location).is_ok())).await;
         self.state.lock().is_remembered = is_stored.unwrap_or(false);
     }
 

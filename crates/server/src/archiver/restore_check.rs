@@ -8,7 +8,6 @@ use std::time::Duration;
 use quorate_archive::{Archive, ClusterId, Error, Location};
 use tokio::time::sleep;
 
-use super::upload::blocking;
 use super::{Archiver, POLL_INTERVAL};
 
 /// Listing all clusters takes many requests, so a problem is checked again with a backoff up to this interval.
@@ -37,7 +36,7 @@ impl Archiver {
         if location != *self.archive.location() {
             // The operator has chosen other data, so only a failure counts.
             let path = location.directory().map(ToOwned::to_owned);
-            if !blocking(move || Ok(path.is_some_and(|path| path.is_file()))).await.unwrap_or(false) {
+            if !self.node.blocking(move |_| Ok(path.is_some_and(|path| path.is_file()))).await.unwrap_or(false) {
                 select(&Archive::open(&location, &options.archive_options())?, selected).await?;
             }
             return Ok(None);

@@ -20,7 +20,7 @@ impl Bug {
 struct Fixture {
     node: Node,
     archiver: Arc<Archiver>,
-    thread: ArchiverThread,
+    thread: ArchiverTask,
     _dir: TempDir,
 }
 

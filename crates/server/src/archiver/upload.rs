@@ -8,13 +8,12 @@ use quorate_archive::{
     ClusterId, Digest, End, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes,
     snapshot_upload_bytes,
 };
-use quorate_engine::Node;
-use quorate_engine::admin::{Refusal, RefusalKind};
+use quorate_engine::admin::Refusal;
 use quorate_engine::backup::BackupFile;
 use quorate_engine::retained::{StoredSnapshot, entry_time_ms};
 use tokio::time::sleep;
 
-use super::{Archiver, Error};
+use super::{ArchivedNode, Archiver, Error};
 
 /// Bytes per read of the log. A read of recent entries holds the lock that appends need.
 const READ_BYTES_MAX: usize = 256 << 10;
@@ -49,8 +48,8 @@ impl Archiver {
         }
         #[cfg(test)]
         self.bug.reach(super::Activity::Log);
-        let (node, range, bytes_max) = (self.node.clone(), cursor.next..end, self.segment_bytes);
-        let (entries, bytes) = blocking(move || read_segment(&node, range, bytes_max)).await?;
+        let (range, bytes_max) = (cursor.next..end, self.segment_bytes);
+        let (entries, bytes) = self.node.blocking(move |node| read_segment(node, range, bytes_max)).await?;
         let _counted = self.node.count_archiver_bytes(segment_upload_bytes(bytes));
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(None) };
         let digests = self.node.state_digests().into_iter().map(|(index, digest)| Digest { index, digest });
@@ -84,8 +83,11 @@ impl Archiver {
     pub(super) async fn has_other_history(&self, end: &End) -> bool {
         let is_end = |last: &Moment| last.time_ms != 0 && end.next_index() == Some(last.index + 1);
         let Some(last) = end.log.filter(is_end) else { return false };
-        let node = self.node.clone();
-        let own = blocking(move || node.read_log(last.index..last.index + 1, 0)).await.unwrap_or_default();
+        let own = self
+            .node
+            .blocking(move |node| node.read_log(last.index..last.index + 1, 0))
+            .await
+            .unwrap_or_default();
         own.first().and_then(entry_time_ms).is_some_and(|time_ms| time_ms > last.time_ms)
     }
 
@@ -135,9 +137,11 @@ impl Archiver {
     /// Opens a snapshot unless it is corrupt: retention would delete the intact ones before it. A corrupt snapshot is
     /// superseded by a new one, for the next attempt.
     async fn open_verified(&self, snapshot: &StoredSnapshot) -> Result<BackupFile, Error> {
-        let (node, id) = (self.node.clone(), snapshot.id.clone());
-        let verified =
-            blocking(move || node.open_backup(&id).map(|file| file.verify().map(|()| file))).await?;
+        let id = snapshot.id.clone();
+        let verified = self
+            .node
+            .blocking(move |node| node.open_backup(&id).map(|file| file.verify().map(|()| file)))
+            .await?;
         if verified.is_err() {
             // A new snapshot needs a new entry, which an idle cluster may not write for a minute.
             self.node.request_state_check();
@@ -149,7 +153,7 @@ impl Archiver {
 
 /// Reads the first entries of `range` that make up a segment, and returns them with their size.
 fn read_segment(
-    node: &Node,
+    node: &ArchivedNode,
     mut range: Range<u64>,
     bytes_max: usize,
 ) -> Result<(Vec<Entry>, usize), Refusal> {
@@ -174,15 +178,6 @@ fn read_segment(
         }
     }
     Ok((entries, bytes))
-}
-
-/// Runs a read of the data directory on a blocking thread.
-pub(super) async fn blocking<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Refusal> {
-    let failed =
-        |error: tokio::task::JoinError| Refusal { kind: RefusalKind::Internal, detail: error.to_string() };
-    tokio::task::spawn_blocking(read).await.map_err(failed)?
 }
 
 struct SnapshotReader {

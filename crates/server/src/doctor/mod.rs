@@ -16,6 +16,7 @@
 mod facts;
 mod host;
 mod log;
+mod node;
 mod observer;
 mod report;
 mod rules;
@@ -28,6 +29,7 @@ use quorate_engine::admin::ClusterStatus;
 
 use self::facts::Facts;
 pub use self::host::{check_host, invalid_config};
+use self::node::ExaminedNode;
 pub(crate) use self::observer::Observer;
 pub use self::report::{Finding, Report, Severity, Status};
 
@@ -38,7 +40,7 @@ const FACTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Diagnoses the cluster as `node` sees it.
 pub(crate) async fn examine(node: &Node) -> Report {
-    rules::diagnose(&collect(node).await)
+    rules::diagnose(&collect(&node.clone().into()).await)
 }
 
 /// Diagnoses a cluster from its status alone, without the checks that need the members' own facts.
@@ -46,9 +48,8 @@ pub(crate) fn examine_status(status: &ClusterStatus) -> Report {
     rules::diagnose(&Facts::from_status(status))
 }
 
-async fn collect(node: &Node) -> Facts {
-    let reports = node.collect_reports(SECTION, serde_json::Value::Null, FACTS_TIMEOUT);
-    let (status, reports) = tokio::join!(node.status(), reports);
+async fn collect(node: &ExaminedNode) -> Facts {
+    let (status, reports) = tokio::join!(node.status(), node.facts());
     let (mut facts, own) = (Facts::from_status(&status), node.metrics());
     facts.trouble = own.report.trouble;
     for (id, member) in &mut facts.members {

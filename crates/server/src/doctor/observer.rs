@@ -9,18 +9,17 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_engine::metrics::NodeMetrics;
-use quorate_engine::session::Backend as _;
-use quorate_engine::{Node, NotReady};
+use quorate_engine::{Net, Node, NotReady};
+use quorate_service::restart_on_panic;
 use quorate_tls::Reload;
 use tokio::time::{Instant, sleep};
 
 use super::facts::{self, Disk, Latency, Memory, NodeFacts};
 use super::log::{Change, FindingLog};
-use super::rules;
 use super::table::{LOOKUP_TIMEOUT, UNSUPPORTED_TIMEOUT};
+use super::{ExaminedNode, rules};
 use crate::ServeOptions;
 use crate::archiver::Archiver;
-use crate::supervisor::restart_on_panic;
 
 /// The pause between two diagnoses for the log.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
@@ -80,29 +79,27 @@ impl Observer {
             Arc::new(Observer { options: options.clone(), tls, archiver, state: Mutex::default() });
         let shared = Arc::clone(&observer);
         node.add_report_section(super::SECTION, move |node, _| {
-            std::future::ready(serde_json::to_value(shared.facts(&node)).unwrap_or_default()).boxed()
+            std::future::ready(serde_json::to_value(shared.facts(&node.into())).unwrap_or_default()).boxed()
         });
         observer
     }
 
     /// Probes the peers and logs findings, until it is dropped.
-    pub(crate) async fn run(self: Arc<Self>, node: Node) {
+    pub(crate) async fn run(self: Arc<Self>, node: ExaminedNode, net: Arc<dyn Net>) {
         tokio::join!(
             restart_on_panic("doctor", || self.probe_paths(&node), || ()),
-            restart_on_panic("doctor", || self.probe_names(&node), || ()),
+            restart_on_panic("doctor", || self.probe_names(&node, net.as_ref()), || ()),
             restart_on_panic("doctor", || self.log_findings(&node), || ()),
         );
     }
 
     /// Does no I/O, because it runs on the consensus thread.
-    fn facts(&self, node: &Node) -> NodeFacts {
-        let (metrics, readiness, tunables) = (node.metrics(), node.readiness(), node.context().tunables());
-        // A starting node does not know the cluster's password yet.
-        let has_no_password = !node.admission().is_unsettled() && tunables.default_is_open;
-        let open_ports =
-            has_no_password.then(|| facts::ports_without_credentials(&self.options, tunables.protected_mode));
+    fn facts(&self, node: &ExaminedNode) -> NodeFacts {
+        let (metrics, readiness, evicts) = (node.metrics(), node.readiness(), node.evicts());
+        let open_ports = node
+            .protection_without_password()
+            .map(|is_protected| facts::ports_without_credentials(&self.options, is_protected));
         let disk = metrics.disk.unwrap_or_default();
-        let evicts = tunables.maxmemory_policy() != "noeviction";
         let certificates = self.tls.iter().flat_map(|tls| facts::certificates(tls.as_ref())).collect();
 
         let mut state = self.state.lock();
@@ -151,7 +148,7 @@ impl Observer {
         }
     }
 
-    async fn probe_paths(&self, node: &Node) {
+    async fn probe_paths(&self, node: &ExaminedNode) {
         loop {
             let has_failed = !self.state.lock().lossy.0.is_empty();
             sleep(if has_failed { REPROBE_INTERVAL } else { PROBE_INTERVAL }).await;
@@ -163,16 +160,20 @@ impl Observer {
         }
     }
 
-    async fn probe_names(&self, node: &Node) {
+    async fn probe_names(&self, node: &ExaminedNode, net: &dyn Net) {
         loop {
             sleep(PROBE_INTERVAL).await;
             let status = node.status().await;
             let peers = status.nodes.values().filter(|peer| peer.id != status.answered_by);
             let lookups = peers.map(|peer| async move {
-                let mut lookup = std::pin::pin!(resolve(&peer.addresses.peer));
+                let address = &peer.addresses.peer;
+                let mut lookup = net.resolve(address.clone());
                 let result = tokio::time::timeout(LOOKUP_TIMEOUT, &mut lookup).await;
                 let is_running = result.is_err();
-                let problem = result.map_or_else(|_| Some(slow_lookup(&peer.addresses.peer)), Result::err);
+                let problem = match result {
+                    Ok(found) => found.err().map(|error| failed_lookup(address, &error)),
+                    Err(_) => Some(slow_lookup(address)),
+                };
                 // Container platforms remove the name of a stopped node.
                 self.state.lock().lookups.record(peer.id, problem.filter(|_| peer.alive));
                 // A lookup occupies a thread and cannot be cancelled, so the next one waits for it.
@@ -184,7 +185,7 @@ impl Observer {
         }
     }
 
-    async fn log_findings(&self, node: &Node) {
+    async fn log_findings(&self, node: &ExaminedNode) {
         loop {
             sleep(DIAGNOSIS_INTERVAL).await;
             let metrics = node.metrics();
@@ -241,7 +242,11 @@ fn raises_findings(metrics: &NodeMetrics) -> bool {
 /// Looks up `host:port`. The error is the evidence for a finding.
 pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
     let found = tokio::net::lookup_host(address).await;
-    found.map(Iterator::collect).map_err(|error| format!("The lookup of {address} fails: {error}"))
+    found.map(Iterator::collect).map_err(|error| failed_lookup(address, &error))
+}
+
+fn failed_lookup(address: &str, error: &std::io::Error) -> String {
+    format!("The lookup of {address} fails: {error}")
 }
 
 pub(super) fn slow_lookup(address: &str) -> String {
@@ -315,7 +320,7 @@ mod tests {
         let (bug, mut panics) = mpsc::unbounded_channel();
         let observer = Observer::register(&node, &ServeOptions::default(), vec![Arc::new(Bug(bug))], None);
         tokio::select! {
-            () = observer.run(node.clone()) => panic!("the observer has ended"),
+            () = observer.run(node.clone().into(), quorate_engine::Components::real().net) => panic!("the observer has ended"),
             panicked = tokio::time::timeout(6 * DIAGNOSIS_INTERVAL, panics.recv()) => assert_eq!(panicked, Ok(Some(()))),
         }
         node.stop().await;

@@ -29,7 +29,7 @@ impl<'a> PeerPattern<'a> {
                 let address = pattern.address(number);
                 !address.contains(['{', '}']) && check_reachable("", &address).is_ok()
             };
-            is_address(1) && is_address(crate::managed::VOTERS_MAX)
+            is_address(1) && is_address(crate::services::VOTERS_MAX)
         };
         [("{0}", 0), ("{1}", 1)].into_iter().find_map(split).filter(is_valid).ok_or_else(|| {
             OptionsError(format!(

@@ -38,6 +38,11 @@ impl SnapshotReader {
     pub fn open_file(path: &std::path::Path) -> Result<Self, Error> {
         let name = path.display().to_string();
         let file = RealDisk::open_read_only(path).map_err(|error| Error::io("open", name.as_str(), error))?;
+        Self::of_file(file, name)
+    }
+
+    /// Like [`SnapshotReader::open_file`], for an open file. `name` appears in errors.
+    pub(crate) fn of_file(file: Arc<dyn File>, name: String) -> Result<Self, Error> {
         let io = |error| Error::io("read", name.as_str(), error);
         let bytes = file.len().map_err(io)?;
         let ends = usize::try_from(bytes).unwrap_or(usize::MAX).min(TRAILER_BYTES as usize);

@@ -179,6 +179,7 @@ impl Run {
                 }
             }
             Fault::Acknowledge { level } => self.set_level(level),
+            Fault::Act(action) => self.act(action),
             Fault::LateReplies { victim, length } => self.delay_replies(self.number(victim), length),
             Fault::LargePacketLoss { victim, inbound, outbound, length } => {
                 let number = self.number(victim);
@@ -220,6 +221,11 @@ impl Run {
         network::with(Network::resend);
         self.sim.resume_all();
         self.repairs.iter_mut().for_each(|(at, _)| *at = sim::now());
+    }
+
+    /// Injects a fault later.
+    pub(crate) fn then(&mut self, after: Duration, fault: Fault) {
+        self.schedule(after, Repair::Then(fault));
     }
 
     /// Reschedules the restart of a node that is down.
@@ -341,7 +347,7 @@ impl Run {
     }
 
     /// Kills a node now.
-    fn die(&mut self, number: u32, silent: bool, down: Duration) {
+    pub(crate) fn die(&mut self, number: u32, silent: bool, down: Duration) {
         if silent {
             self.host_mut(number).disk.cut_power();
             network::with(|network| network.set_power(number, false));
@@ -351,7 +357,7 @@ impl Run {
         self.note(format_args!("node {number} dies with {applied} entries applied"));
         let host = self.host_mut(number);
         host.up = false;
-        let dead = host.node.lock().take();
+        let dead = (host.node.lock().take(), host.services.lock().take());
         drop(dead);
         if silent {
             host.disk.restart();
@@ -458,11 +464,15 @@ impl Run {
         }
     }
 
-    /// Restarts nodes that have exited, as a supervisor would. A removed node gets an empty disk.
+    /// Restarts nodes that have exited, as a supervisor would. A removed node gets an empty disk, unless its
+    /// membership is managed.
     pub(crate) fn supervise(&mut self) {
         for number in 1..=self.nodes {
             let host = self.host_mut(number);
             let Some(end) = host.final_phase().filter(|_| host.up) else { continue };
+            if matches!(end, Phase::Removed { .. }) && host.services.lock().is_some() {
+                continue;
+            }
             let down = std::mem::replace(&mut host.stays_down, RESTART_DELAY);
             if matches!(end, Phase::Removed { .. }) || host.may_be_corrupt.swap(false, Ordering::Relaxed) {
                 host.image = Some(Default::default());

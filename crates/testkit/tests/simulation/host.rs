@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_engine::{Extensions, Node, Phase};
+use quorate_server::services::Services;
 use quorate_storage::Identity;
 use quorate_storage::disk::sim::SimDisk;
 use tokio::sync::Notify;
@@ -18,6 +19,7 @@ use crate::invariants::Applied;
 use crate::invariants::origins::AppliedBatch;
 use crate::invariants::readiness::Readiness;
 use crate::port;
+use crate::services::Site;
 use crate::sim::{self, Sim};
 use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
 
@@ -26,6 +28,8 @@ pub(crate) struct Host {
     pub(crate) disk: SimDisk,
     /// The node of the current process.
     pub(crate) node: Arc<Mutex<Option<Node>>>,
+    /// Its services, in a service run.
+    pub(crate) services: Arc<Mutex<Option<Arc<Services>>>>,
     /// Triggers a graceful shutdown.
     pub(crate) stop: Arc<Notify>,
     pub(crate) clock_error_ms: Arc<AtomicI64>,
@@ -78,10 +82,17 @@ pub(crate) struct HostOptions {
 
 impl Host {
     /// Adds a host to the simulation, and starts a node on it.
-    pub(crate) fn new(sim: &mut Sim, config: HostOptions, seeds: &Arc<Seeds>, record: &SharedRecord) -> Host {
+    pub(crate) fn new(
+        sim: &mut Sim,
+        config: HostOptions,
+        seeds: &Arc<Seeds>,
+        record: &SharedRecord,
+        site: Option<Arc<Site>>,
+    ) -> Host {
         let host = Host {
             disk: SimDisk::new(seeds.draw()),
             node: Arc::default(),
+            services: Arc::default(),
             stop: Arc::default(),
             clock_error_ms: Arc::new(AtomicI64::new(config.clock_error_ms)),
             up: true,
@@ -105,7 +116,7 @@ impl Host {
         let (disk, slot, stop) = (host.disk.clone(), host.node.clone(), host.stop.clone());
         let (net, pace, is_decayed) = (host.net.clone(), host.pace, host.may_be_corrupt.clone());
         let (seeds, record, readiness) = (seeds.clone(), record.clone(), host.readiness.clone());
-        let lives = AtomicU64::new(0);
+        let (lives, services_slot) = (AtomicU64::new(0), host.services.clone());
         sim.add(config.number, config.gain_per_thousand, move || {
             let is_first = lives.fetch_add(1, Ordering::Relaxed) == 0;
             let mut options = world::options(config.number, config.nodes, config.quotas);
@@ -116,14 +127,22 @@ impl Host {
             let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
             let (is_decayed, readiness) = (is_decayed.clone(), readiness.clone());
+            let (site, services_slot) = (site.clone(), services_slot.clone());
             let HostOptions { number, leader_priority, records_entries, .. } = config;
             async move {
-                let node = loop {
+                let (node, services) = loop {
                     let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
-                    let mut extensions = Extensions::default();
-                    extensions.settings.leader_priority = leader_priority;
-                    match Node::start_with(options.clone(), components, extensions).await {
-                        Ok(node) => break node,
+                    let started = if let Some(site) = &site {
+                        let started = site.start(number, options.clone(), components, leader_priority).await;
+                        started.map(|services| (services.node().clone(), Some(Arc::new(services))))
+                    } else {
+                        let mut extensions = Extensions::default();
+                        extensions.settings.leader_priority = leader_priority;
+                        let started = Node::start_with(options.clone(), components, extensions).await;
+                        started.map(|node| (node, None)).map_err(|error| error.to_string())
+                    };
+                    match started {
+                        Ok(started) => break started,
                         Err(error) => {
                             let now = sim::now().as_millis();
                             record
@@ -153,9 +172,23 @@ impl Host {
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));
                 tokio::spawn(readiness.watch(node.clone()));
-                stop.notified().await;
+                services_slot.lock().clone_from(&services);
+                let Some(services) = services else {
+                    stop.notified().await;
+                    drain.cancel();
+                    return node.stop().await;
+                };
+                let restart = tokio::select! {
+                    () = stop.notified() => None,
+                    restart = services.until_restart() => Some(restart),
+                };
                 drain.cancel();
+                let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
+                services.stop(!is_starting).await;
                 node.stop().await;
+                if let Some(restart) = restart {
+                    let _disk_fault = services.prepare_restart(restart).await;
+                }
             }
         });
         host

@@ -7,6 +7,7 @@
 //! QUORATE_SEED=17 QUORATE_TRACE=FILE cargo test …      and write its events to FILE
 //! QUORATE_SEED=17 QUORATE_PRINT=1 cargo test …         and print its events and the nodes' logs
 //! cargo test … -- liveness [THEME …]                   only the liveness runs among the seeds
+//! cargo test … -- services                             only the service runs among the seeds
 //! cargo test … -- mutations                            check that deliberate bugs are found
 //! ```
 //!
@@ -29,6 +30,7 @@ mod plan;
 mod port;
 mod resolver;
 mod run;
+mod services;
 mod sim;
 mod worker;
 mod world;
@@ -45,6 +47,8 @@ use tracing_subscriber::prelude::*;
 const CORPUS: &str = include_str!("corpus");
 /// The default seeds besides the corpus. A count rather than a time limit, so that all machines run the same.
 const SEEDS: std::ops::Range<u64> = 1..41;
+/// The default seeds also include this many service runs.
+const SERVICE_RUNS: usize = 8;
 /// Some futures of a debug build are large.
 const STACK_BYTES: usize = 64 << 20;
 
@@ -64,7 +68,7 @@ fn main() -> ExitCode {
     }
     let mut seeds: Vec<u64> = match std::env::var("QUORATE_SEEDS") {
         Ok(text) => range(&text).expect("QUORATE_SEEDS is a number or a range such as 100..200").collect(),
-        Err(_) => corpus().chain(SEEDS).collect(),
+        Err(_) => corpus().chain(SEEDS).chain(services::seeds().take(SERVICE_RUNS)).collect(),
     };
     if mode.as_deref() == Some("liveness") {
         let names: Vec<String> = args.collect();
@@ -72,7 +76,12 @@ fn main() -> ExitCode {
         seeds.retain(|seed| liveness::scenario::theme(*seed).is_some_and(is_wanted));
         assert!(!seeds.is_empty(), "no seed in the range is a liveness run with one of the themes {names:?}");
     }
-    let is_default = mode.as_deref() != Some("liveness") && std::env::var_os("QUORATE_SEEDS").is_none();
+    if mode.as_deref() == Some("services") {
+        seeds.retain(|seed| services::is_service_run(*seed));
+        assert!(!seeds.is_empty(), "no seed in the range is a service run");
+    }
+    let is_default = !matches!(mode.as_deref(), Some("liveness" | "services"))
+        && std::env::var_os("QUORATE_SEEDS").is_none();
     parallel::run(&seeds, is_default)
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_storage::disk::sim::Operation;
 
 use crate::resolver::Lookups;
+use crate::services::operator::Action;
 use crate::world::{Seeds, between};
 
 /// How a node dies.
@@ -88,6 +89,8 @@ pub(crate) enum Fault {
     Remove { victim: Victim },
     /// The setting `acknowledge` changes. Only runs that begin at level `memory` draw this.
     Acknowledge { level: &'static str },
+    /// An operator acts. Only service runs draw this.
+    Act(Action),
 
     // Only liveness runs draw the following, but for `SlowFsync` before a blackout at level `memory`.
     /// A node is partitioned just after it has sent requests. The replies arrive after `length`, before any other
@@ -255,14 +258,14 @@ fn short(seeds: &Seeds, from: u64, to: u64) -> Duration {
     between(seeds, from, from + seeds.below(to - from))
 }
 
-fn victim(seeds: &Seeds, nodes: u32) -> Victim {
+pub(crate) fn victim(seeds: &Seeds, nodes: u32) -> Victim {
     match seeds.below(2) {
         0 => Victim::Leader,
         _ => Victim::Node(1 + seeds.below(u64::from(nodes)) as u32),
     }
 }
 
-fn death(seeds: &Seeds) -> Death {
+pub(crate) fn death(seeds: &Seeds) -> Death {
     match seeds.below(6) {
         0 | 1 => Death::Kill,
         2 => Death::PowerCut,

@@ -27,6 +27,7 @@ use crate::liveness::scenario::Scenario;
 use crate::memory::MemoryLevel;
 use crate::outages::{Confirmation, Outage};
 use crate::plan::{self, Planned};
+use crate::services::Site;
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
 use crate::world::{Seeds, between};
@@ -111,6 +112,8 @@ pub(crate) struct Run {
     pub(crate) memory_level: Option<MemoryLevel>,
     /// A change that was confirmed to be on disk just before an outage.
     pub(crate) confirmation: Option<Confirmation>,
+    /// Makes this a service run.
+    pub(crate) site: Option<Arc<Site>>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
     busy_until: Duration,
@@ -136,10 +139,14 @@ impl Run {
         // Liveness is a guarantee of the default timeouts, and the memory ceiling and level `memory` need the
         // newest feature level.
         let hold = scenario.is_none().then(|| between(&seeds, 300, 2_500));
-        let is_mixed = seeds.below(5) == 0 && quotas.memory_bytes.is_none() && memory_level.is_none();
+        let is_mixed = seeds.below(5) == 0
+            && quotas.memory_bytes.is_none()
+            && memory_level.is_none()
+            && !crate::services::is_service_run(seed);
         let has_priorities = seed % PRIORITY_SEEDS.0 == PRIORITY_SEEDS.1 && scenario.is_none();
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
+        let site = Site::of(seed, nodes);
         let hosts = (1..=nodes).map(|number| {
             let config = HostOptions {
                 number,
@@ -155,7 +162,7 @@ impl Run {
                 records_entries: memory_level.is_some(),
                 quotas,
             };
-            (number, Host::new(&mut sim, config, &seeds, &record))
+            (number, Host::new(&mut sim, config, &seeds, &record, site.clone()))
         });
         let hosts = hosts.collect();
         let load = Arc::new(Clients {
@@ -199,6 +206,7 @@ impl Run {
             crashes_in_recovery: true,
             memory_level,
             confirmation: None,
+            site,
             scenario,
             busy_until,
             steps: 0,
@@ -219,7 +227,9 @@ impl Run {
         } else if let Some(level) = self.memory_level.clone() {
             self.inject_at_memory_level(&level)?;
         } else {
-            for planned in plan::draw(&self.seeds, self.nodes, is_formed) {
+            let mut plan = plan::draw(&self.seeds, self.nodes, is_formed);
+            self.add_actions(&mut plan);
+            for planned in plan {
                 self.inject(planned)?;
             }
         }
@@ -252,6 +262,12 @@ impl Run {
         self.check_confirmation()?;
         self.check_cache(RECOVERY_TIMEOUT)?;
         self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
+        self.check_history()?;
+        self.check_services()
+    }
+
+    /// Checks what the clients have seen.
+    fn check_history(&self) -> Result<(), String> {
         let record = self.record.lock();
         let losses = self.invariants.losses.found();
         replies::check(&record.history, &self.invariants.time, self.nodes, losses)?;
@@ -349,7 +365,7 @@ impl Run {
         self.hosts.get_mut(&number).expect("hosts are numbered from 1")
     }
 
-    fn all_serve(&self) -> bool {
+    pub(crate) fn all_serve(&self) -> bool {
         let serving = |(_, node): &(u32, Node)| matches!(*node.phase().borrow(), Phase::Serving);
         self.nodes().filter(serving).count() == self.nodes as usize
     }

@@ -25,7 +25,7 @@ use crate::resolver::Resolver;
 use crate::sim::{self, sockets};
 
 /// The port that every node listens on, each on its own host.
-const PEER_PORT: u16 = 7000;
+pub(crate) const PEER_PORT: u16 = 7000;
 /// The true time at the start of a simulation, in Unix milliseconds.
 pub(crate) const EPOCH: i64 = 1_700_000_000_000;
 

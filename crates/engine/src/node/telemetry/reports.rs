@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::metrics::{MissingReport, NodeMetrics, Reports, SlowRequests};
-use crate::node::{Node, declared};
+use crate::node::Node;
 use crate::replication::peers::{SECTION, json};
+use crate::services::declared;
 
 const METRICS: &str = "metrics";
 const SLOW: &str = "slow";

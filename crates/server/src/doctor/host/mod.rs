@@ -14,7 +14,7 @@ use super::facts::{self, NodeFacts};
 use super::report::{Finding, Report, Severity, Status};
 use super::rules::{self, text};
 use super::table::Kind;
-use crate::declared_files::Watcher;
+use crate::services::declared_files::Watcher;
 use crate::secret::is_world_readable;
 use crate::serve::{Tls, secret_paths};
 use crate::{Secret, ServeError, ServeOptions, password};
@@ -27,7 +27,7 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     };
     let mut facts = NodeFacts { election_ms: options.election_ms, ..NodeFacts::default() };
     let mut findings = secret_files(options);
-    let declared = Watcher::open(options);
+    let declared = Watcher::open(options, &crate::services::host_files());
     findings.extend(declared.as_ref().err().map(unusable_file));
     match Tls::load(options) {
         Ok(tls) => {

@@ -136,6 +136,11 @@ impl Invariants {
         self.completeness.applied()
     }
 
+    /// Returns the state's digest at some of the applied entries.
+    pub(crate) fn digests(&self) -> BTreeMap<u64, u64> {
+        self.states.digests.iter().map(|(index, (digest, _))| (*index, *digest)).collect()
+    }
+
     /// Returns the leader of the highest known term.
     pub(crate) fn leader(&self) -> Option<u64> {
         self.leaders.highest().map(|(_, node)| node)

@@ -10,7 +10,7 @@ const COMPARISON_STRIDE: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct States {
     /// The digest at each log index, and the node that reported it.
-    digests: BTreeMap<u64, (u64, u32)>,
+    pub(super) digests: BTreeMap<u64, (u64, u32)>,
 }
 
 impl States {

@@ -1,9 +1,7 @@
 //! Managed membership: the cluster follows a wanted number of voters, without an operator.
 //!
-//! This module has the options, and the task that changes the voters and removes surplus nodes. [`discovery`] finds the
+//! This module has the options, and the task that changes the voters and removes surplus nodes. [`super::discovery`] finds the
 //! other nodes. A removed node stops as any other; its server then discards the data and starts it again.
-
-pub(super) mod discovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,14 +10,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_raft::NodeId;
-use quorate_storage::{DataDir, RealDisk};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::membership::admin::{Refusal, RefusalKind};
 use crate::membership::voters;
-use crate::node::{Error, Inner, Node};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 /// A surplus node that is unreachable for this long is removed.
@@ -36,12 +32,12 @@ pub struct ManagedMembership {
     pub seed: Option<String>,
     /// The IP address that this node's advertised peer address stands for.
     pub ip: Option<IpAddr>,
-    number: u32,
-    wanted_voters: watch::Receiver<u32>,
+    pub(super) number: u32,
+    pub(super) wanted_voters: watch::Receiver<u32>,
     /// Why the voters cannot be changed; empty if nothing prevents it.
     obstacle: Mutex<String>,
     /// The log index at which, according to a leader, this node had been removed.
-    removed_at: OnceLock<u64>,
+    pub(super) removed_at: OnceLock<u64>,
 }
 
 impl ManagedMembership {
@@ -58,45 +54,21 @@ impl ManagedMembership {
         }
     }
 
-    pub(super) fn wanted_voters(&self) -> u32 {
+    pub(crate) fn wanted_voters(&self) -> u32 {
         *self.wanted_voters.borrow()
     }
 
-    pub(super) fn obstacle(&self) -> String {
+    pub(crate) fn obstacle(&self) -> String {
         self.obstacle.lock().clone()
     }
 
-    pub(super) fn removed_at(&self) -> Option<u64> {
+    pub(crate) fn removed_at(&self) -> Option<u64> {
         self.removed_at.get().copied()
     }
 }
 
-impl Node {
-    /// Deletes the data of a node that was removed and has been stopped, so that its next start joins the cluster as a
-    /// new member. Blocks.
-    ///
-    /// # Errors
-    /// The data directory cannot be changed.
-    pub fn discard_data(&self) -> Result<(), Error> {
-        let disk = RealDisk::new(&self.inner.options.data_dir).map_err(|source| Error::System {
-            what: "cannot open the data directory",
-            source: Arc::new(source),
-        })?;
-        DataDir::discard(&disk, "the node was removed from its cluster")
-            .map_err(|error| Error::Storage(Arc::new(error)))
-    }
-}
-
-/// Starts following the wanted number of voters, if there is one.
-pub(super) fn follow_voters(inner: &Arc<Inner>, cluster: &Arc<Cluster>) {
-    let Some(managed) = inner.extensions.managed.clone() else { return };
-    let (cluster, stop) = (cluster.clone(), inner.stop.clone());
-    inner.critical_tasks.spawn("voters", async move {
-        stop.run_until_cancelled(reconcile(&managed, &cluster)).await.unwrap_or_default();
-    });
-}
-
-async fn reconcile(managed: &ManagedMembership, cluster: &Cluster) {
+/// Follows the wanted number of voters, until it is dropped.
+pub(crate) async fn reconcile(managed: Arc<ManagedMembership>, cluster: Arc<Cluster>) {
     let mut ticker = cluster.peers.transport().ticker().every(RECONCILE_INTERVAL);
     let (mut last, mut rounds) = (None, 0_u32);
     let mut absences = Absences::default();
@@ -107,7 +79,7 @@ async fn reconcile(managed: &ManagedMembership, cluster: &Cluster) {
         rounds = if obstacle == last { rounds.saturating_add(1) } else { 0 };
         match &obstacle {
             None => managed.obstacle.lock().clear(),
-            Some(refusal) if rounds == ROUNDS_BEFORE_REPORT => report(managed, wanted, refusal),
+            Some(refusal) if rounds == ROUNDS_BEFORE_REPORT => report(&managed, wanted, refusal),
             Some(_) => {}
         }
         last = obstacle;

@@ -1,4 +1,4 @@
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::cluster::tests::free_addresses;
 use crate::replication::peers::{FORM, Form};
-use crate::{Components, Extensions, NodeOptions, Phase};
+use crate::{Components, Extensions, Node, NodeOptions, Phase};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

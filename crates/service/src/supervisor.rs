@@ -16,7 +16,7 @@ const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the future that `start` returns. After each panic, calls `on_panic`, backs off, and starts a new one. State that
 /// outlives the future must be usable after a panic at any point.
-pub(crate) async fn restart_on_panic<F: Future>(
+pub async fn restart_on_panic<F: Future>(
     service: &'static str,
     start: impl Fn() -> F,
     on_panic: impl Fn(),

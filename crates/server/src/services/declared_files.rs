@@ -5,11 +5,14 @@
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_commands::declared::{Declaration, FileKind};
 use quorate_engine::DeclaredFiles;
+use quorate_service::{Blocking, poll_files};
 
+use super::FileSystem;
 use crate::{ServeError, ServeOptions};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +29,7 @@ pub(crate) struct Watcher {
 }
 
 struct Watched {
+    system: Arc<dyn FileSystem>,
     kind: FileKind,
     path: PathBuf,
     last_read: Contents,
@@ -35,7 +39,7 @@ struct Watched {
 
 impl Watcher {
     /// Reads the configured files.
-    pub(crate) fn open(options: &ServeOptions) -> Result<Watcher, ServeError> {
+    pub(crate) fn open(options: &ServeOptions, system: &Arc<dyn FileSystem>) -> Result<Watcher, ServeError> {
         let mut watcher = Watcher { files: Vec::new(), shared: DeclaredFiles::default() };
         for (kind, path) in [
             (FileKind::Settings, &options.cluster_settings_file),
@@ -43,7 +47,8 @@ impl Watcher {
             (FileKind::DefaultPassword, &options.default_password_file),
         ] {
             let Some(path) = path.clone() else { continue };
-            let file = Watched { kind, last_read: read(&path), path, is_handled: true };
+            let last_read = read(system.as_ref(), &path);
+            let file = Watched { system: system.clone(), kind, last_read, path, is_handled: true };
             watcher.shared.set(file.parse()?);
             watcher.files.push(file);
         }
@@ -60,12 +65,12 @@ impl Watcher {
     }
 
     /// Rereads the files periodically, until it is dropped.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, blocking: Blocking) {
         let check = move |_| {
             self.poll();
             ControlFlow::Continue(())
         };
-        quorate_tls::poll_files(POLL_INTERVAL, None, check).await;
+        poll_files(blocking, POLL_INTERVAL, None, check).await;
     }
 
     fn poll(&mut self) {
@@ -88,7 +93,7 @@ impl Watcher {
 impl Watched {
     /// Returns each new content once, when it has stopped changing.
     fn poll(&mut self) -> Option<Result<Declaration, ServeError>> {
-        let contents = read(&self.path);
+        let contents = read(self.system.as_ref(), &self.path);
         if contents != self.last_read {
             (self.last_read, self.is_handled) = (contents, false);
             return None;
@@ -106,8 +111,8 @@ impl Watched {
     }
 }
 
-fn read(path: &Path) -> Contents {
-    quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| error.to_string())
+fn read(system: &dyn FileSystem, path: &Path) -> Contents {
+    system.read_text(path, FILE_BYTES_MAX).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -120,7 +125,8 @@ mod tests {
         let path = dir.path().join("users");
         std::fs::write(&path, "user a on\nuser b on\n").expect("written");
         let options = ServeOptions { users_file: Some(path.clone()), ..ServeOptions::default() };
-        let mut file = Watcher::open(&options).expect("a valid file").files.remove(0);
+        let mut file =
+            Watcher::open(&options, &crate::services::host_files()).expect("a valid file").files.remove(0);
         let mut poll = |text: &str| {
             std::fs::write(&path, text).expect("written");
             file.poll().map(|parsed| parsed.is_ok())

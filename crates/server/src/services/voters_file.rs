@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::{ManagedMembership, Membership, Node, Phase};
+use quorate_service::poll_files;
 use tokio::sync::watch;
 
+use super::{FileSystem, host_files};
 use crate::{OptionsError, ServeOptions};
 
 /// The most voters that the file may ask for. A node searches the addresses of this many nodes for its cluster.
@@ -30,6 +32,7 @@ pub enum Restart {
 /// A watched `voters-file`.
 #[derive(Clone)]
 pub(crate) struct VotersFile {
+    system: Arc<dyn FileSystem>,
     path: PathBuf,
     wanted: watch::Sender<u32>,
     /// The number from which the peers were derived, if they follow from it.
@@ -43,7 +46,7 @@ impl ServeOptions {
     /// # Errors
     /// The file is unreadable or invalid.
     pub fn with_derived_peers(mut self) -> Result<ServeOptions, OptionsError> {
-        let Some(file) = VotersFile::open(&self)? else { return Ok(self) };
+        let Some(file) = VotersFile::open(&self, &host_files())? else { return Ok(self) };
         match file.membership(&self) {
             Some(Membership::Static { peers, .. }) => self.peers = peers,
             Some(Membership::Join { through, .. }) => self.join = through,
@@ -54,11 +57,14 @@ impl ServeOptions {
 }
 
 impl VotersFile {
-    pub(crate) fn open(options: &ServeOptions) -> Result<Option<VotersFile>, OptionsError> {
+    pub(crate) fn open(
+        options: &ServeOptions,
+        system: &Arc<dyn FileSystem>,
+    ) -> Result<Option<VotersFile>, OptionsError> {
         let Some(path) = options.voters_file.clone() else { return Ok(None) };
-        let wanted = read(&path)?;
+        let wanted = read(system.as_ref(), &path)?;
         let initial = options.peer_pattern.is_some().then_some(wanted);
-        Ok(Some(VotersFile { path, wanted: watch::Sender::new(wanted), initial }))
+        Ok(Some(VotersFile { system: system.clone(), path, wanted: watch::Sender::new(wanted), initial }))
     }
 
     /// Returns how the node finds its cluster, if `peer-pattern` decides that. Only the wanted voters form a cluster.
@@ -85,9 +91,10 @@ impl VotersFile {
 
     /// Passes changes of the file on, until it differs from the peers of a node that has no cluster yet.
     async fn follow(&self, node: &Node) {
+        let blocking = node.blocking();
         let (file, node, mut last_error) = (self.clone(), node.clone(), None);
         let check = move |_| {
-            let result = read(&file.path);
+            let result = read(file.system.as_ref(), &file.path);
             match &result {
                 Ok(wanted) if *wanted == *file.wanted.borrow() => {}
                 Ok(_) if file.initial.is_some() && node.id().is_none() => return ControlFlow::Break(()),
@@ -101,7 +108,7 @@ impl VotersFile {
             last_error = result.err();
             ControlFlow::Continue(())
         };
-        quorate_tls::poll_files(POLL_INTERVAL, None, check).await;
+        poll_files(blocking, POLL_INTERVAL, None, check).await;
     }
 }
 
@@ -116,18 +123,9 @@ pub(crate) async fn until_restart(file: Option<&VotersFile>, node: &Node) -> Res
     }
 }
 
-/// Prepares the data directory of a stopped node for its restart.
-pub(crate) async fn prepare_restart(restart: Restart, node: Node) -> Result<(), quorate_engine::Error> {
-    if restart != Restart::Removed {
-        return Ok(());
-    }
-    // If the task does not finish, the next start finds the removal again.
-    tokio::task::spawn_blocking(move || node.discard_data()).await.unwrap_or(Ok(()))
-}
-
-fn read(path: &Path) -> Result<u32, OptionsError> {
+fn read(system: &dyn FileSystem, path: &Path) -> Result<u32, OptionsError> {
     let failed = |why: String| OptionsError(format!("voters-file: {}: {why}", path.display()));
-    let bytes = quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
+    let bytes = system.read_text(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
     parse(&bytes).map_err(|error| failed(error.0))
 }
 

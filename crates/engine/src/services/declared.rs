@@ -8,24 +8,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use quorate_commands::declared::{Configuration, Declaration, FileKind, Words};
 use quorate_commands::{Args, State};
 use quorate_keyspace::DbIndex;
+use quorate_raft::AlignedTicker;
 use quorate_resp::{Protocol, Request, Value};
+use quorate_service::Blocking;
 use tokio::time::Instant;
 
-use crate::membership::rules;
 use crate::metrics::{MissingReport, Reports};
-use crate::node::{Inner, Node};
-use crate::requests::group::{Queued, Slot, Style, Transaction};
+use crate::requests::group::{Failure, Queued, Slot, Style, Transaction};
 
 /// The report section with a node's [`Fingerprints`].
-pub(super) const SECTION: &str = "declared";
+pub(crate) const SECTION: &str = "declared";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +37,7 @@ const REJECTION_BACKOFF: Duration = Duration::from_secs(30);
 const MINORITY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The fingerprint of each of a node's files, by the name of its setting.
-type Fingerprints = BTreeMap<String, String>;
+pub(crate) type Fingerprints = BTreeMap<String, String>;
 
 /// The current content of a node's declared files. The server reads the files; clones share the content.
 #[derive(Clone, Default)]
@@ -75,10 +74,19 @@ impl DeclaredFiles {
         self.all().iter().any(|file| file.requires_login())
     }
 
-    pub(super) fn fingerprints(&self) -> Fingerprints {
+    pub(crate) fn fingerprints(&self) -> Fingerprints {
         let entry =
             |file: Arc<Declaration>| (file.kind().setting().to_owned(), file.fingerprint().to_owned());
         self.all().into_iter().map(entry).collect()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
+    /// Returns the setting of each file, and whether the file is valid and the cluster matches it.
+    pub(crate) fn in_sync(&self) -> Vec<(&'static str, bool)> {
+        self.0.lock().iter().map(|(kind, file)| (kind.setting(), file.is_valid && file.matches)).collect()
     }
 
     fn all(&self) -> Vec<Arc<Declaration>> {
@@ -86,43 +94,26 @@ impl DeclaredFiles {
     }
 }
 
-impl Node {
-    /// Returns the setting of each declared file, and whether the file is valid and the cluster matches it.
-    pub fn declared_files_in_sync(&self) -> Vec<(&'static str, bool)> {
-        let files = self.inner.extensions.declared.0.lock();
-        files.iter().map(|(kind, file)| (kind.setting(), file.is_valid && file.matches)).collect()
-    }
+/// The cluster to which the files are applied, as one node sees it.
+pub(crate) trait Target: Send + Sync {
+    /// Whether the node's state is recent enough to compare.
+    fn is_caught_up(&self) -> bool;
+    /// Returns the cluster's feature level.
+    fn level(&self) -> u32;
+    fn voters(&self) -> BTreeSet<u64>;
+    /// Returns the applied users and settings.
+    fn configuration(&self) -> impl Future<Output = Configuration> + Send;
+    /// Collects the fingerprints of all members' files.
+    fn fingerprints(&self, timeout: Duration) -> impl Future<Output = Reports<Fingerprints>> + Send;
+    /// Executes a transaction, and returns its replies.
+    fn write(&self, transaction: Slot) -> impl Future<Output = Result<Bytes, Failure>> + Send;
 }
 
-/// Applies the files before the node serves, and spawns the task that follows them.
-pub(super) async fn start(inner: &Arc<Inner>) {
-    let files = &inner.extensions.declared;
-    if files.all().is_empty() {
-        return;
-    }
-    let mut reconciler = Reconciler { node: Node { inner: inner.clone() }, pending: BTreeMap::new() };
-    loop {
-        let _in_time = tokio::time::timeout(STARTUP_TIMEOUT, reconciler.check_all()).await;
-        let is_open = reconciler.configuration().await.is_open();
-        let Some(file) = files.all().into_iter().rfind(|file| is_open && file.requires_login()) else {
-            break;
-        };
-        inner.report_startup(format!(
-            "waiting for the password in {}: it needs a leader, and the same file on a majority of the voters",
-            file.kind().setting()
-        ));
-        tokio::time::sleep(STARTUP_BACKOFF).await;
-    }
-    let (stop, mut rounds) = (inner.stop.clone(), inner.peers.transport().ticker().every(CHECK_INTERVAL));
-    inner.critical_tasks.spawn("declared files", async move {
-        while stop.run_until_cancelled(rounds.tick()).await.is_some() {
-            stop.run_until_cancelled(reconciler.check_all()).await;
-        }
-    });
-}
-
-struct Reconciler {
-    node: Node,
+/// Applies one node's files.
+pub(crate) struct Reconciler<T> {
+    files: DeclaredFiles,
+    cluster: T,
+    blocking: Blocking,
     pending: BTreeMap<FileKind, Pending>,
 }
 
@@ -142,13 +133,44 @@ enum NotApplied {
     Rejected(String),
 }
 
-impl Reconciler {
+impl<T: Target> Reconciler<T> {
+    pub(crate) fn new(files: DeclaredFiles, cluster: T, blocking: Blocking) -> Self {
+        Reconciler { files, cluster, blocking, pending: BTreeMap::new() }
+    }
+
+    /// Tries to apply the files, and waits until the cluster requires a login if they do. `report` receives the reason
+    /// for a delay.
+    pub(crate) async fn apply_at_start(&mut self, report: impl Fn(String)) {
+        loop {
+            let _in_time = tokio::time::timeout(STARTUP_TIMEOUT, self.check_all()).await;
+            let is_open = self.cluster.configuration().await.is_open();
+            let Some(file) = self.files.all().into_iter().rfind(|file| is_open && file.requires_login())
+            else {
+                return;
+            };
+            report(format!(
+                "waiting for the password in {}: it needs a leader, and the same file on a majority of the voters",
+                file.kind().setting()
+            ));
+            tokio::time::sleep(STARTUP_BACKOFF).await;
+        }
+    }
+
+    /// Follows the files, until it is dropped.
+    pub(crate) async fn run(mut self, ticker: AlignedTicker) {
+        let mut rounds = ticker.every(CHECK_INTERVAL);
+        loop {
+            rounds.tick().await;
+            self.check_all().await;
+        }
+    }
+
     async fn check_all(&mut self) {
         // Until then the state may be stale.
-        if !self.node.inner.is_caught_up.load(Ordering::Acquire) {
+        if !self.cluster.is_caught_up() {
             return;
         }
-        let files = self.node.inner.extensions.declared.clone();
+        let files = self.files.clone();
         for declaration in files.all() {
             let matches = self.check(&declaration).await;
             if matches {
@@ -162,20 +184,18 @@ impl Reconciler {
 
     /// Applies a file if that is needed and allowed. Returns whether the cluster then matches it.
     async fn check(&mut self, file: &Arc<Declaration>) -> bool {
-        let inner = self.node.inner.clone();
         let (setting, password_file) = (file.kind().setting(), FileKind::DefaultPassword.setting());
-        let has_password_file = inner.extensions.declared.fingerprints().contains_key(password_file);
+        let has_password_file = self.files.fingerprints().contains_key(password_file);
         if self.plan(file, has_password_file).await.is_some_and(|plan| plan.is_empty()) {
             return true;
         }
-        let (Some(running), now) = (inner.running.get(), Instant::now()) else { return false };
+        let now = Instant::now();
         if self.pending(file).retry_at.is_some_and(|at| now < at) {
             return false;
         }
-        let reports: Reports<Fingerprints> =
-            self.node.collect_reports(SECTION, serde_json::Value::Null, REPORT_TIMEOUT).await;
-        let voters = rules::voters(&running.raft.members()).into_iter().map(|voter| voter.0).collect();
-        let tally = Tally::of(&reports, &voters, file, inner.shared.level() < State::DECLARED_REPORTS);
+        let reports = self.cluster.fingerprints(REPORT_TIMEOUT).await;
+        let has_older_nodes = self.cluster.level() < State::DECLARED_REPORTS;
+        let tally = Tally::of(&reports, &self.cluster.voters(), file, has_older_nodes);
         if !tally.is_majority() {
             if self.pending(file).warn_at.take_if(|at| *at <= now).is_some() {
                 tracing::warn!(
@@ -193,7 +213,7 @@ impl Reconciler {
         if plan.is_empty() {
             return true;
         }
-        let replies = running.batcher.write(vec![transaction(&plan)].into()).await;
+        let replies = self.cluster.write(transaction(&plan)).await;
         match replies.map_err(|_| NotApplied::Unavailable).and_then(|replies| check_replies(&replies)) {
             Ok(()) => {
                 tracing::info!(commands = plan.len(), "{setting}: applied to the cluster");
@@ -218,16 +238,10 @@ impl Reconciler {
         })
     }
 
-    async fn configuration(&self) -> Configuration {
-        let shared = &self.node.inner.shared;
-        let level = shared.level();
-        shared.read_async(|replicated| Configuration::of(&replicated.state, level)).await
-    }
-
-    /// Compares off the consensus thread, because there may be thousands of users. `None` if the runtime is stopping.
+    /// Compares off the consensus thread, because there may be thousands of users. `None` after a panic.
     async fn plan(&self, file: &Arc<Declaration>, has_password_file: bool) -> Option<Vec<Words>> {
-        let (file, current) = (file.clone(), self.configuration().await);
-        tokio::task::spawn_blocking(move || file.plan(&current, has_password_file)).await.ok()
+        let (file, current) = (file.clone(), self.cluster.configuration().await);
+        self.blocking.catch(move || file.plan(&current, has_password_file)).await.ok()
     }
 }
 

@@ -10,12 +10,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::Blocking;
+
 /// Calls `check` after each `interval`, and at once when `requested` is notified, until it breaks or the future is
 /// dropped. Its argument is whether the check was requested.
 ///
-/// Checks run on a blocking thread, one at a time. A panic ends only that check: all nodes get the same files, so a
+/// Checks may block, and run one at a time. A panic ends only that check: all nodes get the same files, so a
 /// file must not be able to stop a node.
 pub async fn poll_files(
+    blocking: Blocking,
     interval: Duration,
     requested: Option<Arc<Notify>>,
     check: impl FnMut(bool) -> ControlFlow<()> + Send + 'static,
@@ -24,13 +27,10 @@ pub async fn poll_files(
     loop {
         let is_requested = tokio::time::timeout(interval, requested.notified()).await.is_ok();
         let check = Arc::clone(&check);
-        match tokio::task::spawn_blocking(move || (*check.lock())(is_requested)).await {
+        match blocking.catch(move || (*check.lock())(is_requested)).await {
             Ok(ControlFlow::Break(())) => return,
-            Err(error) if error.is_panic() => {
-                tracing::error!("reloading a file panicked; the previous contents stay in use");
-            }
-            // A check is cancelled only while the runtime shuts down.
-            Ok(ControlFlow::Continue(())) | Err(_) => {}
+            Ok(ControlFlow::Continue(())) => {}
+            Err(_) => tracing::error!("reloading a file panicked; the previous contents stay in use"),
         }
     }
 }
@@ -54,7 +54,7 @@ mod tests {
             assert_ne!(count, 2, "a bug for the test");
             if count == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
-        poll_files(Duration::from_secs(10), Some(requested), check).await;
+        poll_files(Blocking::Threads, Duration::from_secs(10), Some(requested), check).await;
         assert_eq!(Vec::from_iter(checks.try_iter()), [(0, true), (10, false), (20, false)]);
     }
 
@@ -72,6 +72,6 @@ mod tests {
             has_started.notified().await;
             release.send(()).expect("the check is still waiting");
         };
-        tokio::join!(poll_files(Duration::ZERO, None, check), unblock);
+        tokio::join!(poll_files(Blocking::Threads, Duration::ZERO, None, check), unblock);
     }
 }

@@ -1,0 +1,45 @@
+//! The doctor's interface to its node. It only observes.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::NotReady;
+use quorate_engine::admin::{ClusterStatus, Durability};
+use quorate_engine::metrics::{NodeMetrics, Reports};
+use quorate_engine::session::Backend as _;
+
+use super::facts::NodeFacts;
+use super::{FACTS_TIMEOUT, SECTION};
+use crate::services::interface;
+
+interface! {
+    /// The node through which the cluster is diagnosed.
+    pub(crate) struct ExaminedNode {
+        fn metrics() -> NodeMetrics;
+        fn readiness() -> Result<(), NotReady>;
+        fn draining() -> bool;
+        fn durability() -> Durability;
+        fn cluster_time_ms() -> i64;
+        fn unknown_commands() -> BTreeMap<String, u64>;
+        fn status() -> impl Future<Output = ClusterStatus>;
+        fn drops_large_packets(peer: u64) -> impl Future<Output = bool>;
+    }
+}
+
+impl ExaminedNode {
+    /// Collects the facts of all members.
+    pub(super) async fn facts(&self) -> Reports<NodeFacts> {
+        self.0.collect_reports(SECTION, serde_json::Value::Null, FACTS_TIMEOUT).await
+    }
+
+    /// Returns whether `protected-mode` is on, if the cluster is known to have no password. A starting node does not
+    /// know yet.
+    pub(super) fn protection_without_password(&self) -> Option<bool> {
+        let tunables = self.0.context().tunables();
+        (!self.0.admission().is_unsettled() && tunables.default_is_open).then_some(tunables.protected_mode)
+    }
+
+    /// Whether the cluster has an eviction policy.
+    pub(super) fn evicts(&self) -> bool {
+        self.0.context().tunables().maxmemory_policy() != "noeviction"
+    }
+}

@@ -1,0 +1,198 @@
+//! Starts a node with its background services, for the server and for the simulator.
+//!
+//! | service | interface to the node | outside world |
+//! |---|---|---|
+//! | managed membership | `ManagedMembership` | `voters-file` |
+//! | declared files | `DeclaredFiles` | the files |
+//! | restore at formation | `RestoreSource` | the source |
+//! | archiver | `ArchivedNode` | the archive |
+//! | doctor | `ExaminedNode` | name lookups |
+//!
+//! Invariant: a service reaches the outside world only through its [`Environment`]. Its clocks are tokio's and cluster
+//! time.
+
+pub(crate) mod declared_files;
+mod voters_file;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_archive::Archive;
+use quorate_engine::{Allocator, Components, Extensions, Node, NodeOptions};
+use quorate_recovery::RestoreSource;
+use quorate_tls::Reload;
+
+pub use self::voters_file::Restart;
+pub(crate) use self::voters_file::VOTERS_MAX;
+use self::voters_file::VotersFile;
+use crate::archiver::{Archiver, ArchiverTask};
+use crate::doctor::{self, Observer};
+use crate::task_group::TaskGroup;
+use crate::{ArchiveStatus, ServeError, ServeOptions};
+
+/// Defines a service's interface to its node: a handle with only the listed methods of [`Node`].
+macro_rules! interface {
+    ($(#[$doc:meta])* $vis:vis struct $name:ident { $(fn $method:ident($($argument:ident: $kind:ty),*) -> $output:ty;)* }) => {
+        $(#[$doc])*
+        #[derive(Clone)]
+        $vis struct $name(quorate_engine::Node);
+
+        impl From<quorate_engine::Node> for $name {
+            fn from(node: quorate_engine::Node) -> Self {
+                Self(node)
+            }
+        }
+
+        impl $name {
+            $($vis fn $method(&self, $($argument: $kind),*) -> $output {
+                self.0.$method($($argument),*)
+            })*
+        }
+    };
+}
+pub(crate) use interface;
+
+/// The file system that holds a node's configuration files.
+pub trait FileSystem: Send + Sync {
+    /// Reads a text file. Blocks.
+    ///
+    /// # Errors
+    /// The file is unreadable, or larger than `bytes_max`.
+    fn read_text(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>>;
+}
+
+struct HostFiles;
+
+impl FileSystem for HostFiles {
+    fn read_text(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        quorate_tls::read_text(path, bytes_max)
+    }
+}
+
+/// Returns the host's file system.
+pub(crate) fn host_files() -> Arc<dyn FileSystem> {
+    Arc::new(HostFiles)
+}
+
+/// The files that services follow, with their contents at startup.
+pub struct Files {
+    declared: declared_files::Watcher,
+    voters: Option<VotersFile>,
+}
+
+impl Files {
+    /// Reads the files that `options` name.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid.
+    pub fn open(options: &ServeOptions, system: &Arc<dyn FileSystem>) -> Result<Files, ServeError> {
+        let declared = declared_files::Watcher::open(options, system)?;
+        Ok(Files { declared, voters: VotersFile::open(options, system)? })
+    }
+}
+
+/// Everything outside a node that it and its services use.
+pub struct Environment {
+    /// The node's clock, network and disk.
+    pub components: Components,
+    /// The files that services follow.
+    pub files: Files,
+    /// The archive of continuous backups.
+    pub archive: Option<Archive>,
+    /// The source of the state with which the cluster starts if all of its nodes are blank.
+    pub restore: Option<RestoreSource>,
+    /// The certificates that the doctor checks.
+    pub certificates: Vec<Arc<dyn Reload>>,
+    /// The process's allocator.
+    pub allocator: Option<Allocator>,
+}
+
+/// A node and its running services.
+pub struct Services {
+    node: Node,
+    voters_file: Option<VotersFile>,
+    pub(crate) archiver: Option<Arc<Archiver>>,
+    archiving: parking_lot::Mutex<Option<ArchiverTask>>,
+    tasks: TaskGroup,
+}
+
+/// Starts a node and the services that `options` ask for.
+///
+/// # Errors
+/// The node or the archiver's thread cannot be started.
+pub async fn start(
+    options: &ServeOptions,
+    mut node_options: NodeOptions,
+    environment: Environment,
+) -> Result<Services, quorate_engine::Error> {
+    let Environment { components, files, archive, restore, certificates, allocator } = environment;
+    let mut extensions = Extensions::default();
+    extensions.holds = options.holds();
+    extensions.settings = quorate_settings::engine_settings_of!(options);
+    extensions.allocator = allocator;
+    extensions.restore = restore;
+    extensions.declared = files.declared.shared();
+    if let Some(file) = &files.voters {
+        node_options.membership = file.membership(options).unwrap_or(node_options.membership);
+        extensions.managed = Some(file.node_extension(options));
+    }
+    let net = components.net.clone();
+    let node = Node::start_with(node_options, components, extensions).await?;
+
+    let started = archive.map(|archive| Archiver::start(&node, archive, options)).transpose();
+    let no_thread =
+        |source| quorate_engine::Error::System { what: "cannot start a thread", source: Arc::new(source) };
+    let (archiver, archiving) = started.map_err(no_thread)?.unzip();
+    let tasks = TaskGroup::of(&node);
+    if !files.declared.is_empty() {
+        tasks.run("declared file reader", files.declared.run(node.blocking()));
+    }
+    let observer = Observer::register(&node, options, certificates, archiver.as_ref());
+    tasks.run("doctor", observer.run(node.clone().into(), net));
+    Ok(Services { node, voters_file: files.voters, archiver, archiving: archiving.into(), tasks })
+}
+
+impl Services {
+    /// Returns the node.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Returns the archive's status as this node last knew it, if it has an archive.
+    pub fn archive_status(&self) -> Option<ArchiveStatus> {
+        self.archiver.as_ref().map(|archiver| archiver.status())
+    }
+
+    /// Diagnoses the cluster.
+    pub async fn diagnose(&self) -> doctor::Report {
+        doctor::examine(&self.node).await
+    }
+
+    /// Follows `voters-file` until the node must restart. Never returns without that file.
+    pub async fn until_restart(&self) -> Restart {
+        voters_file::until_restart(self.voters_file.as_ref(), &self.node).await
+    }
+
+    /// Stops the services, but not the node. After a node has served, `uploads_rest` archives its last entries.
+    pub async fn stop(&self, uploads_rest: bool) {
+        self.tasks.shutdown().await;
+        let archiving = self.archiving.lock().take_if(|_| uploads_rest);
+        if let Some(archiving) = archiving {
+            archiving.finish().await;
+        }
+    }
+
+    /// Prepares the data directory of the stopped node for its restart. If that is interrupted, the next start finds
+    /// the reason for the restart again.
+    ///
+    /// # Errors
+    /// The data directory cannot be changed.
+    pub async fn prepare_restart(&self, restart: Restart) -> Result<(), quorate_engine::Error> {
+        let node = self.node.clone();
+        match restart {
+            Restart::Removed => self.node.blocking().run(move || node.discard_data()).await,
+            Restart::PeersChanged => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Restores from the simulated archive, and its invariants:
+//!
+//! - A restore equals the state that its cluster had at that entry.
+//! - What the leader's status calls restorable can be restored.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use quorate_archive::{Archive, Plan, Target, Timeline};
+use quorate_recovery::RestoreSource;
+use quorate_recovery::replay::{Entry, LogId, Replay};
+use quorate_server::ArchiveStatus;
+use quorate_storage::disk::sim::SimDisk;
+
+use super::store::{Health, SimStore};
+use crate::STACK_BYTES;
+use crate::run::{RECOVERY_TIMEOUT, Run};
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Reads a copy of the archive. That takes no simulated time: it runs on a thread for which the simulation waits.
+fn read<T: Send>(
+    store: &SimStore,
+    reading: impl AsyncFnOnce(Archive) -> Result<T, Failure> + Send,
+) -> Result<T, Failure> {
+    let archive = Archive::simulated(store.copy());
+    let run = || {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
+        runtime.block_on(reading(archive))
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, run)?;
+        thread.join().expect("panics end the process")
+    })
+}
+
+/// Replays a plan. `visit` sees the state after the snapshot and after each entry.
+async fn replay(
+    archive: &Archive,
+    timeline: &Timeline,
+    plan: &Plan,
+    mut visit: impl FnMut(&Replay) -> Result<(), String>,
+) -> Result<Replay, Failure> {
+    let mut state = Replay::empty();
+    if let Some(snapshot) = &plan.snapshot {
+        let (mut parts, mut file) = (archive.read_snapshot(timeline, snapshot), Vec::new());
+        while let Some(part) = parts.next().await? {
+            file.extend_from_slice(&part);
+        }
+        state = Replay::load(&snapshot.name(), &mut file.as_slice())?;
+        visit(&state)?;
+    }
+    let mut log = archive.read_log(timeline, plan.first, plan.last);
+    while let Some(segment) = log.next().await? {
+        for entry in segment.entries {
+            let id = LogId::new(entry.term, entry.leader, entry.index);
+            state.apply(&Entry { id, kind: entry.kind, payload: entry.data }, None)?;
+            visit(&state)?;
+        }
+    }
+    Ok(state)
+}
+
+/// Returns a source that restores the archive's latest state, as `restore-from` does.
+pub(super) fn restore_source(store: Arc<SimStore>) -> RestoreSource {
+    Arc::new(move |stage, _report| {
+        if *store.health.lock() == Health::Down {
+            return Err("the store is down".into());
+        }
+        let latest = read(&store, async |archive: Archive| {
+            let catalog = archive.catalog().await?;
+            if catalog.is_empty() {
+                return Ok(None);
+            }
+            let (timeline, plan) = catalog.plan(None, Target::Latest)?;
+            let (state, scratch) = (replay(&archive, timeline, &plan, |_| Ok(())).await?, SimDisk::new(0));
+            let (file, _) = state.save_on(Arc::new(scratch.clone()))?;
+            Ok(scratch.content(&file).map(|backup| (backup, u128::from(plan.cluster))))
+        })?;
+        let Some((backup, parent)) = latest else { return Ok(None) };
+        Ok(Some(stage.stage_copy(&mut backup.as_slice(), Some(parent))?))
+    })
+}
+
+impl Run {
+    /// Waits until the archive has all applied entries, and checks its invariants.
+    pub(super) fn check_archive(&mut self) -> Result<(), String> {
+        let applied = self.invariants.applied_anywhere();
+        let is_current = |status: ArchiveStatus| {
+            status.error.is_none()
+                && status.restorable.last().is_some_and(|range| range.last.index >= applied)
+        };
+        // Uploads back off while the store is down.
+        self.until("the archive has all entries", 4 * RECOVERY_TIMEOUT, |run| {
+            run.leader_archive_status().is_some_and(|(_, status)| is_current(status))
+        })?;
+        let (cluster, status) = self.leader_archive_status().expect("it was just seen");
+        let (digests, store) = (self.invariants.digests(), &self.site().store);
+        let compare = |state: &Replay| {
+            let index = state.next_index() - 1;
+            match digests.get(&index).is_none_or(|digest| *digest == state.digest()) {
+                true => Ok(()),
+                false => Err(format!("a restore to entry {index} differs from the cluster's state")),
+            }
+        };
+        let checked = read(store, async |archive: Archive| {
+            let timeline = archive.timeline(cluster.into()).await?;
+            // Retention may be deleting the oldest files, of which the status learns afterwards.
+            let oldest = timeline.ranges().first().map_or(u64::MAX, |range| range.first.index);
+            let is_expired =
+                |time_ms: i64| Some(time_ms + super::RETENTION_MS) < status.archived.map(|at| at.time_ms);
+            let ends = status.restorable.iter().flat_map(|range| [range.first, range.last]);
+            let ends =
+                ends.filter(|end| end.index >= oldest || !is_expired(end.time_ms)).map(|end| end.index);
+            // The entry before each snapshot needs the whole log since the previous one.
+            let is_restorable = |index: &u64| {
+                status
+                    .restorable
+                    .iter()
+                    .any(|range| (range.first.index.max(oldest)..=range.last.index).contains(index))
+            };
+            let inner = timeline.snapshots().iter().filter_map(|snapshot| snapshot.at.index.checked_sub(1));
+            for index in ends.chain(inner.filter(is_restorable)) {
+                let plan = timeline.plan(Target::Index(index))?;
+                replay(&archive, &timeline, &plan, compare).await?;
+            }
+            Ok(())
+        });
+        checked.map_err(|error| format!("the archive does not hold what its status says: {error}"))
+    }
+
+    /// Returns the cluster's id, and the archive's status on the leader.
+    fn leader_archive_status(&self) -> Option<(u128, ArchiveStatus)> {
+        self.hosts.values().find_map(|host| {
+            let services = host.services.lock().clone()?;
+            let node = services.node();
+            node.leadership()?.borrow().leader_is_me.then_some(())?;
+            Some((node.retained().ok()?.cluster, services.archive_status()?))
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! The disasters that end a service run. After each one, the cluster must serve the data that it had before.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_engine::Value;
+
+use super::operator::{self, Action};
+use crate::invariants::Invariants;
+use crate::plan::{self, Fault, Planned};
+use crate::run::{FORMATION_TIMEOUT, Run};
+use crate::world::between;
+
+/// The serialised value of every key without an expiry.
+type Data = Vec<(Value, Value)>;
+
+impl Run {
+    pub(super) fn survive_disaster(&mut self) -> Result<(), String> {
+        // The second restore finds the first one's cluster in the archive too.
+        for _ in 0..self.site().seeds.below(3) {
+            let before = self.write_and_read_all()?;
+            self.check_archive()?;
+            self.restore_from_archive()?;
+            self.expect_data(&before, "a restore")?;
+        }
+        Ok(())
+    }
+
+    /// All disks are lost. The nodes restore the archive as they start, while faults interrupt them.
+    fn restore_from_archive(&mut self) -> Result<(), String> {
+        let seeds = self.site().seeds.clone();
+        self.note(format_args!("all disks are lost"));
+        self.stop_all();
+        self.invariants = Invariants::default();
+        for number in 1..=self.nodes {
+            self.hosts[&number].disk.restore_image(&BTreeMap::new());
+            self.restart_after(number, between(&seeds, 0, 500));
+        }
+        (self.is_over, self.data_loss) = (false, None);
+        let store = Action::Store { health: operator::unhealthy(&seeds), length: between(&seeds, 0, 3_000) };
+        self.begin(Fault::Act(store));
+        // A blank node listens for a former cluster for two seconds.
+        let mut after = between(&seeds, 2_000, 3_500);
+        for _ in 0..seeds.below(4) {
+            let (victim, death) = (plan::victim(&seeds, self.nodes), plan::death(&seeds));
+            let fault = Fault::Crash { victim, death, down: between(&seeds, 0, 500) };
+            self.inject(Planned { after, meets_election: false, fault })?;
+            after = between(&seeds, 0, 3_000);
+        }
+        self.until("the faults end", FORMATION_TIMEOUT, |run| run.repairs.is_empty())?;
+        self.is_over = true;
+        self.hosts.values().for_each(|host| host.disk.clear_faults());
+        self.until("the restored cluster serves", FORMATION_TIMEOUT, Run::all_serve)
+    }
+
+    /// Cuts the power of all hosts. They stay down until they are restarted.
+    fn stop_all(&mut self) {
+        (1..=self.nodes).for_each(|number| self.die(number, true, Duration::ZERO));
+        self.repairs.clear();
+        self.record.lock().applied.clear();
+    }
+
+    /// Writes a key that no earlier state has, and returns the data.
+    fn write_and_read_all(&mut self) -> Result<Data, String> {
+        let marker = format!("marker-{}", self.site().seeds.draw());
+        self.until_answer("a write is served", move |services| {
+            let marker = marker.clone();
+            async move { services.node().client().set(marker, "1").await.ok() }
+        })?;
+        self.read_all()
+    }
+
+    fn read_all(&mut self) -> Result<Data, String> {
+        self.until_answer("all data is read", |services| async move {
+            let client = services.node().client();
+            let Value::Array(keys) = client.execute(&["KEYS", "*"]).await.ok()? else { return None };
+            let mut data = BTreeMap::new();
+            for key in keys {
+                let Value::Bulk(name) = &key else { return None };
+                if client.execute(&[b"PTTL", &name[..]]).await.ok()? == Value::Integer(-1) {
+                    let value = client.execute(&[b"DUMP", &name[..]]).await.ok()?;
+                    data.insert(name.clone(), (key, value));
+                }
+            }
+            Some(data.into_values().collect())
+        })
+    }
+
+    fn expect_data(&mut self, expected: &Data, event: &str) -> Result<(), String> {
+        let found = self.read_all()?;
+        let missing = expected.iter().find(|entry| !found.contains(entry));
+        match missing.or_else(|| found.iter().find(|entry| !expected.contains(entry))) {
+            Some((key, _)) => {
+                Err(format!("after {event}, the key {key:?} differs from the acknowledged data"))
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Service runs: nodes start as the server starts them, with all background services, and an operator acts on them.
+//!
+//! ```text
+//! formation from an empty archive ─► faults and operator actions ─► the usual checks ─► files and archive ─► a disaster
+//! ```
+//!
+//! Other runs start a bare node, as an embedding program does.
+
+mod archive;
+mod disasters;
+pub(crate) mod operator;
+mod store;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use quorate_archive::Archive;
+use quorate_engine::{Components, NodeOptions};
+use quorate_server::ServeOptions;
+use quorate_server::services::{Environment, FileSystem, Files, Services};
+
+use self::store::SimStore;
+use crate::liveness::scenario;
+use crate::memory::MemoryLevel;
+use crate::world::{PEER_PORT, Seeds};
+
+/// The first seed that may be a service run. Earlier seeds keep the runs that the corpus and the mutations rely on.
+const FIRST_SEED: u64 = 2_001;
+/// From then on, one in this many seeds is one, unless it is another kind of run.
+const SEED_STRIDE: u64 = 5;
+
+const RETENTION_MS: i64 = 6_000;
+const VOTERS_FILE: &str = "voters";
+const SETTINGS_FILE: &str = "settings";
+/// The setting that the operator declares.
+const SETTING: &str = "slowlog-max-len";
+
+pub(crate) fn is_service_run(seed: u64) -> bool {
+    seed >= FIRST_SEED
+        && seed % SEED_STRIDE == 1
+        && scenario::theme(seed).is_none()
+        && MemoryLevel::of(seed).is_none()
+}
+
+/// Returns the seeds of all service runs.
+pub(crate) fn seeds() -> impl Iterator<Item = u64> {
+    (FIRST_SEED..).filter(|seed| is_service_run(*seed))
+}
+
+/// What the hosts of a service run share.
+pub(crate) struct Site {
+    /// The operator's own randomness.
+    seeds: Arc<Seeds>,
+    store: Arc<SimStore>,
+    /// The configuration files of each host.
+    files: BTreeMap<u32, Arc<SimFiles>>,
+}
+
+#[derive(Default)]
+struct SimFiles(Mutex<BTreeMap<&'static str, String>>);
+
+impl FileSystem for SimFiles {
+    fn read_text(&self, path: &Path, _bytes_max: u64) -> io::Result<Vec<u8>> {
+        let text = path.to_str().and_then(|name| self.0.lock().get(name).cloned());
+        text.map(String::into_bytes).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+}
+
+impl Site {
+    /// Returns the site of a seed, if it is a service run.
+    pub(crate) fn of(seed: u64, nodes: u32) -> Option<Arc<Site>> {
+        is_service_run(seed).then(|| {
+            let seeds = Seeds::new(seed.rotate_left(16));
+            let files = (1..=nodes).map(|number| (number, Arc::default())).collect();
+            let site = Site { store: SimStore::new(Seeds::new(seeds.draw())), seeds, files };
+            site.write_all(VOTERS_FILE, &nodes.to_string());
+            site.write_all(SETTINGS_FILE, &settings(100));
+            Arc::new(site)
+        })
+    }
+
+    fn write(&self, number: u32, file: &'static str, text: &str) {
+        self.files[&number].0.lock().insert(file, text.to_owned());
+    }
+
+    fn write_all(&self, file: &'static str, text: &str) {
+        self.files.keys().for_each(|number| self.write(*number, file, text));
+    }
+
+    /// Starts node `number` with its services.
+    pub(crate) async fn start(
+        &self,
+        number: u32,
+        node_options: NodeOptions,
+        components: Components,
+        leader_priority: u64,
+    ) -> Result<Services, String> {
+        let options = ServeOptions {
+            node: Some(number),
+            peer_pattern: Some(format!("node-{{1}}:{PEER_PORT}")),
+            voters_file: Some(VOTERS_FILE.into()),
+            cluster_settings_file: Some(SETTINGS_FILE.into()),
+            archive: Some("simulated".into()),
+            // Much happens in little time.
+            archive_interval_ms: 200,
+            archive_snapshot_interval_ms: 2_000,
+            archive_retention_ms: RETENTION_MS as u64,
+            snapshot_log_bytes: node_options.snapshot_log_bytes,
+            flush_hold_ms: 0,
+            drain_ms_max: 1_000,
+            leader_priority,
+            ..ServeOptions::default()
+        };
+        let files: Arc<dyn FileSystem> = self.files[&number].clone();
+        let environment = Environment {
+            components,
+            files: Files::open(&options, &files).map_err(|error| error.to_string())?,
+            archive: Some(Archive::simulated(self.store.clone())),
+            restore: Some(archive::restore_source(self.store.clone())),
+            certificates: Vec::new(),
+            allocator: None,
+        };
+        quorate_server::services::start(&options, node_options, environment)
+            .await
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Returns the text of a settings file.
+fn settings(value: u64) -> String {
+    format!("{SETTING} {value}\n")
+}

@@ -1,0 +1,96 @@
+//! The simulated object store of the archive.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_archive::{Object, Objects};
+
+use crate::sim;
+use crate::world::{EPOCH, Seeds, between};
+
+/// How the store treats requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Health {
+    Healthy,
+    /// Every request fails.
+    Down,
+    /// Requests take up to two seconds, so a deposed leader's uploads overlap with its successor's.
+    Slow,
+    /// Half of the requests fail after they have taken effect.
+    LosingReplies,
+}
+
+#[derive(Debug)]
+pub(crate) struct SimStore {
+    seeds: Arc<Seeds>,
+    /// Each file, with the time at which it was written.
+    files: Mutex<BTreeMap<String, (Bytes, i64)>>,
+    pub(super) health: Mutex<Health>,
+}
+
+impl SimStore {
+    pub(super) fn new(seeds: Arc<Seeds>) -> Arc<SimStore> {
+        Arc::new(SimStore { seeds, files: Mutex::default(), health: Mutex::new(Health::Healthy) })
+    }
+
+    /// Returns a healthy copy, whose use does not change the run.
+    pub(super) fn copy(&self) -> Arc<SimStore> {
+        let copy = SimStore::new(Seeds::new(0));
+        copy.files.lock().clone_from(&self.files.lock());
+        copy
+    }
+
+    fn request<'a, T: Send>(
+        &'a self,
+        execute: impl FnOnce(&mut BTreeMap<String, (Bytes, i64)>) -> T + Send + 'a,
+    ) -> BoxFuture<'a, io::Result<T>> {
+        Box::pin(async move {
+            let health = *self.health.lock();
+            tokio::time::sleep(self.latency(health)).await;
+            if health == Health::Down {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let result = execute(&mut self.files.lock());
+            tokio::time::sleep(self.latency(health)).await;
+            let is_lost = health == Health::LosingReplies && self.seeds.below(2) == 0;
+            if is_lost { Err(io::ErrorKind::TimedOut.into()) } else { Ok(result) }
+        })
+    }
+
+    fn latency(&self, health: Health) -> Duration {
+        between(&self.seeds, 1, if health == Health::Slow { 1_000 } else { 10 })
+    }
+}
+
+impl Objects for SimStore {
+    fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, io::Result<()>> {
+        self.request(move |files| {
+            drop(files.insert(key.to_owned(), (bytes, EPOCH + sim::now().as_millis() as i64)))
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a str) -> BoxFuture<'a, io::Result<Option<Vec<u8>>>> {
+        self.request(move |files| files.get(key).map(|(bytes, _)| bytes.to_vec()))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, io::Result<Vec<Object>>> {
+        self.request(move |files| {
+            let listed = files.iter().filter(|(key, _)| key.starts_with(prefix));
+            let object = |(key, (bytes, modified_ms)): (&String, &(Bytes, i64))| Object {
+                key: key.clone(),
+                bytes: bytes.len() as u64,
+                modified_ms: *modified_ms,
+            };
+            listed.map(object).collect()
+        })
+    }
+
+    fn delete(&self, keys: Vec<String>) -> BoxFuture<'_, io::Result<()>> {
+        self.request(move |files| files.retain(|key, _| !keys.contains(key)))
+    }
+}
