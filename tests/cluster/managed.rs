@@ -38,8 +38,7 @@ fn voters_follow_the_file_and_removed_nodes_rejoin() {
     start(&mut cluster, &[3, 4]);
     wait_members(&cluster, &[1, 2, 3, 1004, 1005], &[]);
     assert!(!cluster.has_exited(3), "the node restarts within its process");
-    let kept = fs::read_dir(cluster.nodes[3].data.join("aside-1")).expect("the marker of the removal");
-    assert_eq!(kept.count(), 1, "the old data takes no space");
+    assert!(cluster.nodes[3].data.join("aside-1/identity").exists(), "the old data is quarantined");
     cluster.wait_ready();
     let tally = load.stop();
     tally.assert_no_errors();

@@ -94,5 +94,7 @@ levels! {
         /// expiry and eviction. A change to a string counts only its growth, also in a script's journal. The
         /// snapshot's keyspace has version 4.
         MEMORY_BUDGET;
+        /// A [loss report](durability.md#after-a-crash-of-all-voters) keeps its earliest time until it is cleared.
+        EARLIEST_LOSS;
     }
 }

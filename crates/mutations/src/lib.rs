@@ -111,6 +111,11 @@ mutations! {
     // Divergence.
     GivenUpElsewhere "given-up-elsewhere" "a transaction that its own node has given up runs on the others"
 
+    // Services.
+    OnePeerRemoves "one-peer-removes" "a node gives up its data because one peer does not list it"
+    OldVoterServes "old-voter-serves" "a sole voter on an old disk image keeps serving after it has met its peers"
+    SourceErrorIsEmpty "source-error-is-empty" "a cluster forms empty when its restore source cannot be read"
+
     // Availability.
     GrowthUnchecked "growth-unchecked" "a command allocates memory without checking the cluster's memory ceiling"
     FreeSpaceIgnored "free-space-ignored" "snapshots and log purges ignore the free space of the volume"

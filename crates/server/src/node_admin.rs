@@ -84,8 +84,12 @@ impl AdminBackend for NodeAdmin {
         Some(self.node.durability())
     }
 
-    fn accept_loss(&self) -> bool {
-        self.node.accept_loss()
+    fn accept_loss(&self) -> Result<bool, Refusal> {
+        let starting = || Refusal {
+            kind: RefusalKind::Unavailable,
+            detail: "the node is still starting; repeat the request once it has loaded its data".into(),
+        };
+        self.node.id().map(|_| self.node.accept_loss()).ok_or_else(starting)
     }
 
     fn doctor(&self) -> BoxFuture<'_, doctor::Report> {

@@ -39,7 +39,7 @@ settings! {
         PEER_PATTERN: Unset = "peer-pattern", () => peer_pattern: Option<String> as Pattern;
         /// File with the wanted number of voters, an odd number from 1 to 9. The cluster follows it: the nodes
         /// numbered from 1 to that number vote, and higher ones are removed once they stop. A removed node
-        /// deletes its data and rejoins.
+        /// quarantines its data and rejoins.
         VOTERS_FILE: Unset = "voters-file", () => voters_file: Option<PathBuf> as File;
         /// Address of a load balancer in front of the peer ports of all nodes, including those that are not
         /// ready. Nodes find each other through it while DNS is out of date. Requires voters-file.

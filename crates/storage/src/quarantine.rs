@@ -5,9 +5,14 @@
 //! marker file exists until the move is complete: a partly moved log cannot be opened, so the next start must finish
 //! the move first. The data directory must not be open.
 
-use std::{fs, io, io::IoSlice};
+use std::{io, io::IoSlice};
 
-use crate::{DataDir, Error, LedgerCheck, disk::Disk, identity::IDENTITY_PATH, log::SLED_FOLDER};
+use crate::{
+    DataDir, Error, LedgerCheck,
+    disk::{self, Disk},
+    identity::IDENTITY_PATH,
+    log::SLED_FOLDER,
+};
 
 /// Directories whose files are moved one by one, in this order.
 const DIRS: [&str; 2] = ["log", "snapshots"];
@@ -19,6 +24,11 @@ const QUARANTINES_MAX: u32 = 1000;
 const REASON: &str = "reason";
 /// The name of that file until the move is complete.
 const MOVING: &str = "moving";
+/// The reason of the only quarantines that are ever deleted automatically.
+const RETIRED: &str = "the node was removed from its cluster";
+/// A node needs this much free space for three snapshots, plus [`SPARE_BYTES`].
+const SNAPSHOTS_NEEDED: u64 = 3;
+const SPARE_BYTES: u64 = 256 << 20;
 
 impl LedgerCheck {
     /// Returns the reason if the node has lost state and must not vote.
@@ -76,23 +86,47 @@ impl DataDir {
         Self::finish_quarantine(disk)
     }
 
-    /// Like [`DataDir::quarantine`], but then deletes the data and keeps only the reason. The node still forms no new
-    /// cluster. A simulated disk keeps the data.
+    /// Quarantines the data of a node that was removed. Its cluster has newer data, so it is deleted if the node would
+    /// otherwise lack the space to rejoin.
     ///
     /// # Errors
     /// A file cannot be moved or deleted.
-    pub fn discard(disk: &dyn Disk, reason: &str) -> Result<(), Error> {
-        let aside = unfinished(disk).unwrap_or_else(|| next_quarantine(disk));
-        Self::quarantine(disk, reason)?;
-        let Some(root) = disk.folder() else { return Ok(()) };
-        let delete = |entry: io::Result<fs::DirEntry>| match entry? {
-            entry if entry.file_name() == REASON => Ok(()),
-            entry if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path()),
-            entry => fs::remove_file(entry.path()),
-        };
-        fs::read_dir(root.join(&aside))
-            .and_then(|mut entries| entries.try_for_each(delete))
-            .map_err(failed(&aside))
+    pub fn retire(disk: &dyn Disk) -> Result<(), Error> {
+        let names = disk.list("snapshots").map_err(failed("snapshots"))?;
+        let sizes = names.iter().filter_map(|name| disk.open(&format!("snapshots/{name}")).ok()?.len().ok());
+        let needed = sizes.max().unwrap_or(0).saturating_mul(SNAPSHOTS_NEEDED).saturating_add(SPARE_BYTES);
+        Self::quarantine(disk, RETIRED)?;
+        if disk.free_bytes().is_ok_and(|free| free < needed) { Self::free_retired(disk) } else { Ok(()) }
+    }
+
+    /// Deletes the data that [`DataDir::retire`] has kept, and no other quarantine. The reasons stay, so the node still
+    /// forms no new cluster.
+    ///
+    /// # Errors
+    /// A file cannot be deleted.
+    pub fn free_retired(disk: &dyn Disk) -> Result<(), Error> {
+        for aside in (1..=QUARANTINES_MAX).map(|n| format!("aside-{n}")) {
+            let reason =
+                disk.open(&format!("{aside}/{REASON}")).and_then(|file| disk::read_all(file.as_ref()));
+            if !reason.is_ok_and(|reason| reason == RETIRED.as_bytes()) {
+                continue;
+            }
+            let mut names = disk.list(&aside).map_err(failed(&aside))?;
+            names.retain(|name| name != REASON);
+            if !names.is_empty() {
+                tracing::warn!(
+                    directory = aside,
+                    "disk space is short; deleting the data from before this node's removal"
+                );
+            }
+            for name in names {
+                disk.remove(&format!("{aside}/{name}")).map_err(failed(&aside))?;
+            }
+            for database in DATABASES {
+                disk::remove_tree(disk, &format!("{aside}/{database}")).map_err(failed(&aside))?;
+            }
+        }
+        Ok(())
     }
 
     /// Completes a [`DataDir::quarantine`] that a crash interrupted, if any. Call it first at startup.
@@ -180,16 +214,29 @@ mod tests {
     }
 
     #[test]
-    fn discarding_deletes_the_data_and_no_earlier_quarantine() {
+    fn only_the_data_of_a_removed_node_is_freed() {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()).unwrap());
-        for retire in [DataDir::quarantine, DataDir::discard] {
+        for reason in ["rolled back", RETIRED] {
             drop(DataDir::open(disk.clone(), DataDirOptions::new(NodeId(3))).unwrap());
-            retire(disk.as_ref(), "for the test").unwrap();
+            DataDir::quarantine(disk.as_ref(), reason).unwrap();
         }
-        let files = |aside| fs::read_dir(root.path().join(aside)).unwrap().count();
+        DataDir::free_retired(disk.as_ref()).unwrap();
+        let files = |aside| std::fs::read_dir(root.path().join(aside)).unwrap().count();
         assert!(files("aside-1") > 1 && files("aside-2") == 1);
         assert!(quarantine_exists(disk.as_ref(), 2) && Identity::load(disk.as_ref()).unwrap().is_none());
+    }
+
+    #[test]
+    fn the_data_of_a_removed_node_is_kept_if_the_node_has_the_space_to_rejoin() {
+        for (free_bytes, is_kept) in [(SPARE_BYTES + 8_000, true), (SPARE_BYTES + 2_000, false)] {
+            let disk = crate::disk::sim::SimDisk::new(1);
+            disk.put("snapshots/1.snap", &[1; 1_000]);
+            disk.set_capacity(Some(disk.used_bytes() + free_bytes));
+            DataDir::retire(&disk).unwrap();
+            assert_eq!(disk.content("aside-1/snapshots-1.snap").is_some(), is_kept);
+            assert!(DataDir::has_quarantine(&disk));
+        }
     }
 
     #[test]

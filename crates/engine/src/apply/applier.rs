@@ -90,10 +90,11 @@ impl Applier {
                 let mut frontend = ClientFrontend::new(self, id.index);
                 replicated.apply_members(id.index, &members, &mut frontend);
                 self.context.memory.publish(&replicated.state);
+                let highest_ids = replicated.highest_ids.clone();
                 drop(replicated);
                 // The entry has no replies, so its index can follow the wake-ups and the members.
                 frontend.deliver(|| {});
-                *self.shared.members.lock() = members.nodes.into_keys().collect();
+                self.shared.publish_members(&members, highest_ids);
                 self.shared.publish_index(id, false);
             }
             Payload::Data(data) => {
@@ -190,6 +191,7 @@ impl StateMachine for Applier {
             let mut replicated = self.shared.replace(load)?;
             self.context.memory.publish(&replicated.state);
             self.shared.publish(&replicated);
+            self.shared.publish_members(members, replicated.highest_ids.clone());
             self.shared.durability.publish(&replicated.state.settings);
             // Sessions use a copy of the settings and users.
             self.context.refresh(&replicated.state);
@@ -200,7 +202,6 @@ impl StateMachine for Applier {
         }
         self.batcher.on_snapshot_installed(last_own_batch);
         self.notify(vec![Notification::Gap]);
-        *self.shared.members.lock() = members.nodes.keys().copied().collect();
         self.shared.note_proposer(last.leader, false);
         self.shared.applied.send_replace(last.index);
         Ok(())

@@ -5,7 +5,7 @@
 //! neither for a task that reads during a long command, nor for apply behind a long read
 //! ([`crate::apply::long_commands`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,7 +13,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quorate_commands::{Interpreter, State};
 use quorate_keyspace::{Keyspace, Millis};
-use quorate_raft::{LeaderId, LogId, NodeId, Payload};
+use quorate_machine::ids::number_of;
+use quorate_raft::{LeaderId, LogId, Members, NodeId, Payload};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -56,7 +57,9 @@ pub(crate) struct SharedState {
     replicated: RwLock<Replicated>,
     pub(crate) applied: watch::Sender<u64>,
     /// The members after the last applied entry.
-    pub(crate) members: Mutex<BTreeSet<NodeId>>,
+    members: Mutex<BTreeSet<NodeId>>,
+    /// The highest id that each node number had by then.
+    highest_ids: Mutex<BTreeMap<u32, NodeId>>,
     pub(crate) durability: AppliedDurability,
     proposers: Mutex<Proposers>,
     clock: AtomicI64,
@@ -81,12 +84,23 @@ pub(crate) struct SharedState {
     pub(crate) entry_observer: OnceLock<EntryObserver>,
 }
 
+/// What the applied log says of a node id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Member,
+    /// It was a member. Ids are never reused, so this is final.
+    Removed,
+    /// It has not been admitted.
+    Unknown,
+}
+
 impl SharedState {
     pub(crate) fn new() -> Arc<SharedState> {
         Arc::new(SharedState {
             replicated: RwLock::new(Replicated::new()),
             applied: watch::Sender::new(0),
             members: Mutex::default(),
+            highest_ids: Mutex::default(),
             durability: AppliedDurability::default(),
             proposers: Mutex::default(),
             clock: AtomicI64::new(0),
@@ -215,13 +229,22 @@ impl SharedState {
         assert!(before < id.index || id.index == 0, "entries are applied in the order of the log");
     }
 
-    /// Returns whether a node is a member, and an applied index. With `true`, the index is no earlier than the entry
-    /// that added the node. With `false`, it is no later than the membership that was checked.
-    pub(crate) fn membership_of(&self, node: NodeId) -> (bool, u64) {
-        let before = self.applied();
-        let is_member = self.members.lock().contains(&node);
-        // An entry's members are published before its index.
-        (is_member, if is_member { self.applied() } else { before })
+    /// Publishes the members of an entry or a snapshot. Called before its index is published.
+    pub(crate) fn publish_members(&self, members: &Members, highest_ids: BTreeMap<u32, NodeId>) {
+        let mut current = self.members.lock();
+        *current = members.nodes.keys().copied().collect();
+        *self.highest_ids.lock() = highest_ids;
+    }
+
+    /// Returns a node's standing, and an applied index. For a member, the index is no earlier than the entry that added
+    /// it. Otherwise it is no later than the membership that was checked.
+    pub(crate) fn standing_of(&self, node: NodeId) -> (Standing, u64) {
+        let (before, members) = (self.applied(), self.members.lock());
+        if members.contains(&node) {
+            return (Standing::Member, self.applied());
+        }
+        let was_admitted = self.highest_ids.lock().get(&number_of(node)) >= Some(&node);
+        (if was_admitted { Standing::Removed } else { Standing::Unknown }, before)
     }
 
     /// Records an entry's leader. Called after its timestamp is published, and before its index is.

@@ -1,8 +1,8 @@
 //! Names the log entry at which a node keeps dying.
 //!
 //! SIGKILL and an abort leave no time for a log line. So a start that follows a crash records each entry before it applies
-//! it ([`ApplyTrace`]), until it is well past the end that the log had at that start, and the next start reports what it
-//! finds. Otherwise applying costs one comparison per chunk of entries. A panic is reported at once.
+//! it ([`ApplyTrace`]), until it is well past the end that the log had at that start, and a step in which two runs
+//! have died is reported. Otherwise applying costs one comparison per chunk of entries. A panic is reported at once.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,7 +44,12 @@ impl Tracer {
         last: u64,
     ) -> Tracer {
         if let Some(crash) = trace.crash() {
-            report(crash, data_dir);
+            // A process that is killed from outside is often applying some entry. Only a repetition points to it.
+            if crash.count > 1 {
+                report(crash, data_dir);
+            } else {
+                tracing::info!(step = ?crash.step, "the previous run ended without a graceful shutdown");
+            }
             tokio::time::sleep(CRASH_BACKOFF).await;
         }
         let until = if trace.follows_crash() { last.saturating_add(TRACED_BEYOND_LOG) } else { 0 };

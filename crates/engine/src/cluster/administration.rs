@@ -236,8 +236,13 @@ impl Cluster {
         disk_lost: bool,
     ) -> Result<(NodeId, Done), Refusal> {
         let members = self.raft.members();
-        let (id, present) =
-            rules::admit(&members, &self.leader_view().await, number, &addresses.peer, disk_lost)?;
+        let mut view = self.leader_view().await;
+        for (id, _) in members.nodes.iter().filter(|(_, info)| disk_lost && info.peer == addresses.peer) {
+            if !self.answers_now(*id).await {
+                view.lag.remove(id);
+            }
+        }
+        let (id, present) = rules::admit(&members, &view, number, &addresses.peer, disk_lost)?;
         if present {
             return Ok((id, unchanged("the node is already a member", vec![id.0])));
         }
@@ -250,6 +255,11 @@ impl Cluster {
             id,
             done(format!("node {} added as a learner; promote it when it has caught up", id.0), vec![id.0]),
         ))
+    }
+
+    /// Whether a member is running at this moment. One that has just lost its disk still counts as alive.
+    async fn answers_now(&self, node: NodeId) -> bool {
+        node == self.me || (self.peers.is_alive(node) && self.peers.ping(node, REPORT_TIMEOUT).await.is_ok())
     }
 
     async fn remove(

@@ -1,7 +1,7 @@
 //! The preferred leader: when a leader transfers leadership to a voter with a higher `leader-priority`.
 //!
-//! A voter must first be *fit* (responsive, ready and caught up) without interruption. Each failure of that voter
-//! doubles the time, so leadership cannot flap. Every node counts the failures that it sees, because the node that
+//! A voter must first be *fit* (ready, caught up, and as well connected as the leader) without interruption. Each
+//! failure of that voter doubles the time, so leadership cannot flap. Every node counts the failures that it sees, because the node that
 //! decides next is the failed leader's successor.
 
 use std::cmp::Reverse;

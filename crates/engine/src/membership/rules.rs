@@ -48,6 +48,26 @@ pub(crate) fn others_in_quorum(members: &Members) -> usize {
     members.voters.iter().map(|set| set.len() / 2).max().unwrap_or(0)
 }
 
+/// Whether no entry can commit without `node`, and it needs no other.
+pub(crate) fn is_sole_voter(members: &Members, node: NodeId) -> bool {
+    voters(members).into_iter().eq([node])
+}
+
+/// Whether the nodes with these numbers prove that `me` was removed, if they all say so. `members` is its own latest
+/// membership.
+///
+/// They do if that membership has no quorum without them. Fewer may run on old disk images, beside a quorum that has
+/// the newer data. A node without a membership has no data, and a sole voter that has missed its removal was rolled back.
+pub(crate) fn is_removal_proven(members: &Members, me: NodeId, numbers: &BTreeSet<u32>) -> bool {
+    let lacks_quorum = |voters: &BTreeSet<NodeId>| {
+        voters.iter().filter(|id| !numbers.contains(&number_of(**id))).count() <= voters.len() / 2
+    };
+    !numbers.is_empty()
+        && (members.voters.is_empty()
+            || is_sole_voter(members, me)
+            || members.voters.iter().any(lacks_quorum))
+}
+
 pub(crate) fn check_not_joint(members: &Members) -> Result<(), Refusal> {
     if members.voters.len() > 1 {
         return Err(reject(RefusalKind::Busy, "another membership change is in progress; try again later"));
@@ -186,8 +206,7 @@ pub(crate) fn replace(
 /// Returns the id for a node that is being added, and whether it is a member already.
 ///
 /// A member with the same number and peer address keeps its id, unless `disk_lost`. The number of a live node is never
-/// given to another address: that would be a second host with a copy of its settings, and the reconciler would let it
-/// replace the first.
+/// given out again, whichever address the newcomer advertises: that would be a second host with a copy of its settings.
 pub(crate) fn admit(
     members: &Members,
     view: &LeaderView,
@@ -200,13 +219,11 @@ pub(crate) fn admit(
         return Err(reject(RefusalKind::Invalid, "the node's peer address is missing: expected HOST:PORT"));
     }
     let same = |info: &NodeInfo| info.peer == peer && number.is_none_or(|number| number == info.number);
-    if let Some((id, info)) = members.nodes.iter().rev().find(|(_, info)| same(info)) {
-        if !disk_lost {
-            return Ok((*id, true));
-        }
-        return Ok((next_id(members, view, info.number), false));
+    let listed = members.nodes.iter().rev().find(|(_, info)| same(info));
+    if let Some((id, _)) = listed.filter(|_| !disk_lost) {
+        return Ok((*id, true));
     }
-    let number = match number {
+    let number = match listed.map(|(_, info)| info.number).or(number) {
         Some(number) if (1..=NUMBER_MAX).contains(&number) => number,
         Some(number) => {
             let detail = format!("invalid node number {number}: expected 1 to {NUMBER_MAX}");
@@ -267,9 +284,33 @@ pub(crate) fn obsolete_ids(members: &Members) -> BTreeSet<NodeId> {
     members.nodes.keys().filter(|id| !voters.contains(id) && !newest(id)).copied().collect()
 }
 
+/// Returns `(old, new)` for the learners that were admitted in place of a voter, at its address. While `old` still
+/// answers there, `new` cannot be running: it was a host with a copy of the voter's settings.
+pub(crate) fn possible_copies(members: &Members) -> Vec<(NodeId, NodeId)> {
+    let address = |id: &NodeId| members.nodes.get(id).map(|info| &info.peer);
+    let mut pairs = pending_replacements(members);
+    pairs.retain(|(old, new)| !members.is_voter(*new) && address(old) == address(new));
+    pairs
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+
+    #[test]
+    fn a_removal_is_proven_by_nodes_without_which_there_is_no_quorum() {
+        let is_proven = |members: &Members, numbers: &[u32]| {
+            is_removal_proven(members, NodeId(3), &numbers.iter().copied().collect())
+        };
+        let three = members(&[1, 1002, 3], &[4]);
+        assert!(!is_proven(&three, &[1]) && !is_proven(&three, &[1, 4, 5]) && is_proven(&three, &[1, 2]));
+        let shrinking = Members { voters: vec![ids(&[1, 2, 3]), ids(&[1])], ..three };
+        assert!(is_proven(&shrinking, &[1]) && !is_proven(&shrinking, &[2]));
+        assert!(is_proven(&members(&[1], &[3]), &[1]));
+        for rolled_back_or_empty in [members(&[3], &[]), Members::default()] {
+            assert!(is_proven(&rolled_back_or_empty, &[1]) && !is_proven(&rolled_back_or_empty, &[]));
+        }
+    }
 
     pub(crate) fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().map(|id| NodeId(*id)).collect()

@@ -20,6 +20,8 @@ pub(super) const IN_DOUBT: &str = "in doubt after a crash, and waiting for a lea
      return, run: quorate cluster accept-loss";
 /// A node in doubt logs that after this long without a leader. After the crash of a single node it finds one sooner.
 const DOUBT_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
+/// A leader repeats its loss report until it is applied. A report that follows this soon is not logged again.
+const REPETITION_MS_MAX: i64 = 1000;
 
 impl Node {
     /// Returns the setting `acknowledge`, whether this node is in doubt, and the cluster's latest loss report.
@@ -38,7 +40,7 @@ impl Node {
     /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
     /// absent voter has are then lost. The decision lasts until this node stops or is no longer in doubt.
     ///
-    /// Returns `false`, and does nothing, unless this node is in doubt and has no leader.
+    /// Returns `false`, and does nothing, unless this node has loaded its data, is in doubt and has no leader.
     pub fn accept_loss(&self) -> bool {
         let Some(running) = self.inner.running.get() else { return false };
         let is_accepted = running.is_waiting_in_doubt() && running.raft.accept_loss();
@@ -107,7 +109,8 @@ async fn log_losses(inner: &Inner) {
     while reports.changed().await.is_ok() {
         let Some(loss) = *reports.borrow_and_update() else { continue };
         // Every start recovers the latest report, however old it is.
-        if loss.is_recent(inner.time_ms()) && logged.replace(loss.after_ms) != Some(loss.after_ms) {
+        let is_new = |last: i64| loss.reported_ms.saturating_sub(last) > REPETITION_MS_MAX;
+        if loss.is_recent(inner.time_ms()) && logged.replace(loss.reported_ms).is_none_or(is_new) {
             tracing::warn!(
                 after_ms = loss.after_ms,
                 reported_ms = loss.reported_ms,

@@ -25,6 +25,7 @@ mod readiness;
 mod relay;
 #[cfg(test)]
 pub(crate) mod released;
+mod removal;
 pub mod retained;
 mod runtime;
 pub(crate) mod service;

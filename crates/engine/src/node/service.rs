@@ -2,24 +2,27 @@
 //!
 //! Forwarded batches enter the leader's queue in arrival order. A malformed message gets an error reply.
 
-use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use quorate_mutations::Mutation;
 use quorate_raft::{
     Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService, ServiceError,
 };
 use tokio::sync::oneshot;
 
+use crate::apply::shared::Standing;
 use crate::cluster::addresses;
 use crate::cluster::directory_check;
 use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
+use crate::membership::introductions::Introduction;
 use crate::membership::rules;
-use crate::node::{Inner, Node, cluster_log, telemetry};
+use crate::node::{Inner, Node, cluster_log, removal, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
     BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
@@ -82,7 +85,11 @@ impl PeerService for Service {
                     Ok(json(&()))
                 }
                 INTRODUCE => {
-                    let theirs = read(&body)?;
+                    let theirs: Introduction = read(&body)?;
+                    let own = format!("{:032x}", node.peers.transport().identity().cluster);
+                    if theirs.cluster == Some(own) && theirs.has_log == Some(true) {
+                        removal::check_peer_is_known(&node, NodeId(theirs.node));
+                    }
                     Ok(json(&node.discovery().ok_or("voters-file is not set")?.respond(&theirs).await))
                 }
                 JOIN => Ok(json(&join(&node, &body).await?)),
@@ -107,6 +114,10 @@ impl PeerService for Service {
                         node: node.report(),
                         leader_priority,
                         disk: node.peers.disks.own(),
+                        unreachable_voters: node
+                            .running
+                            .get()
+                            .map_or(0, |running| running.cluster.unreachable_voters()),
                     }))
                 }
                 SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
@@ -166,15 +177,17 @@ fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ServiceError> 
     parse(body).map_err(|_| "the message is malformed".into())
 }
 
-fn ping(node: &Inner, requester: NodeId, body: &[u8]) -> Bytes {
+fn ping(node: &Arc<Inner>, requester: NodeId, body: &[u8]) -> Bytes {
     if let Some(address) = addresses::parse_advertised(body.get(1..).unwrap_or_default()) {
         node.peers.transport().set_advertised_address(requester, address);
     }
-    let (asker_is_member, applied) = node.shared.membership_of(requester);
+    removal::check_peer_is_known(node, requester);
+    let (standing, applied) = node.shared.standing_of(requester);
+    let is_missing = standing == Standing::Unknown && Mutation::OnePeerRemoves.is_on();
     Pong {
         wall: node.clock.wall(),
         applied,
-        sender_is_member: asker_is_member,
+        sender_is_member: standing != Standing::Removed && !is_missing,
         checks: node.divergence.own_checks(),
     }
     .encode()

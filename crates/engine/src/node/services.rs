@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::declared::Configuration;
 use quorate_service::{Blocking, restart_on_panic};
-use quorate_storage::{DataDir, Disk};
+use quorate_storage::Disk;
 
 use crate::cluster::Cluster;
 use crate::membership::lineage::Lineage;
 use crate::membership::rules;
 use crate::metrics::Reports;
-use crate::node::{Error, Inner, Node, Phase};
+use crate::node::{Inner, Node, Phase, Running};
 use crate::requests::group::{Failure, Slot};
 use crate::services::declared::{self, Fingerprints, Reconciler};
 use crate::services::discovery::{self, Discovery};
@@ -35,17 +35,6 @@ impl Node {
     /// Returns where services run their blocking work.
     pub fn blocking(&self) -> Blocking {
         self.inner.blocking()
-    }
-
-    /// Deletes the data of a node that was removed and has been stopped, so that its next start joins the cluster as a
-    /// new member. Blocks.
-    ///
-    /// # Errors
-    /// The data directory cannot be changed.
-    pub fn discard_data(&self) -> Result<(), Error> {
-        let Some(disk) = self.inner.disk.get() else { return Ok(()) };
-        DataDir::discard(disk.as_ref(), "the node was removed from its cluster")
-            .map_err(|error| Error::Storage(Arc::new(error)))
     }
 }
 
@@ -132,6 +121,10 @@ impl discovery::LocalMember for Inner {
 
     fn is_blank(&self) -> bool {
         self.is_blank.load(Ordering::Acquire)
+    }
+
+    fn has_log(&self) -> Option<bool> {
+        self.running.get().map(Running::has_log)
     }
 
     fn cluster(&self) -> Option<&Cluster> {

@@ -369,7 +369,7 @@ impl Startup {
             let keeping = ledger::run(directory.ledger.clone(), raft.clone(), stop.clone());
             tasks.spawn("ledger", keeping);
         }
-        tasks.spawn_once("members", supervision::monitor_peers(inner.clone(), raft.clone(), disk));
+        tasks.spawn_once("members", supervision::monitor_peers(inner.clone(), raft.clone()));
         // It only writes log lines.
         inner.tasks.spawn(supervision::log_leader_changes(raft.clone(), stop.clone()));
         tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), batcher.clone()));

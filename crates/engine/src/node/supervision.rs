@@ -11,7 +11,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_commands::State;
 use quorate_raft::{CallError, NodeId, Raft};
-use quorate_storage::{DataDir, Disk};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +19,8 @@ use crate::cluster::former_cluster;
 use crate::host::clock::APART_MAX;
 use crate::membership::rules;
 use crate::metrics::EventKind;
-use crate::node::{Error, Inner, Node, Phase, REMOVED};
+use crate::node::removal::{self, RemovalReports};
+use crate::node::{Error, Inner, Node, Phase};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
@@ -180,13 +180,13 @@ impl Inner {
 }
 
 /// Pings the other members, and checks their reachability, clocks, state digests and view of the membership.
-pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) {
+pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft) {
     let me = inner.peers.transport().identity().node;
     let results = Arc::new(PingResults::default());
     let mut reachability = Reachability::default();
     let mut clocks = ClockSkew::default();
     let node = Node { inner: inner.clone() };
-    let mut next = Instant::now();
+    let (mut next, mut has_freed_space) = (Instant::now(), false);
     loop {
         tokio::select! {
             () = inner.stop.cancelled() => return,
@@ -203,7 +203,7 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
         } else {
             INITIAL_PING_INTERVAL
         });
-        let peers: Vec<NodeId> = members.nodes.into_keys().filter(|node| *node != me).collect();
+        let peers: Vec<NodeId> = members.nodes.keys().copied().filter(|node| *node != me).collect();
         inner.telemetry.peers.lock().start_round(&peers, inner.shared.applied(), Instant::now());
         for node in peers {
             match reachability.update(node, inner.peers.is_alive(node), Instant::now()) {
@@ -234,9 +234,12 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
                 None => {}
             }
         }
-        let reported = inner.extensions.managed.as_ref().and_then(|managed| managed.removed_at());
-        if let Some(index) = results.removed(inner.shared.membership_of(me)).or(reported) {
-            return stop_as_removed(&inner, index).await;
+        if let Some(index) = results.removals.removed_at(&inner, me, &members) {
+            return removal::stop_as_removed(&inner, index).await;
+        }
+        if raft.is_space_short() && !std::mem::replace(&mut has_freed_space, true) {
+            let node = inner.clone();
+            inner.tasks.spawn(async move { removal::free_retired_data(&node).await });
         }
         let others: Vec<_> = voters.iter().copied().filter(|node| *node != me).collect();
         match inner.divergence.compare(&others, voters.len() / 2 + 1) {
@@ -247,7 +250,7 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn D
                     "state divergence detected: the nodes' digests differ at this entry, and no majority agrees"
                 )
             }
-            Comparison::Diverged { index } => return stop_as_diverged(&inner, disk.as_ref(), index).await,
+            Comparison::Diverged { index } => return stop_as_diverged(&inner, index).await,
         }
     }
 }
@@ -272,8 +275,7 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
         inner.clock.sample(node, pong.wall, sent.elapsed());
     }
     if !pong.sender_is_member {
-        let mut without = results.non_member_index.lock();
-        *without = (*without).max(pong.applied);
+        results.removals.record(node, pong.applied);
     }
     inner.peers.poll_readiness(node, PING_INTERVAL).await;
 }
@@ -282,21 +284,7 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
 struct PingResults {
     /// Why the last ping to each node failed.
     errors: Mutex<BTreeMap<NodeId, String>>,
-    /// The highest log index at which a peer reported that this node is not a member.
-    non_member_index: Mutex<u64>,
-}
-
-impl PingResults {
-    /// Returns a log index at which this node is known to have been removed. The argument is its own view: whether it
-    /// is a member, and its applied index.
-    ///
-    /// Both sides refer to committed entries, and ids are never reused ([`crate::membership::rules`]), so a member that
-    /// is missing at a later index was removed for good. A peer that has not yet applied this node's addition also
-    /// reports it as missing, but at an earlier index.
-    fn removed(&self, (is_member, applied): (bool, u64)) -> Option<u64> {
-        let without = *self.non_member_index.lock();
-        (is_member && without > applied).then_some(without)
-    }
+    removals: RemovalReports,
 }
 
 /// Tracks which peers are unreachable, so that each change is logged once.
@@ -345,56 +333,18 @@ impl ClockSkew {
     }
 }
 
-/// Stops all participation in the cluster. The process keeps running, to report the removal.
-async fn stop_as_removed(inner: &Inner, index: u64) {
-    // With managed membership, the server restarts the node and logs that.
-    if inner.extensions.managed.is_none() {
-        tracing::error!(index, "{REMOVED}");
-    }
-    inner.set_phase(Phase::Removed { index });
-    let Some(running) = inner.running.get() else { return };
-    running.batcher.close();
-    inner.stop.cancel();
-    running.shut_down_raft().await;
-    inner.peers.transport().shutdown().await;
-}
-
-/// Stops serving at once, and quarantines the data so that a restart joins as a new member.
-async fn stop_as_diverged(inner: &Inner, disk: &dyn Disk, index: u64) {
+async fn stop_as_diverged(inner: &Inner, index: u64) {
     tracing::error!(
         index,
         "the state of this node diverged from the majority; stopping. After a restart it rejoins as a new member"
     );
-    inner.set_phase(Phase::Failed(Error::Diverged { index }));
-    let Some(running) = inner.running.get() else { return };
-    running.batcher.close();
-    inner.stop.cancel();
-    running.shut_down_raft().await;
-    let directory = running.directory.lock().take();
-    if let Some(directory) = directory {
-        let _closed = directory.log.close();
-    }
-    if let Err(error) =
-        DataDir::quarantine(disk, &format!("the state diverged from the other nodes at entry {index}"))
-    {
-        tracing::error!(%error, "cannot quarantine the data");
-    }
+    let reason = format!("the state diverged from the other nodes at entry {index}");
+    removal::stop_and_quarantine(inner, Error::Diverged { index }, &reason).await;
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_later_index_removes_a_member() {
-        let results = PingResults::default();
-        assert_eq!(results.removed((true, 7)), None);
-        *results.non_member_index.lock() = 7;
-        assert_eq!(results.removed((false, 0)), None, "it has not seen itself become a member");
-        assert_eq!(results.removed((true, 9)), None, "the peer had not yet seen it become a member");
-        assert_eq!(results.removed((true, 7)), None, "the same index cannot say both");
-        assert_eq!(results.removed((true, 6)), Some(7));
-    }
 
     #[test]
     fn clock_skew_is_logged_once() {

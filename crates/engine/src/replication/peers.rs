@@ -3,7 +3,7 @@
 //! ```text
 //! channel  kind            request                           response (integers are little-endian)
 //! Control  64 ping         u8 memory pressure, then the      i64 wall clock, u64 applied index, u64 1 if the sender
-//!                         peer address; or –                is not a member; per state check u64 index, u64 digest
+//!                         peer address; or –                was removed; per state check u64 index, u64 digest
 //! Control  65 read index   a leadership ack, or –            u64 index, i64 cluster time
 //! Control  66 progress     u64 index                         u64 index applied and fsynced, once it is no lower,
 //!                                                           or after a timeout
@@ -94,7 +94,7 @@ pub(crate) struct Pong {
     pub(crate) wall: Millis,
     /// The last entry that it applied.
     pub(crate) applied: u64,
-    /// Whether the sender of the ping is in its membership.
+    /// `false` if the sender of the ping was removed. Up to version 0.3.0, also if it was never admitted.
     pub(crate) sender_is_member: bool,
     /// Its latest digests.
     pub(crate) checks: Vec<Check>,
@@ -221,6 +221,13 @@ pub(crate) struct PeerReport {
     pub(crate) leader_priority: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<DiskReport>,
+    /// How many voters do not answer its pings.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) unreachable_voters: usize,
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 /// Whether another node keeps up with the log.
@@ -446,13 +453,18 @@ impl Peers {
         self.priorities.lock().get(&node).copied().unwrap_or(0)
     }
 
-    /// Fetches a node's status report, and records its priority and the state of its disk.
+    /// Fetches a node's status report.
     pub(crate) async fn report(&self, node: NodeId, within: Duration) -> Option<NodeReport> {
+        Some(self.peer_report(node, within).await?.node)
+    }
+
+    /// Fetches a node's whole report, and records its priority and the state of its disk.
+    pub(crate) async fn peer_report(&self, node: NodeId, within: Duration) -> Option<PeerReport> {
         let answer = self.transport.call(node, Channel::Admin, REPORT, Bytes::new(), within).await.ok()?;
         let report: PeerReport = parse(&answer).ok()?;
         self.priorities.lock().insert(node, report.leader_priority);
         self.disks.record(node, report.disk);
-        Some(report.node)
+        Some(report)
     }
 
     /// Lists a node's clients, optionally of one type.
@@ -572,7 +584,7 @@ mod tests {
         let node = NodeReport { applied: 7, leader: Some(2), ..NodeReport::default() };
         let from_older: PeerReport = parse(&json(&node)).expect("a report");
         assert_eq!((from_older.node.applied, from_older.leader_priority), (7, 0));
-        let sent = json(&PeerReport { node, leader_priority: 50, disk: None });
+        let sent = json(&PeerReport { node, leader_priority: 50, disk: None, unreachable_voters: 0 });
         assert_eq!(parse::<PeerReport>(&sent).expect("a report").leader_priority, 50);
         assert_eq!(parse::<NodeReport>(&sent).expect("a report").leader, Some(2));
     }

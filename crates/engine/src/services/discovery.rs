@@ -7,6 +7,7 @@
 //! | that the sender serves another cluster | only one of the two clusters is ready |
 //! | how many voters the sender wants | the leader waits until the voters agree |
 //! | that the requester was removed | it rejoins, even if its log never named its peers |
+//! | that the sender has a log | a sole voter that never admitted it knows that its own disk was rolled back |
 //!
 //! Requests present no identity, so they reach nodes of any cluster, but they need the secret or a certificate as every
 //! peer connection does. Both sides learn from an exchange, so only nodes that start or are not ready call often.
@@ -47,6 +48,8 @@ pub(crate) trait LocalMember: Sync {
     fn is_ready(&self) -> bool;
     /// Whether its data directory was checked and belongs to no cluster.
     fn is_blank(&self) -> bool;
+    /// Whether it has any entry or snapshot, once it runs under its id.
+    fn has_log(&self) -> Option<bool>;
     /// Returns its cluster, once it has one.
     fn cluster(&self) -> Option<&Cluster>;
 }
@@ -80,7 +83,7 @@ impl Discovery<'_> {
         self.record(theirs);
         let mut own = self.introduction();
         if let Some(cluster) = self.node.cluster().filter(|_| theirs.cluster == own.cluster) {
-            own.removed_at = cluster.removal_of(NodeId(theirs.node)).await;
+            own.removed_at = cluster.removal_of(NodeId(theirs.node), theirs.has_log == Some(false)).await;
         }
         own
     }
@@ -145,7 +148,7 @@ impl Discovery<'_> {
         let theirs: Introduction = parse(&response)?;
         self.record(&theirs);
         if let Some(index) = theirs.removed_at {
-            self.managed.removed_at.get_or_init(|| index);
+            self.managed.removal_reports.lock().insert(theirs.number, index);
         }
         Ok(())
     }
@@ -180,6 +183,7 @@ impl Discovery<'_> {
             is_blank: self.node.is_blank(),
             is_ready,
             wanted_voters: self.managed.wanted_voters(),
+            has_log: self.node.has_log(),
             removed_at: None,
         }
     }

@@ -1,11 +1,11 @@
 //! Managed membership: the cluster follows a wanted number of voters, without an operator.
 //!
 //! This module has the options, and the task that changes the voters and removes surplus nodes. [`super::discovery`] finds the
-//! other nodes. A removed node stops as any other; its server then discards the data and starts it again.
+//! other nodes. A removed node stops as any other; its server then quarantines the data and starts it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -36,8 +36,8 @@ pub struct ManagedMembership {
     pub(super) wanted_voters: watch::Receiver<u32>,
     /// Why the voters cannot be changed; empty if nothing prevents it.
     obstacle: Mutex<String>,
-    /// The log index at which, according to a leader, this node had been removed.
-    pub(super) removed_at: OnceLock<u64>,
+    /// By the number of each node that has reported this node's removal: a log index at which it had been removed.
+    pub(super) removal_reports: Mutex<BTreeMap<u32, u64>>,
 }
 
 impl ManagedMembership {
@@ -50,7 +50,7 @@ impl ManagedMembership {
             number,
             wanted_voters,
             obstacle: Mutex::default(),
-            removed_at: OnceLock::new(),
+            removal_reports: Mutex::default(),
         }
     }
 
@@ -62,8 +62,8 @@ impl ManagedMembership {
         self.obstacle.lock().clone()
     }
 
-    pub(crate) fn removed_at(&self) -> Option<u64> {
-        self.removed_at.get().copied()
+    pub(crate) fn removal_reports(&self) -> BTreeMap<u32, u64> {
+        self.removal_reports.lock().clone()
     }
 }
 

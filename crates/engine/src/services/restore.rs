@@ -20,6 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_mutations::Mutation;
 use quorate_recovery::{FirstSnapshot, RestoreReport, RestoreSource, Stage};
 use quorate_service::Blocking;
 use quorate_storage::{DataDir, DirLock, Disk, Staged, Staging};
@@ -215,6 +216,7 @@ impl formation::Restorer for PendingRestore<'_> {
             restore.detached(move || source(&stage, report)).await.unwrap_or_else(|error| Err(error.into()));
         restore.node.release_memory();
         match read {
+            Err(_) if Mutation::SourceErrorIsEmpty.is_on() => self.source = None,
             Ok(lineage) => {
                 if lineage.is_none() {
                     tracing::info!("restore-from: the archive is empty; forming a new cluster");

@@ -81,8 +81,9 @@ impl Replicated {
             // A raise that was proposed twice, or by a leader that has been replaced since, changes nothing.
             EntryData::Level(_, level) => entry.replicated.level = entry.replicated.level.max(level),
             EntryData::LossReport(_) => {
-                let State { settings, clock, .. } = &mut entry.replicated.state;
-                settings.report_loss(last_time, *clock);
+                let State { settings, clock, feature_level, .. } = &mut entry.replicated.state;
+                let uncleared = settings.loss_report().filter(|_| *feature_level >= State::EARLIEST_LOSS);
+                settings.report_loss(uncleared.map_or(last_time, |(after, _)| after), *clock);
             }
             EntryData::NodeTimedOut(_, origin) => entry.time_out_node(origin),
             EntryData::Batch { origin, sequence, requests, .. } => entry.batch(origin, sequence, requests)?,

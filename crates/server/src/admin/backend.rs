@@ -42,8 +42,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     }
 
     /// See [`quorate_engine::Node::accept_loss`].
-    fn accept_loss(&self) -> bool {
-        false
+    ///
+    /// # Errors
+    /// The node does not know yet whether it is in doubt.
+    fn accept_loss(&self) -> Result<bool, Refusal> {
+        Ok(false)
     }
 
     /// Diagnoses the cluster. The default uses only [`Self::status`], and lists every member as unchecked.

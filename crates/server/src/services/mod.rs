@@ -191,7 +191,7 @@ impl Services {
     pub async fn prepare_restart(&self, restart: Restart) -> Result<(), quorate_engine::Error> {
         let node = self.node.clone();
         match restart {
-            Restart::Removed => self.node.blocking().run(move || node.discard_data()).await,
+            Restart::Removed => self.node.blocking().run(move || node.retire_data()).await,
             Restart::PeersChanged => Ok(()),
         }
     }

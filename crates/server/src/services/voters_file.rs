@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: u64 = 4096;
 /// Why a node must be started again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Restart {
-    /// It has discarded its data, and joins as a new member.
+    /// It has quarantined its data, and joins as a new member.
     #[error("this node was removed from its cluster; restarting with an empty data directory to rejoin it")]
     Removed,
     /// The peers with which it would form a cluster have changed.

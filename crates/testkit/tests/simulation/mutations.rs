@@ -14,6 +14,7 @@ use std::sync::Mutex;
 use quorate_mutations::Mutation;
 
 use crate::parallel::for_each_parallel;
+use crate::services;
 use crate::worker::{SeedResult, Worker};
 
 /// The mutations of `quick`, which the first seeds find.
@@ -24,6 +25,9 @@ const QUICK: [Mutation; 5] = [
     Mutation::BatchTwice,
     Mutation::RepliesSwapped,
 ];
+/// The mutations that only service runs can find.
+const IN_SERVICES: [Mutation; 3] =
+    [Mutation::OnePeerRemoves, Mutation::OldVoterServes, Mutation::SourceErrorIsEmpty];
 /// A mutation that needs more seeds counts as not found.
 const SEEDS_MAX: u64 = 2_000;
 /// The maximum length of a failure summary.
@@ -49,7 +53,12 @@ pub(crate) fn find(names: &[String]) -> ExitCode {
     let rows = Mutex::new(Vec::<(usize, Row)>::new());
     for_each_parallel(&wanted, |unmutated, index, mutation| {
         let mut mutated = Worker::start(Some(mutation));
-        let found = (1..=seeds_max).find_map(|seed| {
+        let seeds: Vec<u64> = if IN_SERVICES.contains(&mutation) {
+            services::seeds().take(seeds_max as usize).collect()
+        } else {
+            (1..=seeds_max).collect()
+        };
+        let found = seeds.into_iter().find_map(|seed| {
             let result = mutated.run(seed);
             // A seed that also fails without the mutation proves nothing.
             (!result.status.success() && unmutated.run(seed).status.success())

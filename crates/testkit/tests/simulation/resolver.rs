@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::sim::network::COMPUTERS_MAX;
 use crate::sim::sockets;
 
 /// How lookups behave. By default they succeed at once.
@@ -37,7 +38,8 @@ impl Resolver {
         }
         let parse = || {
             let (number, port) = name.strip_prefix("node-")?.split_once(':')?;
-            Some(sockets::address(number.parse().ok()?, port.parse().ok()?))
+            let number = number.parse().ok().filter(|number| (*number as usize) < COMPUTERS_MAX)?;
+            Some(sockets::address(number, port.parse().ok()?))
         };
         parse().ok_or_else(|| io::ErrorKind::NotFound.into())
     }

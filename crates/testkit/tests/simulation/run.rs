@@ -114,6 +114,8 @@ pub(crate) struct Run {
     pub(crate) confirmation: Option<Confirmation>,
     /// Makes this a service run.
     pub(crate) site: Option<Arc<Site>>,
+    /// A node that runs on an old disk image, in a history of its own. The invariants do not apply to it.
+    pub(crate) forked: Option<u32>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
     busy_until: Duration,
@@ -207,6 +209,7 @@ impl Run {
             memory_level,
             confirmation: None,
             site,
+            forked: None,
             scenario,
             busy_until,
             steps: 0,
@@ -216,6 +219,7 @@ impl Run {
     fn execute(&mut self) -> Result<(), String> {
         let is_formed = self.seeds.below(16) > 0 || self.scenario.is_some() || self.memory_level.is_some();
         if is_formed {
+            self.grow_from_one_node()?;
             self.until("the cluster forms", FORMATION_TIMEOUT, Run::all_serve)?;
         }
         if self.memory_level.is_some() {
@@ -391,9 +395,12 @@ impl Run {
     fn check_invariants(&mut self) -> Result<(), String> {
         let (now, mut record) = (sim::now(), self.record.lock());
         for (number, applied) in std::mem::take(&mut record.applied) {
+            if self.forked == Some(number) {
+                continue;
+            }
             self.invariants.check_applied(number, applied, &mut record.trace)?;
         }
-        for (number, host) in &self.hosts {
+        for (number, host) in self.hosts.iter().filter(|(number, _)| self.forked != Some(**number)) {
             let node = host.node.lock();
             if self.memory_level.is_some() {
                 self.invariants.losses.check_host(*number, node.as_ref())?;
@@ -460,7 +467,8 @@ impl Run {
                     return Err(format!("node {number}: {error}"));
                 }
                 // It may have applied entries that the others have given up.
-                Some(Phase::Failed(_)) if self.invariants.losses.is_absent(*number) => {}
+                Some(Phase::Failed(_))
+                    if self.invariants.losses.is_absent(*number) || self.forked == Some(*number) => {}
                 Some(Phase::Failed(error)) if host.disk_is_healthy => {
                     return Err(format!("node {number} failed without a fault of its disk: {error}"));
                 }

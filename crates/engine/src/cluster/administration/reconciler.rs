@@ -109,7 +109,13 @@ impl Cluster {
     async fn repair_membership(&self) -> Result<(), Refusal> {
         self.finish_joint_change().await?;
         // Remove leftovers first: a node that fails after each admission leaves an id behind every time.
-        let remains = rules::obsolete_ids(&self.raft.members());
+        let mut remains = rules::obsolete_ids(&self.raft.members());
+        for (old, new) in rules::possible_copies(&self.raft.members()) {
+            if !self.peers.is_alive(new) && self.answers_now(old).await {
+                tracing::warn!(%new, %old, "removing a member that was admitted with the settings of a running node");
+                remains.insert(new);
+            }
+        }
         if !remains.is_empty() {
             let _one_at_a_time = self.change_lock.lock().await;
             self.raft.remove_nodes(remains).await.map_err(failed)?;

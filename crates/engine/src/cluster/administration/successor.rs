@@ -17,13 +17,14 @@ use super::{Cluster, REPORT_TIMEOUT};
 use crate::membership::admin::{Refusal, RefusalKind};
 use crate::membership::priority::{Preference, TRANSFER_BACKOFF};
 use crate::membership::rules::{self, LeaderView, reject};
+use crate::replication::peers::PeerReport;
 
 /// How often the leader checks voters with a higher priority. A voter that lags by more than this is not fit.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Picks the remaining voter with the highest priority, and then the least lag. A priority counts only if the voter
-    /// is ready and caught up. A node that has just stopped still counts as alive, so each is queried.
+    /// is ready and caught up, and reaches as many voters as this node. A node that has just stopped still counts as alive, so each is queried.
     pub(super) async fn pick_successor(
         &self,
         members: &Members,
@@ -33,8 +34,11 @@ impl Cluster {
         let voters = rules::voters(members).into_iter().filter(|id| !leaving.contains(id));
         let alive = voters.filter_map(|id| Some((*view.lag.get(&id)?, id)));
         let queries = alive.map(|(lag, id)| async move {
-            let report = self.peers.report(id, REPORT_TIMEOUT).await?;
-            let is_fit = report.ready && lag <= rules::LAG_ENTRIES_MAX;
+            let PeerReport { node: report, unreachable_voters, .. } =
+                self.peers.peer_report(id, REPORT_TIMEOUT).await?;
+            let is_fit = report.ready
+                && lag <= rules::LAG_ENTRIES_MAX
+                && unreachable_voters <= self.unreachable_voters();
             let priority = if is_fit { self.priority_of(id) } else { 0 };
             (!report.draining).then_some((Reverse(priority), lag, id))
         });
@@ -42,6 +46,12 @@ impl Cluster {
         let nobody =
             || reject(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
         successor.map(|(_, _, successor)| successor).ok_or_else(nobody)
+    }
+
+    /// Returns how many voters do not answer this node's pings.
+    pub(crate) fn unreachable_voters(&self) -> usize {
+        let voters = rules::voters(&self.raft.members());
+        voters.into_iter().filter(|id| *id != self.me && !self.peers.is_alive(*id)).count()
     }
 
     /// Returns a node's last reported priority, or 0 if it has reported none.
@@ -97,19 +107,21 @@ impl Cluster {
         }
     }
 
-    /// Returns the priorities of the voters that outrank this node, are ready, and have fsynced and applied `committed`.
+    /// Returns the priorities of the voters that outrank this node, are ready, have fsynced and applied `committed`,
+    /// and reach as many voters as this node.
     async fn fit_voters(&self, committed: u64) -> BTreeMap<NodeId, u64> {
         let voters = rules::voters(&self.raft.members());
         let preferred = voters.into_iter().filter(|id| self.priority_of(*id) > self.priority);
         let queries = preferred.map(|id| async move {
-            let report = self.peers.report(id, REPORT_TIMEOUT).await?;
+            let PeerReport { node: report, unreachable_voters, .. } =
+                self.peers.peer_report(id, REPORT_TIMEOUT).await?;
             let matched = self.raft.metrics().replication.get(&id).copied().flatten();
             let durable = matched.map_or(0, |last| last.index);
             // The uptime reveals a restart between two checks.
             let is_steady = report.uptime_seconds >= TRANSFER_BACKOFF.as_secs();
             let is_fit =
                 is_steady && report.ready && !report.draining && report.applied.min(durable) >= committed;
-            is_fit.then(|| (id, self.priority_of(id)))
+            (is_fit && unreachable_voters <= self.unreachable_voters()).then(|| (id, self.priority_of(id)))
         });
         join_all(queries).await.into_iter().flatten().collect()
     }

@@ -6,6 +6,7 @@ use quorate_raft::NodeId;
 use tokio::time::Instant;
 
 use super::{Cluster, failed, list};
+use crate::apply::shared::Standing;
 use crate::membership::admin::{Refusal, RefusalKind};
 use crate::membership::rules::{self, LeaderView};
 use crate::membership::voters;
@@ -51,17 +52,19 @@ impl Cluster {
         self.raft.remove_nodes(nodes).await.map_err(failed)
     }
 
-    /// Returns a log index at which a former member is no longer one, if this node leads and can prove that.
+    /// Returns a log index at which `node` is not a member and never will be, if this node can prove that.
     ///
-    /// A node gets its id only after its addition has committed. So after a read index, a missing id was removed.
-    pub(crate) async fn removal_of(&self, node: NodeId) -> Option<u64> {
-        if self.shared.membership_of(node).0 || !self.raft.leadership().borrow().leader_is_me {
-            return None;
+    /// A node without a log may hold the id of a formation that was completed without it. It gets any other id only
+    /// after its addition has committed, so the leader knows after a read index.
+    pub(crate) async fn removal_of(&self, node: NodeId, has_no_log: bool) -> Option<u64> {
+        match self.shared.standing_of(node) {
+            (Standing::Removed, index) => Some(index),
+            (Standing::Unknown, _) if has_no_log && self.raft.leadership().borrow().leader_is_me => {
+                self.catch_up().await.ok()?;
+                let (standing, index) = self.shared.standing_of(node);
+                (standing != Standing::Member).then_some(index)
+            }
+            (Standing::Member | Standing::Unknown, _) => None,
         }
-        self.catch_up().await.ok()?;
-        let number = rules::number_of(node);
-        let highest = self.shared.read_async(|replicated| replicated.highest_ids.get(&number).copied()).await;
-        let (is_member, index) = self.shared.membership_of(node);
-        (!is_member && highest >= Some(node)).then_some(index)
     }
 }

@@ -71,6 +71,7 @@ pub(super) fn restore_source(store: Arc<SimStore>) -> RestoreSource {
         let latest = read(&store, async |archive: Archive| {
             let catalog = archive.catalog().await?;
             if catalog.is_empty() {
+                archive.confirm_empty().await?;
                 return Ok(None);
             }
             let (timeline, plan) = catalog.plan(None, Target::Latest)?;

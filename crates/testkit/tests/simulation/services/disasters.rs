@@ -5,17 +5,83 @@ use std::time::Duration;
 
 use quorate_engine::Value;
 
+use super::VOTERS_FILE;
 use super::operator::{self, Action};
 use crate::invariants::Invariants;
 use crate::plan::{self, Fault, Planned};
-use crate::run::{FORMATION_TIMEOUT, Run};
+use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
+use crate::sim;
 use crate::world::between;
 
 /// The serialised value of every key without an expiry.
 type Data = Vec<(Value, Value)>;
 
 impl Run {
+    /// In some service runs, forms the cluster with node 1 alone, and takes an image of its disk before the others join.
+    pub(crate) fn grow_from_one_node(&mut self) -> Result<(), String> {
+        let Some(site) = self.site.clone().filter(|site| self.skewed_node != 1 && site.seeds.below(2) == 0)
+        else {
+            return Ok(());
+        };
+        site.write_all(VOTERS_FILE, "1");
+        (2..=self.nodes).for_each(|number| self.die(number, false, Duration::ZERO));
+        self.repairs.clear();
+        self.until("node 1 serves alone", FORMATION_TIMEOUT, |run| {
+            run.nodes().any(|(_, node)| node.readiness().is_ok())
+        })?;
+        site.first_image.get_or_init(|| self.hosts[&1].disk.image());
+        site.write_all(VOTERS_FILE, &self.nodes.to_string());
+        (2..=self.nodes).for_each(|number| self.restart_after(number, between(&site.seeds, 0, 500)));
+        self.until("the other nodes join", FORMATION_TIMEOUT, Run::all_serve)?;
+        self.wait_for_voters()
+    }
+
+    fn wait_for_voters(&mut self) -> Result<(), String> {
+        let voters = self.nodes as usize;
+        self.until_answer("all nodes vote", move |services| async move {
+            let status = services.node().status().await;
+            let all_vote = status.nodes.values().all(|node| node.voter && node.alive);
+            (!status.joint && all_vote && status.nodes.len() == voters).then_some(())
+        })
+    }
+
+    /// After a power failure, node 1 gets its first image back. It starts first, and accepts writes.
+    fn restore_first_image(&mut self, image: &BTreeMap<String, Vec<u8>>) -> Result<(), String> {
+        let seeds = self.site().seeds.clone();
+        self.note(format_args!("node 1 is restored from its first image"));
+        self.stop_all();
+        self.forked = Some(1);
+        self.hosts[&1].disk.restore_image(image);
+        self.restart_after(1, Duration::ZERO);
+        self.until("node 1 serves its old data", RECOVERY_TIMEOUT, |run| {
+            run.nodes().any(|(_, node)| node.readiness().is_ok())
+        })?;
+        // Its log may become the longer one.
+        let writes = seeds.below(2 * self.invariants.applied_anywhere()).min(1_000);
+        self.until_answer("node 1 accepts writes", move |services| async move {
+            for _ in 0..writes {
+                services.node().client().incr("forked", 1).await.ok()?;
+            }
+            Some(())
+        })?;
+        (2..=self.nodes).for_each(|number| self.restart_after(number, between(&seeds, 0, 3_000)));
+        let all_started = sim::now() + Duration::from_secs(3);
+        self.until("node 1 rejoins as a new member", 2 * RECOVERY_TIMEOUT, |run| {
+            let is_new = |(number, node): (u32, quorate_engine::Node)| {
+                number == 1 && node.id().is_some_and(|id| id.0 != 1)
+            };
+            sim::now() > all_started && run.nodes().any(is_new) && run.all_serve()
+        })?;
+        self.forked = None;
+        self.wait_for_voters()
+    }
+
     pub(super) fn survive_disaster(&mut self) -> Result<(), String> {
+        if let Some(image) = self.site().first_image.get().cloned() {
+            let before = self.write_and_read_all()?;
+            self.restore_first_image(&image)?;
+            self.expect_data(&before, "the return of an old disk image")?;
+        }
         // The second restore finds the first one's cluster in the archive too.
         for _ in 0..self.site().seeds.below(3) {
             let before = self.write_and_read_all()?;

@@ -14,7 +14,7 @@ mod store;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use quorate_archive::Archive;
@@ -28,7 +28,7 @@ use crate::memory::MemoryLevel;
 use crate::world::{PEER_PORT, Seeds};
 
 /// The first seed that may be a service run. Earlier seeds keep the runs that the corpus and the mutations rely on.
-const FIRST_SEED: u64 = 2_001;
+const FIRST_SEED: u64 = 3_200;
 /// From then on, one in this many seeds is one, unless it is another kind of run.
 const SEED_STRIDE: u64 = 5;
 
@@ -40,7 +40,7 @@ const SETTING: &str = "slowlog-max-len";
 
 pub(crate) fn is_service_run(seed: u64) -> bool {
     seed >= FIRST_SEED
-        && seed % SEED_STRIDE == 1
+        && seed % SEED_STRIDE == 4
         && scenario::theme(seed).is_none()
         && MemoryLevel::of(seed).is_none()
 }
@@ -57,6 +57,8 @@ pub(crate) struct Site {
     store: Arc<SimStore>,
     /// The configuration files of each host.
     files: BTreeMap<u32, Arc<SimFiles>>,
+    /// The disk of node 1 when it was the only member.
+    first_image: OnceLock<BTreeMap<String, Vec<u8>>>,
 }
 
 #[derive(Default)]
@@ -75,7 +77,12 @@ impl Site {
         is_service_run(seed).then(|| {
             let seeds = Seeds::new(seed.rotate_left(16));
             let files = (1..=nodes).map(|number| (number, Arc::default())).collect();
-            let site = Site { store: SimStore::new(Seeds::new(seeds.draw())), seeds, files };
+            let site = Site {
+                store: SimStore::new(Seeds::new(seeds.draw())),
+                seeds,
+                files,
+                first_image: OnceLock::new(),
+            };
             site.write_all(VOTERS_FILE, &nodes.to_string());
             site.write_all(SETTINGS_FILE, &settings(100));
             Arc::new(site)

@@ -17,7 +17,7 @@ use super::now;
 use crate::world::Seeds;
 
 /// Computers are numbered below this.
-const COMPUTERS_MAX: usize = 8;
+pub(crate) const COMPUTERS_MAX: usize = 8;
 /// Bounds of the retransmission backoff.
 const RESEND_MIN: Duration = Duration::from_millis(200);
 const RESEND_MAX: Duration = Duration::from_millis(3_200);
