@@ -22,6 +22,8 @@ use crate::random::Draw;
 /// Time for all servers to recover from a fault.
 pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LONG_RUN_MIN: Duration = Duration::from_secs(300);
+const LONG_FAULT_MS: u64 = 22_000;
 /// Offsets of a skewed clock.
 const CLOCK_SKEWS_SECONDS: [i64; 6] = [-100_000_000, -3_600, -3, 3, 3_600, 100_000_000];
 
@@ -184,6 +186,9 @@ impl Faults {
             _ => format!("{name} {}", node + 1),
         };
         run.set_activity(&name);
+        // Some pauses and partitions of a long run outlast the bound on late writes.
+        let is_long = run.options.duration >= LONG_RUN_MIN && rng.below(4) == 0;
+        let extra = if is_long { LONG_FAULT_MS } else { 0 };
         let mut wait = |from, to| thread::sleep(Duration::from_millis(rng.between(from, to)));
         match kind {
             FaultKind::Kill => {
@@ -198,7 +203,7 @@ impl Faults {
             FaultKind::PowerCut => return power_cut::inject(cluster, observer),
             FaultKind::Pause => {
                 cluster.signal(node, Signal::STOP);
-                wait(300, 6000);
+                wait(300 + extra, 6000 + extra);
                 cluster.signal(node, Signal::CONT);
             }
             FaultKind::Restart => {
@@ -252,7 +257,7 @@ impl Faults {
                 let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != node).collect();
                 let network = cluster.network.as_ref().ok_or(io::ErrorKind::Unsupported)?;
                 let is_cut = network.partition(node, &others, cut);
-                wait(500, 8000);
+                wait(500 + extra, 8000 + extra);
                 network.heal(node)?;
                 is_cut?;
             }

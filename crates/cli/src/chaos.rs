@@ -92,6 +92,9 @@ pub(crate) struct ChaosArgs {
     /// How long a client waits for a reply before it closes its connection.
     #[arg(long, value_name = "TIME", default_value = "12s", value_parser = duration)]
     timeout: Duration,
+    /// The servers' `hold-max`. A write without a reply must take effect within twice this time, or never.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration)]
+    hold_max: Duration,
     #[arg(long, default_value_t = 1, help = "Random seed")]
     seed: u64,
     #[arg(long, help = "ACL user name [default: the default user]")]
@@ -192,7 +195,7 @@ pub(crate) fn run(args: &ChaosArgs) -> Result<(), Failure> {
             history
         }
     };
-    let verdict = quorate_history::check_history(&history, &Tolerances::default());
+    let verdict = quorate_history::check_history(&history, &Tolerances::with_hold(args.hold_max));
     write(&args.page, |mut file| {
         use std::io::Write;
         file.write_all(quorate_chaos::page(&history, &verdict).as_bytes())?;

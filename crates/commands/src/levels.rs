@@ -94,6 +94,8 @@ levels! {
         /// expiry and eviction. A change to a string counts only its growth, also in a script's journal. The
         /// snapshot's keyspace has version 4.
         MEMORY_BUDGET;
+        /// Batches with a deadline, which [bounds late writes](consistency.md#no-late-writes).
+        WRITE_DEADLINES;
         /// A [loss report](durability.md#after-a-crash-of-all-voters) keeps its earliest time until it is cleared.
         EARLIEST_LOSS;
     }

@@ -18,13 +18,16 @@ pub fn entry(bytes: &[u8]) -> bool {
     // Must outlive the compared items.
     let mut written;
     let Ok(data) = EntryData::decode(bytes) else { return false };
-    let EntryData::Batch { origin, sequence, requests, .. } = &data else {
+    let EntryData::Batch { origin, sequence, deadline, requests, .. } = &data else {
         return true;
     };
     let Ok(items) = requests.clone().collect::<Result<Vec<_>, _>>() else { return false };
     let mut builder = BatchBuilder::with_capacity(0);
     items.iter().for_each(|item| builder.push_item(item));
     written = builder.seal(*origin, *sequence);
+    if let Some(deadline) = deadline {
+        batch::set_deadline(&mut written, *deadline);
+    }
     batch::set_timestamp(&mut written, data.timestamp()).expect("what was just written");
     let Ok(EntryData::Batch { requests: again, .. }) = EntryData::decode(&written) else {
         panic!("it is a batch")

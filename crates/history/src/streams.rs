@@ -72,13 +72,13 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     }
 }
 
-fn id(text: &str) -> Option<Id> {
+pub(crate) fn id(text: &str) -> Option<Id> {
     let (time, number) = text.split_once('-')?;
     Some((time.parse().ok()?, number.parse().ok()?))
 }
 
 /// Returns the pairs of id and value in a reply.
-fn pairs(operation: &Operation) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn pairs(operation: &Operation) -> impl Iterator<Item = (&str, &str)> {
     let parts = operation.reply().map(Reply::parts).unwrap_or_default();
     parts.iter().filter_map(|pair| match pair.parts() {
         [id, value] => Some((id.as_text()?, value.as_text()?)),

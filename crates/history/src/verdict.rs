@@ -46,6 +46,8 @@ pub enum AnomalyKind {
     Late,
     /// Two clients held a lock at the same time.
     HeldByTwo,
+    /// A write without a reply took effect after its bound.
+    LateWrite,
     /// A power cut lost a write, but kept a later one.
     LossNotSuffix,
     /// The writes that a power cut lost span more time than the bound allows.
@@ -198,6 +200,7 @@ impl fmt::Display for AnomalyKind {
             Self::Early => "expired early",
             Self::Late => "expired late",
             Self::HeldByTwo => "lock held by two clients",
+            Self::LateWrite => "write after its bound",
             Self::LossNotSuffix => "loss that is not a suffix",
             Self::LossTooLong => "loss beyond the bound",
             Self::LossUnreported => "unreported loss",

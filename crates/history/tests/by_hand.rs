@@ -295,3 +295,26 @@ fn messages_arrive_in_their_order() {
         "those that were sent as one have an order"
     );
 }
+
+#[test]
+fn an_abandoned_write_takes_effect_within_the_bound() {
+    let add = |stream: &str| Action::Add { stream: stream.into(), value: stream.into() };
+    let entries = |stream: &str, id: &str| {
+        let entry = Reply::List(vec![Reply::text(id), Reply::text(stream)]);
+        let outcome = Outcome::Answered(90_000_001, Reply::List(vec![entry]));
+        (90_000_000, Action::Entries { stream: stream.into() }, outcome)
+    };
+    for (called, id, is_late) in
+        [(30_000_000, "9-0", true), (20_000_000, "9-0", false), (30_000_000, "4-0", false)]
+    {
+        let operations = vec![
+            (1, add("old"), Outcome::Unknown(2)),
+            (called, add("new"), Outcome::Answered(called + 1, Reply::text("5-0"))),
+            entries("old", id),
+            entries("new", "5-0"),
+        ];
+        let expected: &[(AnomalyKind, &[usize])] =
+            if is_late { &[(AnomalyKind::LateWrite, &[0, 1])] } else { &[] };
+        check(&format!("{id} after a call at {called}"), operations, expected);
+    }
+}

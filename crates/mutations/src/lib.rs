@@ -89,6 +89,8 @@ mutations! {
     BatchSkipped "batch-skipped" "a batch is applied although an earlier one of its node is missing"
     MembersForgotten "members-forgotten" "a change of membership forgets which batches have been applied"
     StartOverlooked "start-overlooked" "the first batches after a restart are taken for duplicates"
+    LateWrite "late-write" "a request is resent however long ago its client gave up"
+    DeadlineIgnored "deadline-ignored" "a batch takes effect however long it was in transit"
     RepliesSwapped "replies-swapped" "clients whose requests share a batch get each other's replies"
     FalseRefusal "false-refusal" "a request is rejected although it may take effect"
 

@@ -140,6 +140,7 @@ impl Staging {
         let commit = || {
             let file = file.ok_or(io::ErrorKind::InvalidInput)?;
             self.disk.open(file)?.sync_data()?;
+            self.disk.sync_dir(disk::parent_dir(file))?;
             self.unstage()?;
             self.disk.rename(file, STATE)?;
             self.disk.sync_dir(DIR)?;

@@ -292,7 +292,7 @@ impl Frontend for ClientFrontend<'_> {
             observe(index, origin, sequence);
         }
         if origin == node.batcher.origin() {
-            let groups = node.batcher.applied(sequence);
+            let groups = node.batcher.applied(sequence, batch.remaining());
             let sealed = groups.first().map(|group| group.sealed.into_std());
             // The first request's duration starts here.
             self.calls = CallContext::new(&node.context, None);

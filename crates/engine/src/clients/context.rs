@@ -18,6 +18,7 @@ use super::latency::LatencyMonitor;
 use super::node_memory::NodeMemory;
 use super::pause::Pause;
 use super::permissions::Denials;
+use super::presence::Stalls;
 use super::push_queue::OutputLimits;
 use super::registry::ClientRegistry;
 use super::request_stats::RequestStats;
@@ -60,6 +61,8 @@ pub struct ServerContext {
     pub stats: Stats,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
+    /// Recent stalls of the process.
+    pub stalls: Stalls,
     /// The slow log.
     pub slowlog: Slowlog,
     /// The latency monitor.
@@ -164,6 +167,7 @@ impl ServerContext {
             unknown_commands: UnknownCommands::default(),
             denials: Denials::default(),
             hooks: HostHooks::default(),
+            stalls: Stalls::default(),
             slow_threshold_micros: AtomicU64::new(tunables.slow_threshold_micros()),
             tunables: RwLock::new(Arc::new(tunables)),
             version: AtomicU64::new(0),

@@ -19,6 +19,7 @@ pub(crate) mod node_memory;
 pub(crate) mod notifications;
 pub(crate) mod pause;
 pub(crate) mod permissions;
+pub(crate) mod presence;
 pub(crate) mod push_queue;
 pub(crate) mod registry;
 pub(crate) mod replicas;

@@ -19,6 +19,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::buffer_limits::LimitDisconnections;
 use super::memory::{ClientMemory, ClientUsage};
+use super::presence::Presence;
 use super::push_queue::PushQueue;
 use super::stats::StatsIndex;
 use crate::clients::notifications::outbox::Relay;
@@ -100,7 +101,9 @@ pub struct ConnectedClient {
     /// Unblocks a request that is blocked only on this node.
     pub(crate) unblock: Mutex<Option<oneshot::Sender<Unblock>>>,
     /// The client has closed its sending side. A blocked client then counts as disconnected.
-    pub input_ended: AtomicBool,
+    pub(crate) input_ended: AtomicBool,
+    /// Whether it still waits for its writes.
+    pub presence: Presence,
     /// It is being disconnected for exceeding `client-output-buffer-limit`.
     pub(crate) over_output_limit: AtomicBool,
     /// It is being disconnected for exceeding `client-query-buffer-limit`.
@@ -222,6 +225,7 @@ impl ClientRegistry {
             has_waited: AtomicBool::new(false),
             unblock: Mutex::default(),
             input_ended: AtomicBool::new(false),
+            presence: Presence::default(),
             over_output_limit: AtomicBool::new(false),
             over_input_limit: AtomicBool::new(false),
             push_queue: PushQueue::new(&self.memory),
@@ -321,6 +325,12 @@ impl Drop for Registration {
 }
 
 impl ConnectedClient {
+    /// Records that the client has closed its sending side.
+    pub fn note_input_ended(&self) {
+        self.input_ended.store(true, Relaxed);
+        self.presence.note_left();
+    }
+
     /// Asks the connection's task to close it.
     pub fn kill(&self) {
         self.kill.cancel();

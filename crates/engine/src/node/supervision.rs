@@ -342,6 +342,14 @@ async fn stop_as_diverged(inner: &Inner, index: u64) {
     removal::stop_and_quarantine(inner, Error::Diverged { index }, &reason).await;
 }
 
+/// Shows that the process runs, until the node stops.
+pub(super) async fn note_running(inner: Arc<Inner>) {
+    let mut rounds = inner.peers.transport().ticker().every(crate::clients::presence::RUNNING_INTERVAL);
+    while inner.stop.run_until_cancelled(rounds.tick()).await.is_some() {
+        inner.context.stalls.note_running();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -146,6 +146,11 @@ impl ClusterClock {
         Some(state.shown)
     }
 
+    /// Returns this node's estimate of the leader's time, once this incarnation has observed one.
+    pub(crate) fn estimate(&self) -> Option<Millis> {
+        self.state.lock().clock.as_ref().map(LeaderClock::now)
+    }
+
     /// Records a reading of the leader's clock that was requested at `requested`.
     pub(crate) fn record_leader_reading(&self, time: Millis, requested: Instant) {
         self.state.lock().leader_reading = Some((time, requested));

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use quorate_commands::State;
+use quorate_keyspace::Millis;
 use quorate_raft::transport::ForwardSender;
 use quorate_raft::{Leadership, NodeId, Raft};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -127,21 +129,16 @@ impl Forwarder {
         link: &CancellationToken,
     ) -> Option<Box<dyn LeaderLink>> {
         let leader = leadership.leader?;
-        if leadership.leader_is_me {
-            return Some(Box::new(LocalLeader {
-                leader: self.leader.clone(),
-                batcher: self.batcher.clone(),
-            }));
-        }
-        self.open_remote_link(leader, link).await
+        let route = if leadership.leader_is_me {
+            Route::Local(self.batcher.clone())
+        } else {
+            Route::Remote(self.open_stream(leader, link).await?)
+        };
+        Some(Box::new(Link { route, leader: self.leader.clone(), shared: self.shared.clone() }))
     }
 
     /// Opens a forwarding stream to a remote leader, with a task that listens for rejections.
-    async fn open_remote_link(
-        &self,
-        leader: NodeId,
-        link: &CancellationToken,
-    ) -> Option<Box<dyn LeaderLink>> {
+    async fn open_stream(&self, leader: NodeId, link: &CancellationToken) -> Option<ForwardSender> {
         let connected = tokio::select! {
             () = link.cancelled() => return None,
             connected = self.peers.transport().forward(leader) => connected,
@@ -166,31 +163,40 @@ impl Forwarder {
             };
             ended.run_until_cancelled(listening).await;
         });
-        Some(Box::new(RemoteLeader { sender }))
+        Some(sender)
     }
 }
 
-/// The link when this node is the leader.
-struct LocalLeader {
+struct Link {
+    route: Route,
+    /// This node's leader task, which also keeps its cluster time.
     leader: Arc<Leader>,
-    batcher: Arc<Batcher>,
+    shared: Arc<SharedState>,
 }
 
-impl LeaderLink for LocalLeader {
+enum Route {
+    /// This node is the leader. The batcher learns of rejections.
+    Local(Arc<Batcher>),
+    /// A batch is sent to another node on the thread that sealed it.
+    Remote(ForwardSender),
+}
+
+impl LeaderLink for Link {
     fn send(&mut self, data: BytesMut) -> bool {
-        let batcher = self.batcher.clone();
-        self.leader.propose(Proposal { data, on_rejected: Box::new(move |_| batcher.resend()) });
-        true
+        match &mut self.route {
+            Route::Local(batcher) => {
+                let batcher = batcher.clone();
+                self.leader.propose(Proposal { data, on_rejected: Box::new(move |_| batcher.resend()) });
+                true
+            }
+            Route::Remote(sender) => matches!(sender.try_send(data.freeze()), Ok(Some(_))),
+        }
     }
-}
 
-/// The link to another node. A batch is sent on the thread that sealed it.
-struct RemoteLeader {
-    sender: ForwardSender,
-}
-
-impl LeaderLink for RemoteLeader {
-    fn send(&mut self, data: BytesMut) -> bool {
-        matches!(self.sender.try_send(data.freeze()), Ok(Some(_)))
+    fn time(&self) -> Option<Millis> {
+        // A time that is too early only costs a resend, by when this node has seen a current timestamp.
+        let applied = self.shared.clock();
+        let time = self.leader.time.estimate().map_or(applied, |estimate| estimate.max(applied));
+        (self.shared.level() >= State::WRITE_DEADLINES).then_some(time)
     }
 }

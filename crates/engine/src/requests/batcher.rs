@@ -14,14 +14,17 @@
 //!
 //! A batch in flight is resent, under the same number, to each new leader until this node has applied it. The
 //! replicated table of origins admits it once ([`quorate_machine::log::origins`]). Slowness alone causes no resend: either the
-//! leader reports a rejection, or the link breaks.
+//! leader reports a rejection, the link breaks, or a copy has missed its deadline ([`in_flight`]).
 //!
 //! Invariants:
 //! - A batch gets its sequence number when it is sealed, which happens only while there is a link to a leader. So a
-//!   queued group has never entered a log and may be rejected. A batch in flight may take effect at any time and is
-//!   never rejected.
+//!   queued group has never entered a log and may be rejected. A group in flight is rejected only once a copy
+//!   without it is applied.
+//! - No group is sent later than [`Limits::hold`] after its arrival, and no copy is valid for longer than that.
 //! - Batches complete in sequence order, and [`Limits`] bounds all queues.
 //! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
+
+mod in_flight;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -29,18 +32,20 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
 use quorate_settings as settings;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use self::in_flight::InFlightBatch;
 use crate::clients::blocked::delivery_acks::DeliveryAcks;
 use crate::requests::coalesce;
 use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::pacing::Pacing;
-use quorate_machine::log::batch::{BatchBuilder, Origin, REQUESTS_MAX};
+use quorate_machine::log::batch::{self, Origin, REQUESTS_MAX};
 use quorate_machine::state::internal;
 
 /// The limits of a node's write queues.
@@ -80,6 +85,10 @@ impl Default for Limits {
     }
 }
 
+/// The shortest time for which a request may be sent, and for which a copy is valid. It exceeds the error of a node's
+/// cluster time.
+const VALIDITY_MIN: Duration = Duration::from_secs(1);
+
 /// The reply to a request that never entered the log because there was no leader. Clients retry it.
 pub(crate) const NO_LEADER: &str =
     "CLUSTERDOWN No leader could be reached in time; the command was not executed";
@@ -99,6 +108,11 @@ pub(crate) const STOPPING: &str = "CLUSTERDOWN The node is stopping; the command
 pub(crate) trait LeaderLink: Send {
     /// Sends a sealed batch, in order. Returns `false` if the link is closed; the forwarder then opens another.
     fn send(&mut self, data: BytesMut) -> bool;
+
+    /// Returns the cluster time, if the cluster supports deadlines.
+    fn time(&self) -> Option<Millis> {
+        None
+    }
 }
 
 /// A group and the connection that waits for its replies.
@@ -107,10 +121,12 @@ pub(crate) struct PendingGroup {
     pub(crate) group: RequestGroup,
     pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
     bytes: usize,
-    /// When it was queued.
+    /// When it was queued, or the start of a stall during which it may have arrived.
     pub(crate) since: Instant,
     /// When its batch was sealed; until then, `since`.
     pub(crate) sealed: Instant,
+    /// The copies of its batch with at most this many items leave it out.
+    missing_from: Option<usize>,
 }
 
 impl PendingGroup {
@@ -119,47 +135,27 @@ impl PendingGroup {
         bytes: usize,
     ) -> (PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
         let (reply, replies) = oneshot::channel();
-        let since = Instant::now();
-        (PendingGroup { group, reply, bytes, since, sealed: since }, replies)
+        let now = Instant::now();
+        let since = group.client.as_ref().map_or(now, |client| client.presence.arrival(now));
+        (PendingGroup { group, reply, bytes, since, sealed: since, missing_from: None }, replies)
+    }
+
+    /// Returns whether it is too late to send the group.
+    fn is_abandoned(&self, now: Instant, age_max: Duration) -> bool {
+        (self.has_client_given_up(now) || now - self.since >= age_max) && !Mutation::LateWrite.is_on()
+    }
+
+    fn has_client_given_up(&self, now: Instant) -> bool {
+        self.group.client.as_ref().is_some_and(|client| client.presence.has_given_up(self.since, now))
+    }
+
+    /// Tells the client that the group has not run, and never will.
+    fn reject(self) {
+        let _gone = self.reply.send(Err(Failure::Refused(NO_LEADER.into())));
     }
 
     fn is_report(&self) -> bool {
         matches!(&self.group.slots[..], [Slot::Internal(request)] if internal::is_report(request))
-    }
-}
-
-/// A batch from sealing until it is applied here. It keeps its slots, and serialises them each time it is sent.
-#[derive(Debug)]
-struct InFlightBatch {
-    sequence: u64,
-    groups: Vec<PendingGroup>,
-    /// The size of the groups when it was sealed.
-    bytes: usize,
-    /// Delivery acks that piggyback on the batch. They have no slot.
-    acks: Option<Request>,
-    /// It holds nothing but reports on nodes.
-    has_only_reports: bool,
-    /// The serialised batch, once its clients have stopped waiting.
-    orphaned: Option<Bytes>,
-    sealed: Instant,
-    /// How long the node has been busy since then. That time does not count against [`Limits::hold`].
-    busy: Duration,
-}
-
-impl InFlightBatch {
-    fn data(&self, origin: Origin) -> BytesMut {
-        if let Some(data) = &self.orphaned {
-            return BytesMut::from(&data[..]);
-        }
-        // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
-        let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
-        for slot in self.groups.iter().flat_map(|handed| &handed.group.slots) {
-            slot.encode(&mut batch);
-        }
-        if let Some(receipts) = &self.acks {
-            batch.push_internal(receipts.args());
-        }
-        batch.seal(origin, self.sequence)
     }
 }
 
@@ -172,6 +168,8 @@ struct Inner {
     /// No further batch is sealed while this many bytes are in flight.
     in_flight_bytes_max: usize,
     pacing: Pacing,
+    /// How long the last batch took from sealing to applying.
+    last_round: Duration,
     /// How many batches at the front of `in_flight` were sent over the current link.
     sent: usize,
     sequence: u64,
@@ -234,6 +232,7 @@ impl Batcher {
             in_flight: VecDeque::new(),
             in_flight_bytes_max: usize::MAX,
             pacing: Pacing::default(),
+            last_round: Duration::ZERO,
             sent: 0,
             sequence: 0,
             link: None,
@@ -274,6 +273,11 @@ impl Batcher {
         self.inner.lock().expect("the queue lock is not poisoned")
     }
 
+    /// Returns how long after its arrival a group may be sent, which is also the longest validity of a copy.
+    fn age_max(&self) -> Duration {
+        self.limits.hold.max(VALIDITY_MIN)
+    }
+
     /// Queues a group, and returns its replies once this node has applied it.
     ///
     /// # Errors
@@ -285,6 +289,9 @@ impl Batcher {
         }
         let (pending, replies) = PendingGroup::new(group, bytes);
         let since = pending.since;
+        if pending.is_abandoned(Instant::now(), self.age_max()) {
+            return Err(Failure::Refused(NO_LEADER.into()));
+        }
         let gathers = loop {
             let space_freed = self.space_freed.notified();
             {
@@ -340,7 +347,7 @@ impl Batcher {
             self.seal(inner, now);
         }
         while inner.sent < inner.in_flight.len() {
-            let data = inner.in_flight[inner.sent].data(self.origin);
+            let data = self.next_copy(inner);
             if !inner.link.as_mut().is_some_and(|carrier| carrier.send(data)) {
                 inner.link = None;
                 return self.resend();
@@ -351,6 +358,20 @@ impl Batcher {
             inner.in_flight.len() <= self.limits.batches_in_flight_max,
             "the number of batches in flight is bounded"
         );
+    }
+
+    /// Serialises the first batch that was not sent over the current link.
+    fn next_copy(&self, inner: &mut Inner) -> BytesMut {
+        // In this order, a stall between the two readings cannot give old requests a new deadline.
+        let (time, now) = (inner.link.as_ref().and_then(|link| link.time()), Instant::now());
+        let bytes_in_flight = inner.bytes_in_flight();
+        let open = &mut inner.in_flight[inner.sent];
+        let (mut data, has_command) = open.copy(self.origin, now, self.age_max());
+        if let Some(time) = time.filter(|_| has_command) {
+            let validity = open.validity(now, inner.last_round, bytes_in_flight).min(self.age_max());
+            batch::set_deadline(&mut data, Millis(time.0.saturating_add(validity.as_millis() as i64)));
+        }
+        data
     }
 
     fn should_seal(&self, inner: &Inner) -> bool {
@@ -386,23 +407,14 @@ impl Batcher {
         let last = inner.in_flight.back().map_or(inner.sequence, |open| open.sequence);
         assert!(last == inner.sequence, "batch sequence numbers have no gaps");
         inner.sequence += 1;
-        let (sequence, acks) = (inner.sequence, self.acks.take());
-        inner.in_flight.push_back(InFlightBatch {
-            sequence,
-            has_only_reports: acks.is_none() && groups.iter().all(PendingGroup::is_report),
-            groups,
-            bytes,
-            acks,
-            orphaned: None,
-            sealed: now,
-            busy: Duration::ZERO,
-        });
+        inner.in_flight.push_back(InFlightBatch::new(inner.sequence, groups, bytes, self.acks.take(), now));
     }
 
-    /// Completes a batch that is being applied, and returns its groups. The next batch is sent at once.
-    pub(crate) fn applied(&self, sequence: u64) -> Vec<PendingGroup> {
+    /// Completes a batch of which a copy with this many items is being applied, and returns the groups in that copy. The
+    /// next batch is sent at once.
+    pub(crate) fn applied(&self, sequence: u64, items: usize) -> Vec<PendingGroup> {
         let mut inner = self.lock();
-        let Some(mut open) = inner.in_flight.pop_front_if(|open| open.sequence == sequence) else {
+        let Some(open) = inner.in_flight.pop_front_if(|open| open.sequence == sequence) else {
             assert!(
                 inner.in_flight.front().is_none_or(|open| open.sequence > sequence),
                 "batches complete in order"
@@ -414,11 +426,14 @@ impl Batcher {
         let now = Instant::now();
         let outstanding = open.groups.len() + inner.groups_in_flight() + inner.queued.len();
         inner.pacing.record_round(now - open.sealed, outstanding);
+        inner.last_round = now - open.sealed;
         self.flush(&mut inner, now);
+        drop(inner);
+        let mut groups = open.complete(items, now);
         if Mutation::RepliesSwapped.is_on() {
-            open.groups.reverse();
+            groups.reverse();
         }
-        open.groups
+        groups
     }
 
     /// Fails the batches up to `last`, which an installed snapshot contains: they took effect, but their replies are
@@ -507,18 +522,11 @@ impl Batcher {
         while let Some(waiting) = inner.queued.pop_front_if(|waiting| now - waiting.since >= self.limits.hold)
         {
             inner.queued_bytes -= waiting.bytes;
-            let _gone = waiting.reply.send(Err(Failure::Refused(NO_LEADER.into())));
+            // The rest of a departed client's pipeline is as old as this group.
+            waiting.has_client_given_up(now);
+            waiting.reject();
         }
-        for open in &mut inner.in_flight {
-            if now - open.sealed < self.limits.hold.saturating_add(open.busy) {
-                continue;
-            }
-            // Only the clients stop waiting. The batch stays in flight, because sequence numbers have no gaps.
-            if open.orphaned.is_none() {
-                open.orphaned = Some(open.data(self.origin).freeze());
-                fail(mem::take(&mut open.groups), &Failure::Unknown);
-            }
-        }
+        inner.in_flight.iter_mut().for_each(|open| open.expire(now, self.limits.hold));
         drop(inner);
         self.space_freed.notify_waiters();
     }

@@ -413,7 +413,12 @@ impl<B: Backend> Session<B> {
         let read_index = match self.reading_at.take() {
             Some(now) => Ok(now),
             None if self.pending.iter().any(needs_read_index) => {
+                let asked = tokio::time::Instant::now();
                 let read_index = self.backend.confirm_reads(self.read_mode, &self.pending).await;
+                if self.client.input_ended.load(Relaxed) {
+                    // The writes that follow in its pipeline are as old as these reads.
+                    self.client.presence.has_given_up(asked, tokio::time::Instant::now());
+                }
                 if read_index.is_ok()
                     && self.needs_timestamp(|state, by| any_reads_due_key(&self.pending, state, by))
                 {

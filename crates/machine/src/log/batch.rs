@@ -6,7 +6,8 @@
 //! ```text
 //! offset size  field                                          little-endian
 //!     0    1  format version, 1
-//!     1    1  kind: 1 batch, 2 tick, 3 state check, 4 node timeout, 5 feature level, 6 loss report
+//!     1    1  kind: 1 batch, 2 tick, 3 state check, 4 node timeout, 5 feature level, 6 loss report,
+//!             7 batch with a deadline
 //!     2    2  zero
 //!     4    4  batch: number of requests; feature level: the new level; else 0
 //!     8    8  timestamp: cluster time, milliseconds since the Unix epoch
@@ -24,6 +25,7 @@
 //!             4, unblock: u64 ticket, u8 reason (0 timeout, 1 error, 2 client gone), seven zero bytes
 //!             8, internal: as 0; the first argument names the request
 //!            16, with a restricted user: u32 length of the user's name and its bytes, then as 0
+//!   end    8  only in kind 7: the latest timestamp with which this copy of the batch takes effect
 //! ```
 //!
 //! Invariants: decoding never panics, and decoded arguments borrow from the entry. The enclosing frames and records
@@ -46,8 +48,10 @@ const KIND_CHECK: u8 = 3;
 const KIND_NODE_TIMEOUT: u8 = 4;
 const KIND_LEVEL: u8 = 5;
 const KIND_LOSS_REPORT: u8 = 6;
+const KIND_BATCH_WITH_DEADLINE: u8 = 7;
 const TIMESTAMPED_BYTES: usize = 24;
 const HEADER_BYTES: usize = 48;
+const DEADLINE_BYTES: usize = 8;
 
 /// The low bits of a version hold a request's position in its batch, and the high bits the log index. Every request
 /// thus has its own version, so `WATCH` sees a change within the same batch.
@@ -121,6 +125,13 @@ pub fn raises_to(data: &[u8]) -> Option<u32> {
     Some(u32::from_le_bytes(level.try_into().ok()?))
 }
 
+/// Adds a deadline to a sealed batch. Needs [`quorate_commands::State::WRITE_DEADLINES`].
+pub fn set_deadline(data: &mut BytesMut, deadline: Millis) {
+    assert!(data.get(1) == Some(&KIND_BATCH), "only a batch has a deadline");
+    data[1] = KIND_BATCH_WITH_DEADLINE;
+    data.extend_from_slice(&deadline.0.to_le_bytes());
+}
+
 /// Writes the leader's timestamp into a sealed batch, a node timeout, a feature level or a state check.
 ///
 /// # Errors
@@ -130,11 +141,13 @@ pub fn set_timestamp(data: &mut [u8], timestamp: Timestamp) -> Result<(), Decode
     if head[0] != FORMAT_VERSION {
         return Err(DecodeError::Version(head[0]));
     }
-    let kind = head[1];
-    if !matches!(kind, KIND_BATCH | KIND_NODE_TIMEOUT | KIND_LEVEL | KIND_CHECK) {
-        return Err(DecodeError::Kind(kind));
-    }
-    if matches!(kind, KIND_BATCH | KIND_NODE_TIMEOUT) && data.len() < HEADER_BYTES {
+    let bytes_min = match head[1] {
+        KIND_LEVEL | KIND_CHECK => TIMESTAMPED_BYTES,
+        KIND_BATCH | KIND_NODE_TIMEOUT => HEADER_BYTES,
+        KIND_BATCH_WITH_DEADLINE => HEADER_BYTES + DEADLINE_BYTES,
+        kind => return Err(DecodeError::Kind(kind)),
+    };
+    if data.len() < bytes_min {
         return Err(DecodeError::Malformed(TIMESTAMPED_BYTES));
     }
     let head = &mut data[..TIMESTAMPED_BYTES];
@@ -174,6 +187,8 @@ pub enum EntryData<'a> {
         timestamp: Timestamp,
         origin: Origin,
         sequence: u64,
+        /// With a later timestamp, this copy of the batch is skipped.
+        deadline: Option<Millis>,
         requests: Requests<'a>,
     },
     /// Advances cluster time.
@@ -216,7 +231,13 @@ impl<'a> EntryData<'a> {
             KIND_LEVEL => {
                 Ok(EntryData::Level(timestamp, u32::from_le_bytes([head[4], head[5], head[6], head[7]])))
             }
-            kind @ (KIND_BATCH | KIND_NODE_TIMEOUT) => {
+            kind @ (KIND_BATCH | KIND_BATCH_WITH_DEADLINE | KIND_NODE_TIMEOUT) => {
+                let (data, deadline) = match data.split_last_chunk::<DEADLINE_BYTES>() {
+                    Some((data, end)) if kind == KIND_BATCH_WITH_DEADLINE => {
+                        (data, Some(Millis(i64::from_le_bytes(*end))))
+                    }
+                    _ => (data, None),
+                };
                 let head = data.get(..HEADER_BYTES).ok_or(DecodeError::Malformed(TIMESTAMPED_BYTES))?;
                 let count = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
                 let origin = Origin { node: NodeId(u64_at(head, 24)), incarnation: u64_at(head, 32) };
@@ -224,7 +245,7 @@ impl<'a> EntryData<'a> {
                     return Ok(EntryData::NodeTimedOut(timestamp, origin));
                 }
                 let requests = Requests { data, position: HEADER_BYTES, left: count };
-                Ok(EntryData::Batch { timestamp, origin, sequence: u64_at(head, 40), requests })
+                Ok(EntryData::Batch { timestamp, origin, sequence: u64_at(head, 40), deadline, requests })
             }
             kind => Err(DecodeError::Kind(kind)),
         }

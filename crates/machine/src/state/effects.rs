@@ -43,7 +43,7 @@ pub enum Effect<'a> {
     SubscriptionCounts(NodeId, &'a State),
     /// The subscription counts of a node were removed, because it seemed unreachable.
     SubscriptionsRemoved(NodeId),
-    /// A batch was skipped because an earlier one is missing, so its origin must resend both.
+    /// A batch was skipped because it is late or an earlier one is missing, so its origin must resend.
     BatchSkipped(Origin),
     /// The settings, the users or the feature level may have changed.
     Settings(&'a State),

@@ -86,6 +86,13 @@ impl Replicated {
                 settings.report_loss(uncleared.map_or(last_time, |(after, _)| after), *clock);
             }
             EntryData::NodeTimedOut(_, origin) => entry.time_out_node(origin),
+            EntryData::Batch { origin, sequence, deadline: Some(deadline), .. }
+                if deadline < timestamp.time && !Mutation::DeadlineIgnored.is_on() =>
+            {
+                if entry.replicated.origins.last(origin) < sequence {
+                    entry.frontend.emit(Effect::BatchSkipped(origin));
+                }
+            }
             EntryData::Batch { origin, sequence, requests, .. } => entry.batch(origin, sequence, requests)?,
         }
         let state = &entry.replicated.state;

@@ -101,6 +101,18 @@ fn a_batch_runs_once_and_only_after_its_predecessor() {
 }
 
 #[test]
+fn a_copy_that_misses_its_deadline_is_skipped_and_can_be_replaced() {
+    let mut machine = Machine::new(Audience::default());
+    let effects =
+        [(11, 10, "INCR n"), (20, 20, "DECR n"), (30, 20, "DECR n")].map(|(time, deadline, request)| {
+            let mut copy = batch(ORIGIN, 1, &[request]);
+            batch::set_deadline(&mut copy, Millis(deadline));
+            machine.apply(time, copy).concat()
+        });
+    assert_eq!(effects, ["skipped", "executed DECR", ""]);
+}
+
+#[test]
 fn the_notifications_of_a_push_precede_the_reply_of_its_waiter() {
     let mut machine = Machine::new(Audience { subscribers: true, trackers: true, replicas: false });
     let first = batch(ORIGIN, 1, &["CONFIG SET notify-keyspace-events KEA"]);

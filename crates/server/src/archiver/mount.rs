@@ -25,7 +25,8 @@ impl Archiver {
         };
         let Some(location) = self.directory().filter(|_| is_due) else { return };
         let Some(marker) = self.node.archive_marker() else { return };
-        let is_stored = self.node.blocking(move |_| Ok(marker.store(cluster.into(), &location).is_ok())).await;
+        let is_stored =
+            self.node.blocking(move |_| Ok(marker.store(cluster.into(), &location).is_ok())).await;
         self.state.lock().is_remembered = is_stored.unwrap_or(false);
     }
 

@@ -53,8 +53,7 @@ impl ArchivedNode {
         work: impl FnOnce(&ArchivedNode) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let node = self.clone();
-        let panicked =
-            |_| Refusal { kind: RefusalKind::Internal, detail: "file I/O panicked".into() };
+        let panicked = |_| Refusal { kind: RefusalKind::Internal, detail: "file I/O panicked".into() };
         self.0.blocking().catch(move || work(&node)).await.map_err(panicked)?
     }
 }

@@ -36,7 +36,12 @@ impl Archiver {
         if location != *self.archive.location() {
             // The operator has chosen other data, so only a failure counts.
             let path = location.directory().map(ToOwned::to_owned);
-            if !self.node.blocking(move |_| Ok(path.is_some_and(|path| path.is_file()))).await.unwrap_or(false) {
+            if !self
+                .node
+                .blocking(move |_| Ok(path.is_some_and(|path| path.is_file())))
+                .await
+                .unwrap_or(false)
+            {
                 select(&Archive::open(&location, &options.archive_options())?, selected).await?;
             }
             return Ok(None);

@@ -26,10 +26,11 @@ use quorate_engine::session::{
 };
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
+use tokio::task::coop::unconstrained;
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::input::{Input, read_ahead};
+use super::input::{Input, READ_AHEAD_BYTES_MAX, read_ahead};
 use super::latch::Latch;
 use super::meter::Meter;
 use super::output::{Output, Writer};
@@ -195,6 +196,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 },
             }
         };
+        self.client.presence.note_left();
         // Tell publishers that this client no longer receives push messages.
         self.client.close_push_queue();
         let mut flushed = false;
@@ -260,6 +262,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             self.take_output()?;
             return Err(End::AfterReplies);
         }
+        self.date_requests()?;
         self.take_all_pushes()?;
         self.publish_buffer_sizes();
         self.meter.note_requests(&self.requests);
@@ -315,7 +318,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                         }
                         if read == 0 {
                             *input_ended = true;
-                            client.input_ended.store(true, Relaxed);
+                            client.note_input_ended();
                             if client.is_blocked() {
                                 // A blocked client that closed its side will not read the reply.
                                 return Err(End::Disconnected);
@@ -343,6 +346,21 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         }
         self.take_output()?;
         if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
+    }
+
+    /// After a stall of the node, dates the requests back, and finds out whether their client has left meanwhile.
+    fn date_requests(&mut self) -> Result<(), End> {
+        let Some(start) = server_context(&self.session).stalls.recent() else { return Ok(()) };
+        while !self.input_ended && self.input.bytes.len() < READ_AHEAD_BYTES_MAX {
+            let Connection { input, reader, .. } = self;
+            let read = unconstrained(poll_fn(|context| input.poll_read(reader, context, true)));
+            let Some(read) = read.now_or_never() else { break };
+            if let Event::End(end) = self.on_read(read) {
+                return Err(end);
+            }
+        }
+        self.client.presence.note_stall(start);
+        Ok(())
     }
 
     fn decode(&mut self) -> Option<ProtocolError> {
@@ -441,8 +459,10 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
 
     fn on_read(&mut self, read: io::Result<usize>) -> Event {
         let Ok(read) = read else { return Event::End(End::Disconnected) };
-        self.input_ended = read == 0;
-        self.client.input_ended.store(self.input_ended, Relaxed);
+        if read == 0 {
+            self.input_ended = true;
+            self.client.note_input_ended();
+        }
         self.active = Instant::now();
         self.input.record_read(self.active);
         let stats = &server_context(&self.session).stats;

@@ -30,7 +30,7 @@ use crate::plan::{self, Planned};
 use crate::services::Site;
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
-use crate::world::{Seeds, between};
+use crate::world::{self, Seeds, between};
 
 /// Clients are busy for this long before a fault, and after a fault, a repair or an election.
 const BUSY_DURATION: Duration = Duration::from_millis(30);
@@ -118,6 +118,8 @@ pub(crate) struct Run {
     pub(crate) forked: Option<u32>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
+    /// The nodes' `hold-max`, unless some start below the feature level that bounds late writes.
+    bounded_hold: Option<Duration>,
     busy_until: Duration,
     /// The mode of the probing reads on nodes that are behind, if any.
     probe_reads: Option<ReadMode>,
@@ -211,6 +213,7 @@ impl Run {
             site,
             forked: None,
             scenario,
+            bounded_hold: (!is_mixed).then(|| hold.unwrap_or(world::options(1, 1, quotas).limits.hold)),
             busy_until,
             steps: 0,
         }
@@ -274,7 +277,7 @@ impl Run {
     fn check_history(&self) -> Result<(), String> {
         let record = self.record.lock();
         let losses = self.invariants.losses.found();
-        replies::check(&record.history, &self.invariants.time, self.nodes, losses)?;
+        replies::check(&record.history, &self.invariants.time, self.nodes, self.bounded_hold, losses)?;
         deliveries::check(
             &record.history,
             &record.written_to_clients,

@@ -13,6 +13,8 @@ use crate::requests::group::Style;
 use crate::requests::pacing::{CONCURRENT_GROUPS_MIN, STREAK_MIN};
 use quorate_machine::log::batch::{EntryData, REQUESTS_MAX};
 
+mod late_writes;
+
 #[derive(Clone, Default)]
 struct RecordingLeader {
     sent: Arc<Mutex<Vec<BytesMut>>>,
@@ -43,6 +45,10 @@ impl LeaderLink for RecordingLeader {
         }
         self.sent.lock().push(data);
         true
+    }
+
+    fn time(&self) -> Option<Millis> {
+        Some(Millis(0))
     }
 }
 
@@ -76,7 +82,7 @@ async fn write(batcher: &Arc<Batcher>, bytes: usize) -> Task {
 }
 
 fn apply(batcher: &Batcher, sequence: u64) -> usize {
-    let groups = batcher.applied(sequence);
+    let groups = batcher.applied(sequence, usize::MAX);
     let count = groups.len();
     for group in groups {
         group.reply.send(Ok(Bytes::from_static(b"+OK\r\n"))).expect("the connection waits");
@@ -163,7 +169,7 @@ async fn connections_that_are_ready_together_share_a_batch() {
     tasks.remove(0).abort();
     tokio::task::yield_now().await;
     assert_eq!((leader.sequences(), leader.requests(0)), (vec![1], 5));
-    batcher.applied(1).into_iter().for_each(|group| drop(group.reply.send(Ok(Bytes::new()))));
+    batcher.applied(1, 5).into_iter().for_each(|group| drop(group.reply.send(Ok(Bytes::new()))));
     all_answered(tasks).await;
 }
 
@@ -287,7 +293,7 @@ async fn what_was_never_sent_is_refused_and_what_was_sent_is_unknown() {
     assert_eq!(never_sent.await.unwrap(), Err(Failure::Refused(NO_LEADER.into())));
     // The batch stays in flight, so that its number is not missing.
     batcher.connect(Some(Box::new(leader.clone())));
-    assert_eq!(leader.sequences(), [1, 1]);
+    assert_eq!((leader.sequences(), leader.requests(1)), (vec![1, 1], 0));
     assert_eq!(apply(&batcher, 1), 0);
     let next = write(&batcher, 1).await;
     assert_eq!(leader.sequences(), [1, 1, 2]);

@@ -153,6 +153,11 @@ impl BatchBuilder {
         self.buffer.put_u32_le(u32::try_from(len).expect("the session bounds a request and its parts"));
     }
 
+    /// Returns the number of items so far.
+    pub fn items(&self) -> usize {
+        self.requests as usize
+    }
+
     /// Finishes the batch under its sequence number. The leader fills in the timestamp.
     pub fn seal(mut self, origin: Origin, sequence: u64) -> BytesMut {
         let head = &mut self.buffer[..HEADER_BYTES];

@@ -14,9 +14,9 @@ use super::facts::{self, NodeFacts};
 use super::report::{Finding, Report, Severity, Status};
 use super::rules::{self, text};
 use super::table::Kind;
-use crate::services::declared_files::Watcher;
 use crate::secret::is_world_readable;
 use crate::serve::{Tls, secret_paths};
+use crate::services::declared_files::Watcher;
 use crate::{Secret, ServeError, ServeOptions, password};
 
 /// Checks whether a node with these options can start on this host, as the current user.

@@ -1,4 +1,5 @@
-//! Durability and truthful errors: no acknowledged write is lost, and no rejected write takes effect.
+//! Durability and truthful errors: no acknowledged write is lost, no rejected write takes effect, and no
+//! abandoned write takes effect after its bound.
 //!
 //! Only later replies can show a violation, so `quorate-history` checks the whole history after the final reads.
 //!
@@ -6,16 +7,28 @@
 //! lost entries were visible. Plain keys and transactions are still checked up to the first loss.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use quorate_history::{Action, Anomaly, History, Operation, Outcome, Tolerances, check_history};
+use quorate_history::{Action, Anomaly, AnomalyKind, History, Operation, Outcome, Tolerances, check_history};
 
 use super::losses::Loss;
 use super::time::Time;
 use crate::run::DRIFT;
+use crate::sim::network;
 
-pub(crate) fn check(history: &History, time: &Time, nodes: u32, losses: &[Loss]) -> Result<(), String> {
+/// `hold` is that of the nodes, unless the run lacks the feature level that bounds late writes.
+pub(crate) fn check(
+    history: &History,
+    time: &Time,
+    nodes: u32,
+    hold: Option<Duration>,
+    losses: &[Loss],
+) -> Result<(), String> {
+    // A loss can set cluster time back.
+    let hold = hold.filter(|_| losses.is_empty()).unwrap_or(Duration::MAX);
+    let tolerances = Tolerances { drift: DRIFT, ..Tolerances::with_hold(hold) };
     if let Some(loss) = losses.first() {
-        check(&before(history, loss.from.as_micros() as u64), time, nodes, &[])?;
+        check(&before(history, loss.from.as_micros() as u64), time, nodes, None, &[])?;
     }
     let is_exposed = |operation: &&Operation| {
         !matches!(operation.outcome, Outcome::Refused(..))
@@ -24,13 +37,30 @@ pub(crate) fn check(history: &History, time: &Time, nodes: u32, losses: &[Loss])
     let exposed: BTreeSet<&str> = history.operations.iter().filter(is_exposed).map(subject).collect();
     let is_allowed = |anomaly: &Anomaly| {
         time.explains(anomaly, history, nodes)
+            || arrived_late(anomaly, history, tolerances.write_bound_micros)
             || exposed.contains(anomaly.about.as_str())
             || anomaly.operations.iter().any(|index| exposed.contains(subject(&history.operations[*index])))
     };
-    let mut verdict = check_history(history, &Tolerances { drift: DRIFT, ..Tolerances::default() });
+    let mut verdict = check_history(history, &tolerances);
     verdict.anomalies.retain(|anomaly| !is_allowed(anomaly));
     verdict.counts.retain(|kind, _| verdict.anomalies.iter().any(|anomaly| anomaly.kind == *kind));
     if verdict.anomalies.is_empty() { Ok(()) } else { Err(verdict.describe(history)) }
+}
+
+/// Returns whether a late write is within the bound if that counts from its arrival at the node, as the guarantee does.
+fn arrived_late(anomaly: &Anomaly, history: &History, bound_micros: u64) -> bool {
+    let mut operations: Vec<_> = anomaly.operations.iter().map(|index| &history.operations[*index]).collect();
+    operations.sort_by_key(|operation| operation.called);
+    let (AnomalyKind::LateWrite, [Operation { action: Action::Add { value, .. }, .. }, newer]) =
+        (anomaly.kind, &operations[..])
+    else {
+        return false;
+    };
+    let argument = format!("\r\n{value}\r\n");
+    let has_value = |data: &[u8]| data.windows(argument.len()).any(|part| part == argument.as_bytes());
+    let arrival =
+        network::with(|network| network.requests.iter().find(|(_, data)| has_value(data)).map(|(at, _)| *at));
+    arrival.is_some_and(|at| newer.called <= at.as_micros() as u64 + bound_micros)
 }
 
 /// Returns the operations on plain keys and the transactions, as they were known at a time in microseconds. The other

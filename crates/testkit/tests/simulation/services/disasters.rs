@@ -7,6 +7,7 @@ use quorate_engine::Value;
 
 use super::VOTERS_FILE;
 use super::operator::{self, Action};
+use super::store::Health;
 use crate::invariants::Invariants;
 use crate::plan::{self, Fault, Planned};
 use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
@@ -51,6 +52,9 @@ impl Run {
         self.note(format_args!("node 1 is restored from its first image"));
         self.stop_all();
         self.forked = Some(1);
+        // Otherwise it would archive its own history, and the cluster would then refuse to continue that archive.
+        self.act(Action::Store { health: Health::Down, length: Duration::ZERO });
+        self.repairs.clear();
         self.hosts[&1].disk.restore_image(image);
         self.restart_after(1, Duration::ZERO);
         self.until("node 1 serves its old data", RECOVERY_TIMEOUT, |run| {
@@ -73,6 +77,7 @@ impl Run {
             sim::now() > all_started && run.nodes().any(is_new) && run.all_serve()
         })?;
         self.forked = None;
+        self.act(Action::StoreRecovers);
         self.wait_for_voters()
     }
 

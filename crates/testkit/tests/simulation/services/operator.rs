@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_engine::Value;
 
 use super::store::Health;
 use super::{SETTING, SETTINGS_FILE, Site, VOTERS_FILE, settings};
@@ -123,8 +124,8 @@ impl Run {
         site.write_all(SETTINGS_FILE, &settings(LAST_VALUE));
         self.until_answer("the cluster has the declared setting", |services| async move {
             let reply = services.node().client().execute(&["CONFIG", "GET", SETTING]).await.ok()?;
-            let quorate_engine::Value::Array(pair) = reply else { return None };
-            (pair.get(1) == Some(&quorate_engine::Value::Bulk(LAST_VALUE.to_string().into()))).then_some(())
+            let Value::Map(pairs) = reply else { return None };
+            (pairs.first()?.1 == Value::Bulk(LAST_VALUE.to_string().into())).then_some(())
         })?;
         self.check_archive()?;
         self.until_answer("the doctor finds no fault of availability", |services| async move {

@@ -46,6 +46,8 @@ pub(crate) struct Network {
     /// The pipes with segments in flight.
     busy: Vec<usize>,
     ports: BTreeMap<(u32, u16), Port>,
+    /// The data from the clients' host, with the time at which it reached its node.
+    pub(crate) requests: Vec<(Duration, Bytes)>,
 }
 
 /// One direction between two computers. Each fault lasts until its given time.
@@ -155,6 +157,7 @@ impl Network {
             pipes: Vec::new(),
             busy: Vec::new(),
             ports: BTreeMap::new(),
+            requests: Vec::new(),
         }
     }
 
@@ -281,7 +284,12 @@ impl Network {
                 self.send(end, Segment::Opened);
             }
             Segment::Opened => pipe.flow = Flow::Open,
-            Segment::Data(bytes) => pipe.arrived.push_back(bytes),
+            Segment::Data(bytes) => {
+                if pipe.from == crate::clients::HOST {
+                    self.requests.push((now(), bytes.clone()));
+                }
+                pipe.arrived.push_back(bytes);
+            }
             Segment::End => pipe.flow = Flow::Ended,
         }
     }

@@ -1,0 +1,98 @@
+//! A batch from sealing until it is applied here, and the copies of it that are sent to leaders.
+//!
+//! Each copy leaves out the groups that have been abandoned by then, and is valid only for a short time. The first valid
+//! copy in the log takes effect. So a write cannot wait out a partition, on this node or in the network.
+//!
+//! Invariant: a group that one copy leaves out is missing from all later ones. The number of items therefore tells
+//! which groups a copy holds.
+
+use std::mem;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use quorate_machine::log::batch::{BatchBuilder, Origin};
+use quorate_mutations::Mutation;
+use quorate_resp::Request;
+use tokio::time::Instant;
+
+use super::{Failure, PendingGroup, VALIDITY_MIN, fail};
+use crate::clients::presence::{UNATTENDED_MAX, WAIT_MIN};
+
+/// A copy is valid for one second longer for each of this many bytes in flight.
+const BYTES_PER_SECOND_MIN: f64 = 4e6;
+
+#[derive(Debug)]
+pub(super) struct InFlightBatch {
+    pub(super) sequence: u64,
+    /// The groups whose clients have no reply yet.
+    pub(super) groups: Vec<PendingGroup>,
+    /// The size of the groups when it was sealed.
+    pub(super) bytes: usize,
+    /// Delivery acks that piggyback on the batch. They have no slot.
+    acks: Option<Request>,
+    /// It holds nothing but reports on nodes.
+    pub(super) has_only_reports: bool,
+    pub(super) sealed: Instant,
+    /// How long the node has been busy since then. Clients keep waiting during that time.
+    pub(super) busy: Duration,
+}
+
+impl InFlightBatch {
+    pub(super) fn new(
+        sequence: u64,
+        groups: Vec<PendingGroup>,
+        bytes: usize,
+        acks: Option<Request>,
+        sealed: Instant,
+    ) -> InFlightBatch {
+        let has_only_reports = acks.is_none() && groups.iter().all(PendingGroup::is_report);
+        InFlightBatch { sequence, groups, bytes, acks, has_only_reports, sealed, busy: Duration::ZERO }
+    }
+
+    /// Serialises a copy without the abandoned groups. Also returns whether it holds a command, and so needs a deadline.
+    pub(super) fn copy(&mut self, origin: Origin, now: Instant, age_max: Duration) -> (BytesMut, bool) {
+        // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
+        let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
+        let (mut left_out, mut has_command) = (Vec::new(), false);
+        for pending in self.groups.iter_mut().filter(|pending| pending.missing_from.is_none()) {
+            // A younger group was checked when it was queued.
+            if now - pending.since >= WAIT_MIN && pending.is_abandoned(now, age_max) {
+                left_out.push(pending);
+                continue;
+            }
+            pending.group.slots.iter().for_each(|slot| slot.encode(&mut batch));
+            has_command |= pending.group.slots.iter().any(|slot| slot.command().is_some());
+        }
+        if let Some(acks) = &self.acks {
+            batch.push_internal(acks.args());
+        }
+        left_out.into_iter().for_each(|pending| pending.missing_from = Some(batch.items()));
+        (batch.seal(origin, self.sequence), has_command)
+    }
+
+    /// Returns how long a copy that is sent now stays valid. A copy that comes late is sent again with more time, so a
+    /// slow link or leader delays a batch but does not starve it.
+    pub(super) fn validity(&self, now: Instant, last_round: Duration, bytes_in_flight: usize) -> Duration {
+        let transfer = Duration::from_secs_f64(bytes_in_flight as f64 / BYTES_PER_SECOND_MIN);
+        VALIDITY_MIN + last_round.max(now - self.sealed) + transfer
+    }
+
+    /// Tells the clients that the outcome is unknown, if they have waited for `hold`. The batch stays in flight, because
+    /// sequence numbers have no gaps.
+    pub(super) fn expire(&mut self, now: Instant, hold: Duration) {
+        if now - self.sealed >= hold.saturating_add(self.busy) && !Mutation::LateWrite.is_on() {
+            fail(mem::take(&mut self.groups), &Failure::Unknown);
+        }
+    }
+
+    /// Returns the groups of the copy with this many items, which is being applied. Rejects the others.
+    pub(super) fn complete(mut self, items: usize, now: Instant) -> Vec<PendingGroup> {
+        let is_missing = |pending: &mut PendingGroup| pending.missing_from.is_some_and(|from| items <= from);
+        self.groups.extract_if(.., is_missing).for_each(PendingGroup::reject);
+        if now - self.sealed >= UNATTENDED_MAX + self.busy {
+            // The rest of a departed client's pipeline is as old as this group.
+            self.groups.iter().for_each(|pending| _ = pending.has_client_given_up(now));
+        }
+        self.groups
+    }
+}
