@@ -10,6 +10,8 @@
 
 use std::collections::BTreeSet;
 
+use quorate_mutations::Mutation;
+
 use crate::uptime::Uptime;
 use crate::{ClusterId, Error, Moment, Plan, Target, Timeline};
 
@@ -135,6 +137,9 @@ impl Catalog {
     fn supersedes(&self, one: &Timeline, other: &Timeline) -> bool {
         if one.cluster() == other.cluster() || self.family(one) != self.family(other) {
             return false;
+        }
+        if Mutation::LatestRelativeWins.is_on() {
+            return ended_ms(one) > ended_ms(other);
         }
         let is_older = self.began_before(one, other);
         let (older, newer) = if is_older { (one, other) } else { (other, one) };

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::archive::Checked;
+use quorate_mutations::Mutation;
+
 use crate::format::body::ClusterRecord;
 use crate::format::{LOG, Name, PART_BYTES, SNAPSHOTS, Upload};
 use crate::store::Object;
@@ -197,8 +199,8 @@ impl Timeline {
     #[must_use]
     pub fn ranges(&self) -> Vec<Range> {
         let runs = self.runs();
-        let mut ranges: Vec<Range> =
-            runs.first().filter(|run| run.first.index == 0).copied().into_iter().collect();
+        let needs_no_snapshot = |run: &&Range| run.first.index == 0 || Mutation::RangeWithoutSnapshot.is_on();
+        let mut ranges: Vec<Range> = runs.first().filter(needs_no_snapshot).copied().into_iter().collect();
         for first in self.complete_snapshots().map(|snapshot| snapshot.at) {
             let run = runs.get(runs.partition_point(|run| run.last.index <= first.index));
             let last = match run.filter(|run| run.first.index <= first.index + 1) {

@@ -5,6 +5,8 @@ use std::io::{self, Read, Write};
 
 use crc_fast::CrcAlgorithm;
 
+use quorate_mutations::Mutation;
+
 use crate::format::body::{self, ClusterRecord};
 use crate::format::{GAPS, LOG, Name, PART_BYTES, PARTS, SNAPSHOTS, Upload, frame};
 use crate::store::Object;
@@ -140,9 +142,14 @@ impl Archive {
     pub async fn put_segment(
         &self,
         cluster: ClusterId,
-        entries: Vec<Entry>,
+        mut entries: Vec<Entry>,
         digests: Vec<Digest>,
     ) -> Result<SegmentFile, Error> {
+        if Mutation::EntryNotArchived.is_on()
+            && let [.., previous, last] = &mut entries[..]
+        {
+            (last.kind, last.data) = (previous.kind, previous.data.clone());
+        }
         let encoded = self.store.blocking.run(move || {
             let is_consecutive =
                 entries.windows(2).all(|pair| pair[0].index.checked_add(1) == Some(pair[1].index));

@@ -24,7 +24,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("service", &[]),
     ("tls", &["service"]),
     ("client", &["resp", "tls"]),
-    ("archive", &["service", "tls"]),
+    ("archive", &["mutations", "service", "tls"]),
     ("raft", &["mutations", "raft-types", "settings", "storage", "tls"]),
     ("machine", &["commands", "keyspace", "mutations", "raft-types", "resp"]),
     ("recovery", &["commands", "keyspace", "machine", "raft-types", "resp", "storage"]),

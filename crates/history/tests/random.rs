@@ -7,7 +7,7 @@ use simulated::run;
 use simulated::store::Bug;
 
 /// The simulated store's clock is that of the history.
-const RULES: Tolerances = Tolerances { drift: 16, late_micros: 1_000 };
+const RULES: Tolerances = Tolerances { drift: 16, late_micros: 1_000, write_bound_micros: u64::MAX };
 
 #[test]
 fn correct_store_always_passes() {

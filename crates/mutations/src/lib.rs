@@ -76,6 +76,7 @@ mutations! {
     MarkerRemovedInDoubt "marker-removed-in-doubt" "a node in doubt removes its marker"
     DoubtIgnored "doubt-ignored" "a majority of nodes in doubt elects a leader"
     BoundIgnored "bound-ignored" "entries commit in memory however far the disks lag"
+    LostEntriesRead "lost-entries-read" "a voter that ran through an accepted loss serves reads from the lost entries"
     MembershipInMemory "membership-in-memory" "a membership entry commits in memory"
     LearnerAhead "learner-ahead" "a learner applies entries that are committed only in memory"
 
@@ -117,6 +118,9 @@ mutations! {
     OnePeerRemoves "one-peer-removes" "a node gives up its data because one peer does not list it"
     OldVoterServes "old-voter-serves" "a sole voter on an old disk image keeps serving after it has met its peers"
     SourceErrorIsEmpty "source-error-is-empty" "a cluster forms empty when its restore source cannot be read"
+    LatestRelativeWins "latest-relative-wins" "a restore selects the cluster with the latest timestamp, even a drill"
+    EntryNotArchived "entry-not-archived" "the last entry of an archived segment repeats the one before it"
+    RangeWithoutSnapshot "range-without-snapshot" "the log before the oldest snapshot counts as restorable"
 
     // Availability.
     GrowthUnchecked "growth-unchecked" "a command allocates memory without checking the cluster's memory ceiling"

@@ -140,9 +140,9 @@ impl Staging {
         let commit = || {
             let file = file.ok_or(io::ErrorKind::InvalidInput)?;
             self.disk.open(file)?.sync_data()?;
-            self.disk.sync_dir(disk::parent_dir(file))?;
             self.unstage()?;
             self.disk.rename(file, STATE)?;
+            self.disk.sync_dir(disk::parent_dir(file))?;
             self.disk.sync_dir(DIR)?;
             disk::replace(self.disk.as_ref(), STAGED, &record)?;
             disk::remove_tree(self.disk.as_ref(), WORK).map(drop)

@@ -101,7 +101,7 @@ pub struct ConnectedClient {
     /// Unblocks a request that is blocked only on this node.
     pub(crate) unblock: Mutex<Option<oneshot::Sender<Unblock>>>,
     /// The client has closed its sending side. A blocked client then counts as disconnected.
-    pub(crate) input_ended: AtomicBool,
+    pub input_ended: AtomicBool,
     /// Whether it still waits for its writes.
     pub presence: Presence,
     /// It is being disconnected for exceeding `client-output-buffer-limit`.

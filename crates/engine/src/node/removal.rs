@@ -110,26 +110,31 @@ pub(super) async fn stop_and_quarantine(inner: &Inner, error: Error, reason: &st
     }
 }
 
-/// Stops this node if `peer`, which has a log of the same cluster, shows that this node runs on an old disk image.
+/// Returns whether this node is a sole voter that has never admitted `peer`. Its log positions then mean nothing to that
+/// peer.
 ///
-/// No entry commits without a sole voter, so its log has every node that was ever admitted. Any other node's rollback
-/// leaves it without a quorum for its old state, unless a majority was rolled back.
+/// No entry commits without a sole voter, so its log has every node that was ever admitted, unless it was rolled back.
+/// Any other node's rollback leaves it without a quorum for its old state, unless a majority was rolled back.
+pub(super) fn has_other_history(inner: &Inner, peer: NodeId) -> bool {
+    inner.running.get().is_some_and(|running| {
+        let members = running.raft.members();
+        !members.nodes.contains_key(&peer)
+            && rules::is_sole_voter(&members, running.identity.node)
+            && inner.shared.standing_of(peer).0 == Standing::Unknown
+    })
+}
+
+/// Stops this node if `peer`, which has a log of the same cluster, shows that this node runs on an old disk image.
 pub(super) fn check_peer_is_known(inner: &Arc<Inner>, peer: NodeId) {
-    let is_unknown = move |inner: &Inner| {
-        inner.shared.standing_of(peer).0 == Standing::Unknown
-            && inner.running.get().is_some_and(|running| {
-                let members = running.raft.members();
-                rules::is_sole_voter(&members, running.identity.node) && !members.nodes.contains_key(&peer)
-            })
-    };
-    if !is_unknown(inner) || Mutation::OldVoterServes.is_on() || Mutation::OnePeerRemoves.is_on() {
+    if !has_other_history(inner, peer) || Mutation::OldVoterServes.is_on() || Mutation::OnePeerRemoves.is_on()
+    {
         return;
     }
     let node = inner.clone();
     inner.tasks.spawn(async move {
         let last = node.running.get().and_then(|running| running.raft.metrics().last_log).unwrap_or(0);
         let has_applied = tokio::time::timeout(APPLY_TIMEOUT, node.shared.wait_applied(last)).await.is_ok();
-        if !has_applied || !is_unknown(&node) || node.stop.is_cancelled() {
+        if !has_applied || !has_other_history(&node, peer) || node.stop.is_cancelled() {
             return;
         }
         let why = format!("the data directory is an older copy: its log lacks the admission of node {peer}");

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::apply::shared::Standing;
 use crate::cluster::addresses;
-use crate::cluster::directory_check;
+use crate::cluster::directory_check::{self, HistoryQuery};
 use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
@@ -51,6 +51,9 @@ impl PeerService for Service {
                 PING => Ok(ping(&node, from.identity.node, &body)),
                 READ_INDEX | LEASE => {
                     let running = node.running.get().ok_or("the node is starting")?;
+                    if removal::has_other_history(&node, from.identity.node) {
+                        return Err("the requester was never a member".into());
+                    }
                     let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));
                     // A request without a leadership ack is a health probe, for which no client waits.
                     if requester.is_some() {
@@ -123,8 +126,10 @@ impl PeerService for Service {
                 SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
                 LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, from, &body).await),
                 HISTORY => {
-                    let running = node.running.get().map(|running| (&running.raft, &*running.shared));
-                    let start = read(&body)?;
+                    let start: HistoryQuery = read(&body)?;
+                    let running =
+                        node.running.get().filter(|_| !removal::has_other_history(&node, NodeId(start.node)));
+                    let running = running.map(|running| (&running.raft, &*running.shared));
                     let reported = &node.has_reported_clone;
                     Ok(json(&directory_check::history_of(&node.peers, running, reported, &start)))
                 }

@@ -119,6 +119,9 @@ impl Raft {
     /// and only a node whose committed entries cannot be lost may read.
     #[must_use]
     pub fn may_read_at(&self, ack: Option<LeadershipAck>, index: u64) -> bool {
+        if Mutation::LostEntriesRead.is_on() {
+            return true;
+        }
         let Some(LeadershipAck { vote }) = ack else { return self.committed() <= self.durable_commit() };
         !self
             .raft

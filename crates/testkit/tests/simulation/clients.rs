@@ -29,7 +29,7 @@ use crate::sim::sockets::{Reader, Stream, Writer};
 use crate::world::{Seeds, between};
 
 /// The number of the clients' host.
-pub(crate) const HOST: u32 = 0;
+pub(crate) const HOST: u32 = crate::sim::network::CLIENTS_HOST;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The usual reply timeout. It is longer than a node holds requests while there is no leader.

@@ -26,8 +26,14 @@ const QUICK: [Mutation; 5] = [
     Mutation::RepliesSwapped,
 ];
 /// The mutations that only service runs can find.
-const IN_SERVICES: [Mutation; 3] =
-    [Mutation::OnePeerRemoves, Mutation::OldVoterServes, Mutation::SourceErrorIsEmpty];
+const IN_SERVICES: [Mutation; 6] = [
+    Mutation::LatestRelativeWins,
+    Mutation::EntryNotArchived,
+    Mutation::RangeWithoutSnapshot,
+    Mutation::OnePeerRemoves,
+    Mutation::OldVoterServes,
+    Mutation::SourceErrorIsEmpty,
+];
 /// A mutation that needs more seeds counts as not found.
 const SEEDS_MAX: u64 = 2_000;
 /// The maximum length of a failure summary.

@@ -29,6 +29,8 @@ const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(15);
 const ACCEPTANCE_INTERVAL: Duration = Duration::from_millis(200);
 /// The key or the user that must survive.
 const CONFIRMED: &str = "confirmed";
+/// A key that is written after an accepted loss.
+const AFTER_LOSS: &str = "after-loss";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
@@ -249,6 +251,8 @@ impl Run {
             _ => Fault::Crash { victim, death: Death::PowerCut, down: FOREVER },
         });
         self.crash_all_but(absent, Death::PowerCut, down);
+        // With few new entries, the absent voter's applied index stays ahead of the new leader's read index.
+        self.set_quiet(true);
         let leader = self.invariants.losses.last_proposer();
         self.pass(between(seeds, 1_000, 2_000))?;
 
@@ -280,12 +284,49 @@ impl Run {
                 is_over(run) || sim::now() >= next
             })?;
         }
+        let is_stale = Arc::new(AtomicBool::new(false));
         if is_interrupted {
             self.begin(Fault::Crash { victim: Victim::Leader, death: Death::PowerCut, down });
+        } else {
+            self.read_new_write_on(absent, operated, &is_stale)?;
         }
         self.heal();
         self.until("the absent voter rejoins or restarts", RECOVERY_TIMEOUT, |run| {
             !run.invariants.losses.is_absent(absent)
-        })
+        })?;
+        self.set_quiet(false);
+        if is_stale.load(Ordering::Relaxed) {
+            return Err(format!("a stale read: node {absent} reads from the entries that were lost"));
+        }
+        Ok(())
+    }
+
+    /// Writes a key through `writer`. If `absent` has kept running, it then reads that key until it has a reply.
+    fn read_new_write_on(
+        &mut self,
+        absent: u32,
+        writer: u32,
+        is_stale: &Arc<AtomicBool>,
+    ) -> Result<(), String> {
+        let client_of = |number| self.hosts[&number].node.lock().as_ref().map(Node::client);
+        let Some((reader, client)) = client_of(absent).zip(client_of(writer)) else { return Ok(()) };
+        let is_written = Arc::new(AtomicBool::new(false));
+        let (result, is_stale) = (is_written.clone(), is_stale.clone());
+        self.sim.spawn(writer, async move {
+            while client.set(AFTER_LOSS, "v").await.is_err() {
+                tokio::time::sleep(ACCEPTANCE_INTERVAL).await;
+            }
+            result.store(true, Ordering::Relaxed);
+        });
+        self.until("a write follows the loss", RECOVERY_TIMEOUT, |_| is_written.load(Ordering::Relaxed))?;
+        self.sim.spawn(absent, async move {
+            loop {
+                if let Ok(value) = reader.execute(&["GET", AFTER_LOSS]).await {
+                    return is_stale.store(value == Value::Null, Ordering::Relaxed);
+                }
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        });
+        Ok(())
     }
 }

@@ -6,8 +6,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::sim::network::COMPUTERS_MAX;
 use crate::sim::sockets;
+
+/// The host of a restore drill.
+pub(crate) const DRILL_HOST: u32 = 7;
+/// The cluster's `peer-pattern` does not match this name.
+pub(crate) const DRILL_NAME: &str = "drill";
 
 /// How lookups behave. By default they succeed at once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,8 +41,9 @@ impl Resolver {
             return Err(io::Error::other("temporary failure in name resolution"));
         }
         let parse = || {
-            let (number, port) = name.strip_prefix("node-")?.split_once(':')?;
-            let number = number.parse().ok().filter(|number| (*number as usize) < COMPUTERS_MAX)?;
+            let (host, port) = name.split_once(':')?;
+            let node = || host.strip_prefix("node-")?.parse().ok().filter(|number| *number < DRILL_HOST);
+            let number = if host == DRILL_NAME { DRILL_HOST } else { node()? };
             Some(sockets::address(number, port.parse().ok()?))
         };
         parse().ok_or_else(|| io::ErrorKind::NotFound.into())

@@ -26,7 +26,7 @@ use crate::invariants::{Invariants, deliveries, membership, replies};
 use crate::liveness::scenario::Scenario;
 use crate::memory::MemoryLevel;
 use crate::outages::{Confirmation, Outage};
-use crate::plan::{self, Planned};
+use crate::plan::{self, Fault, Planned};
 use crate::services::Site;
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
@@ -49,6 +49,9 @@ pub(crate) const DRIFT: u64 = 8;
 /// Nodes have different leader priorities if the seed, divided by the first number, leaves the second. The corpus has no
 /// such seed besides a liveness run, and liveness runs have no priorities.
 const PRIORITY_SEEDS: (u64, u64) = (7, 5);
+
+/// The same for the runs that begin with a rollback, unless they are of another kind.
+const ROLLBACK_SEEDS: (u64, u64) = (20, 9);
 
 /// Workload clients, not counting subscribers and probes.
 const CLIENTS: usize = 10;
@@ -120,6 +123,7 @@ pub(crate) struct Run {
     scenario: Option<Scenario>,
     /// The nodes' `hold-max`, unless some start below the feature level that bounds late writes.
     bounded_hold: Option<Duration>,
+    begins_with_rollback: bool,
     busy_until: Duration,
     /// The mode of the probing reads on nodes that are behind, if any.
     probe_reads: Option<ReadMode>,
@@ -214,6 +218,7 @@ impl Run {
             forked: None,
             scenario,
             bounded_hold: (!is_mixed).then(|| hold.unwrap_or(world::options(1, 1, quotas).limits.hold)),
+            begins_with_rollback: seed % ROLLBACK_SEEDS.0 == ROLLBACK_SEEDS.1,
             busy_until,
             steps: 0,
         }
@@ -236,6 +241,9 @@ impl Run {
         } else {
             let mut plan = plan::draw(&self.seeds, self.nodes, is_formed);
             self.add_actions(&mut plan);
+            if self.begins_with_rollback && is_formed && self.site.is_none() {
+                self.roll_back_a_healthy_node(&mut plan)?;
+            }
             for planned in plan {
                 self.inject(planned)?;
             }
@@ -271,6 +279,17 @@ impl Run {
         self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
         self.check_history()?;
         self.check_services()
+    }
+
+    /// Restarts a node, and then restores its earlier disk image, with no other fault to hide the rollback. That is the
+    /// run's one loss of data.
+    fn roll_back_a_healthy_node(&mut self, plan: &mut Vec<Planned>) -> Result<(), String> {
+        plan.retain(|planned| !planned.fault.loses_data() && !matches!(planned.fault, Fault::Demote { .. }));
+        let (victim, age) = (plan::victim(&self.seeds, self.nodes), between(&self.seeds, 1_500, 2_500));
+        self.begin(Fault::OldImage { victim, dies: true, age });
+        self.until("the node has started on its old image", FORMATION_TIMEOUT, |run| {
+            run.repairs.is_empty() && run.all_serve()
+        })
     }
 
     /// Checks what the clients have seen.

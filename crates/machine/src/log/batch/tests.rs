@@ -31,7 +31,9 @@ fn sealed() -> BytesMut {
 fn a_timestamped_batch_reads_back() {
     let mut data = sealed();
     set_timestamp(&mut data, TIMESTAMP).unwrap();
-    let EntryData::Batch { timestamp, origin, sequence, requests } = EntryData::decode(&data).unwrap() else {
+    let EntryData::Batch { timestamp, origin, sequence, deadline: None, requests } =
+        EntryData::decode(&data).unwrap()
+    else {
         panic!("a batch reads back as a batch")
     };
     assert_eq!((timestamp, origin, sequence), (TIMESTAMP, ORIGIN, 42));
@@ -67,7 +69,9 @@ fn fixture_bytes(fixture: &str) -> Vec<u8> {
 }
 
 fn check_fixture<'a>(bytes: &'a [u8], expected: &[BatchItem<'a>]) {
-    let EntryData::Batch { timestamp, origin, sequence, requests } = EntryData::decode(bytes).unwrap() else {
+    let EntryData::Batch { timestamp, origin, sequence, deadline: None, requests } =
+        EntryData::decode(bytes).unwrap()
+    else {
         panic!("the fixture is a batch")
     };
     assert_eq!(timestamp, Timestamp { time: Millis(1000), seed: 7 });

@@ -19,6 +19,8 @@ pub(crate) struct Time {
     clocks: BTreeMap<u64, i64>,
     /// The highest cluster time that any node had applied, by simulated milliseconds.
     latest: BTreeMap<u128, i64>,
+    /// The longest time without a new timestamp.
+    gap_max_ms: i64,
     /// The times of restarts, with the node.
     starts: Vec<(u128, u32)>,
 }
@@ -62,10 +64,13 @@ impl Time {
         }
         self.clocks.insert(index, clock);
         if self.latest.last_key_value().is_none_or(|(_, latest)| *latest < clock) {
+            let before = self.latest.last_key_value().map_or(sample.now, |(at, _)| *at);
+            self.gap_max_ms = self.gap_max_ms.max((sample.now - before) as i64);
             self.latest.insert(sample.now, clock);
         }
         let ahead = clock - EPOCH - i64::try_from(sample.now).unwrap_or(i64::MAX);
-        if ahead > AHEAD_MAX {
+        // Without a leader nothing corrects the rate of the monotonic clocks, which gain up to a sixteenth.
+        if ahead > AHEAD_MAX.max(AHEAD_MAX / 2 + self.gap_max_ms / 16) {
             return Err(format!("on node {number} the agreed time is {ahead} ms ahead at entry {index}"));
         }
         Ok(())

@@ -152,7 +152,7 @@ impl Run {
     }
 
     /// Stops or resumes the background clients.
-    fn set_quiet(&self, is_quiet: bool) {
+    pub(crate) fn set_quiet(&self, is_quiet: bool) {
         if self.load.is_quiet.swap(is_quiet, Ordering::Relaxed) && !is_quiet {
             self.load.wake.notify_waiters();
         }

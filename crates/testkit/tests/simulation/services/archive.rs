@@ -6,6 +6,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_archive::{Archive, Plan, Target, Timeline};
 use quorate_recovery::RestoreSource;
 use quorate_recovery::replay::{Entry, LogId, Replay};
@@ -62,8 +63,9 @@ async fn replay(
     Ok(state)
 }
 
-/// Returns a source that restores the archive's latest state, as `restore-from` does.
-pub(super) fn restore_source(store: Arc<SimStore>) -> RestoreSource {
+/// Returns a source that restores the archive's latest state, as `restore-from` does. If it cannot choose among
+/// the clusters, the operator names `production`.
+pub(super) fn restore_source(store: Arc<SimStore>, production: Arc<Mutex<Option<u128>>>) -> RestoreSource {
     Arc::new(move |stage, _report| {
         if *store.health.lock() == Health::Down {
             return Err("the store is down".into());
@@ -74,7 +76,12 @@ pub(super) fn restore_source(store: Arc<SimStore>) -> RestoreSource {
                 archive.confirm_empty().await?;
                 return Ok(None);
             }
-            let (timeline, plan) = catalog.plan(None, Target::Latest)?;
+            let (timeline, plan) = match catalog.plan(None, Target::Latest) {
+                Err(quorate_archive::Error::Ambiguous { .. }) => {
+                    catalog.plan(production.lock().map(Into::into), Target::Latest)?
+                }
+                planned => planned?,
+            };
             let (state, scratch) = (replay(&archive, timeline, &plan, |_| Ok(())).await?, SimDisk::new(0));
             let (file, _) = state.save_on(Arc::new(scratch.clone()))?;
             Ok(scratch.content(&file).map(|backup| (backup, u128::from(plan.cluster))))
@@ -97,6 +104,7 @@ impl Run {
             run.leader_archive_status().is_some_and(|(_, status)| is_current(status))
         })?;
         let (cluster, status) = self.leader_archive_status().expect("it was just seen");
+        *self.site().production.lock() = Some(cluster);
         let (digests, store) = (self.invariants.digests(), &self.site().store);
         let compare = |state: &Replay| {
             let index = state.next_index() - 1;

@@ -10,6 +10,7 @@ use super::operator::{self, Action};
 use super::store::Health;
 use crate::invariants::Invariants;
 use crate::plan::{self, Fault, Planned};
+use crate::resolver::DRILL_HOST;
 use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
 use crate::sim;
 use crate::world::between;
@@ -37,7 +38,7 @@ impl Run {
         self.wait_for_voters()
     }
 
-    fn wait_for_voters(&mut self) -> Result<(), String> {
+    pub(super) fn wait_for_voters(&mut self) -> Result<(), String> {
         let voters = self.nodes as usize;
         self.until_answer("all nodes vote", move |services| async move {
             let status = services.node().status().await;
@@ -88,7 +89,17 @@ impl Run {
             self.expect_data(&before, "the return of an old disk image")?;
         }
         // The second restore finds the first one's cluster in the archive too.
-        for _ in 0..self.site().seeds.below(3) {
+        let seeds = self.site().seeds.clone();
+        let mut has_drill = seeds.below(2) == 0;
+        for _ in 0..seeds.below(3) {
+            if std::mem::take(&mut has_drill) {
+                self.check_archive()?;
+                self.start_drill()?;
+                // Otherwise it outlives the cluster.
+                if seeds.below(2) == 0 {
+                    self.sim.kill(DRILL_HOST);
+                }
+            }
             let before = self.write_and_read_all()?;
             self.check_archive()?;
             self.restore_from_archive()?;

@@ -9,6 +9,7 @@
 mod archive;
 mod disasters;
 pub(crate) mod operator;
+mod spare_hosts;
 mod store;
 
 use std::collections::BTreeMap;
@@ -57,6 +58,8 @@ pub(crate) struct Site {
     store: Arc<SimStore>,
     /// The configuration files of each host.
     files: BTreeMap<u32, Arc<SimFiles>>,
+    /// The cluster that the operator names if a restore asks which one is meant.
+    production: Arc<Mutex<Option<u128>>>,
     /// The disk of node 1 when it was the only member.
     first_image: OnceLock<BTreeMap<String, Vec<u8>>>,
 }
@@ -81,6 +84,7 @@ impl Site {
                 store: SimStore::new(Seeds::new(seeds.draw())),
                 seeds,
                 files,
+                production: Arc::default(),
                 first_image: OnceLock::new(),
             };
             site.write_all(VOTERS_FILE, &nodes.to_string());
@@ -105,34 +109,46 @@ impl Site {
         components: Components,
         leader_priority: u64,
     ) -> Result<Services, String> {
-        let options = ServeOptions {
-            node: Some(number),
-            peer_pattern: Some(format!("node-{{1}}:{PEER_PORT}")),
-            voters_file: Some(VOTERS_FILE.into()),
-            cluster_settings_file: Some(SETTINGS_FILE.into()),
-            archive: Some("simulated".into()),
-            // Much happens in little time.
-            archive_interval_ms: 200,
-            archive_snapshot_interval_ms: 2_000,
-            archive_retention_ms: RETENTION_MS as u64,
-            snapshot_log_bytes: node_options.snapshot_log_bytes,
-            flush_hold_ms: 0,
-            drain_ms_max: 1_000,
-            leader_priority,
-            ..ServeOptions::default()
-        };
-        let files: Arc<dyn FileSystem> = self.files[&number].clone();
+        let options = ServeOptions { leader_priority, ..serve_options(number) };
+        self.start_with(options, self.files[&number].clone(), node_options, components).await
+    }
+
+    async fn start_with(
+        &self,
+        options: ServeOptions,
+        files: Arc<dyn FileSystem>,
+        node_options: NodeOptions,
+        components: Components,
+    ) -> Result<Services, String> {
+        let options = ServeOptions { snapshot_log_bytes: node_options.snapshot_log_bytes, ..options };
         let environment = Environment {
             components,
             files: Files::open(&options, &files).map_err(|error| error.to_string())?,
             archive: Some(Archive::simulated(self.store.clone())),
-            restore: Some(archive::restore_source(self.store.clone())),
+            restore: Some(archive::restore_source(self.store.clone(), self.production.clone())),
             certificates: Vec::new(),
             allocator: None,
         };
         quorate_server::services::start(&options, node_options, environment)
             .await
             .map_err(|error| error.to_string())
+    }
+}
+
+fn serve_options(number: u32) -> ServeOptions {
+    ServeOptions {
+        node: Some(number),
+        peer_pattern: Some(format!("node-{{1}}:{PEER_PORT}")),
+        voters_file: Some(VOTERS_FILE.into()),
+        cluster_settings_file: Some(SETTINGS_FILE.into()),
+        archive: Some("simulated".into()),
+        // Much happens in little time.
+        archive_interval_ms: 200,
+        archive_snapshot_interval_ms: 2_000,
+        archive_retention_ms: RETENTION_MS as u64,
+        flush_hold_ms: 0,
+        drain_ms_max: 1_000,
+        ..ServeOptions::default()
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_engine::Value;
 
+use super::spare_hosts::COPY_HOST;
 use super::store::Health;
 use super::{SETTING, SETTINGS_FILE, Site, VOTERS_FILE, settings};
 use crate::plan::{Death, Fault, Planned, Victim};
@@ -33,6 +34,11 @@ pub(crate) enum Action {
         number: u32,
         length: Duration,
     },
+    /// A further host runs for a while, with a copy of this node's configuration and an empty disk.
+    CopyHost {
+        number: u32,
+        length: Duration,
+    },
     /// The archive's store is unhealthy.
     Store {
         health: Health,
@@ -49,6 +55,7 @@ pub(crate) enum Action {
         value: u64,
     },
     StoreRecovers,
+    CopyStops,
 }
 
 impl Run {
@@ -66,9 +73,11 @@ impl Run {
             _ => (self.skewed_node != 1).then_some(1),
         }
         .filter(|_| is_data_safe);
+        let mut may_copy = true;
         for _ in 0..1 + seeds.below(4) {
-            let length = between(seeds, 200, 5_000);
-            let action = match seeds.below(5) {
+            let (number, length) =
+                (1 + seeds.below(u64::from(self.nodes)) as u32, between(seeds, 200, 5_000));
+            let action = match seeds.below(6) {
                 0 | 1 if let Some(voters) = fewer.take() => {
                     let stops_surplus = seeds.below(3) == 0;
                     let length = if stops_surplus { between(seeds, 17_000, 22_000) } else { length };
@@ -76,7 +85,8 @@ impl Run {
                 }
                 0..=2 => Action::Store { health: unhealthy(seeds), length },
                 3 => Action::Declare { value: 101 + seeds.below(100) },
-                _ => Action::Mistype { number: 1 + seeds.below(u64::from(self.nodes)) as u32, length },
+                4 if std::mem::take(&mut may_copy) => Action::CopyHost { number, length: 2 * length },
+                _ => Action::Mistype { number, length },
             };
             let planned =
                 Planned { after: between(seeds, 0, 1_000), meets_election: false, fault: Fault::Act(action) };
@@ -108,6 +118,11 @@ impl Run {
                 site.write(number, SETTINGS_FILE, &format!("{SETTING} many\n"));
                 self.then(length, Fault::Act(Action::Settings { number, value: 100 }));
             }
+            Action::CopyHost { number, length } => {
+                self.start_copy(number);
+                self.then(length, Fault::Act(Action::CopyStops));
+            }
+            Action::CopyStops => self.sim.kill(COPY_HOST),
             Action::Store { health, length } => {
                 *site.store.health.lock() = health;
                 self.then(length, Fault::Act(Action::StoreRecovers));
@@ -127,6 +142,7 @@ impl Run {
             let Value::Map(pairs) = reply else { return None };
             (pairs.first()?.1 == Value::Bulk(LAST_VALUE.to_string().into())).then_some(())
         })?;
+        self.wait_for_voters()?;
         self.check_archive()?;
         self.until_answer("the doctor finds no fault of availability", |services| async move {
             let findings = services.diagnose().await.findings;
@@ -162,5 +178,5 @@ impl Run {
 }
 
 pub(super) fn unhealthy(seeds: &Seeds) -> Health {
-    [Health::Down, Health::Slow, Health::LosingReplies][seeds.below(3) as usize]
+    [Health::Down, Health::Slow, Health::LosingReplies, Health::Lying][seeds.below(4) as usize]
 }

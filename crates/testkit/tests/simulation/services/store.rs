@@ -13,6 +13,8 @@ use quorate_archive::{Object, Objects};
 use crate::sim;
 use crate::world::{EPOCH, Seeds, between};
 
+const PAGE_FILES: usize = 8;
+
 /// How the store treats requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Health {
@@ -23,6 +25,8 @@ pub(crate) enum Health {
     Slow,
     /// Half of the requests fail after they have taken effect.
     LosingReplies,
+    /// A read returns a web page, or the file with a flipped bit or without its end.
+    Lying,
 }
 
 #[derive(Debug)]
@@ -38,9 +42,12 @@ impl SimStore {
         Arc::new(SimStore { seeds, files: Mutex::default(), health: Mutex::new(Health::Healthy) })
     }
 
-    /// Returns a healthy copy, whose use does not change the run.
+    /// Returns a copy, whose use does not change the run. It lies if this store does, and is healthy otherwise.
     pub(super) fn copy(&self) -> Arc<SimStore> {
-        let copy = SimStore::new(Seeds::new(0));
+        let copy = SimStore::new(Seeds::new(sim::now().as_millis() as u64));
+        if *self.health.lock() == Health::Lying {
+            *copy.health.lock() = Health::Lying;
+        }
         copy.files.lock().clone_from(&self.files.lock());
         copy
     }
@@ -62,6 +69,17 @@ impl SimStore {
         })
     }
 
+    fn corrupt(&self, mut file: Vec<u8>) -> Vec<u8> {
+        let at = self.seeds.below(file.len() as u64) as usize;
+        match self.seeds.below(6) {
+            0 => file = b"<html>Service unavailable</html>".to_vec(),
+            1 => file[at] ^= 1,
+            2 => file.truncate(at),
+            _ => {}
+        }
+        file
+    }
+
     fn latency(&self, health: Health) -> Duration {
         between(&self.seeds, 1, if health == Health::Slow { 1_000 } else { 10 })
     }
@@ -75,18 +93,36 @@ impl Objects for SimStore {
     }
 
     fn get<'a>(&'a self, key: &'a str) -> BoxFuture<'a, io::Result<Option<Vec<u8>>>> {
-        self.request(move |files| files.get(key).map(|(bytes, _)| bytes.to_vec()))
+        self.request(move |files| {
+            let file = files.get(key)?.0.to_vec();
+            Some(if *self.health.lock() == Health::Lying { self.corrupt(file) } else { file })
+        })
     }
 
+    /// Each page is a request, so a listing misses some of the changes that happen meanwhile.
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, io::Result<Vec<Object>>> {
-        self.request(move |files| {
-            let listed = files.iter().filter(|(key, _)| key.starts_with(prefix));
-            let object = |(key, (bytes, modified_ms)): (&String, &(Bytes, i64))| Object {
-                key: key.clone(),
-                bytes: bytes.len() as u64,
-                modified_ms: *modified_ms,
-            };
-            listed.map(object).collect()
+        let object = |(key, (bytes, modified_ms)): (&String, &(Bytes, i64))| Object {
+            key: key.clone(),
+            bytes: bytes.len() as u64,
+            modified_ms: *modified_ms,
+        };
+        Box::pin(async move {
+            let mut all: Vec<Object> = Vec::new();
+            loop {
+                let after = all.last().map(|last| last.key.clone());
+                let page = self.request(move |files| {
+                    let rest = files
+                        .iter()
+                        .filter(|(key, _)| key.starts_with(prefix) && Some(*key) > after.as_ref());
+                    rest.take(PAGE_FILES).map(object).collect::<Vec<_>>()
+                });
+                let page = page.await?;
+                let is_last = page.len() < PAGE_FILES;
+                all.extend(page);
+                if is_last {
+                    return Ok(all);
+                }
+            }
         })
     }
 

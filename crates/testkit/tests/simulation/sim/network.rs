@@ -17,7 +17,8 @@ use super::now;
 use crate::world::Seeds;
 
 /// Computers are numbered below this.
-pub(crate) const COMPUTERS_MAX: usize = 8;
+const COMPUTERS_MAX: usize = 8;
+pub(crate) const CLIENTS_HOST: u32 = 0;
 /// Bounds of the retransmission backoff.
 const RESEND_MIN: Duration = Duration::from_millis(200);
 const RESEND_MAX: Duration = Duration::from_millis(3_200);
@@ -285,7 +286,7 @@ impl Network {
             }
             Segment::Opened => pipe.flow = Flow::Open,
             Segment::Data(bytes) => {
-                if pipe.from == crate::clients::HOST {
+                if pipe.from == CLIENTS_HOST {
                     self.requests.push((now(), bytes.clone()));
                 }
                 pipe.arrived.push_back(bytes);

@@ -3,17 +3,12 @@
 use tokio::time::advance;
 
 use super::*;
-use crate::clients::context::ServerContext;
-use crate::clients::registry::{ClientOrigin, ConnectedClient};
+use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 fn client() -> Arc<ConnectedClient> {
-    let context = ServerContext::new(Default::default());
-    context
-        .clients
-        .register(ClientOrigin::default(), context.tunables().users.default_user().clone())
-        .handle()
+    Arc::<ClientRegistry>::default().register(ClientOrigin::default()).handle()
 }
 
 async fn write_as(batcher: &Arc<Batcher>, client: &Arc<ConnectedClient>) -> Task {

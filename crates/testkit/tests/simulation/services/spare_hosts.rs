@@ -1,0 +1,81 @@
+//! Hosts that are not part of the cluster: one with a copy of a node's configuration, and a restore drill.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+
+use parking_lot::Mutex;
+use quorate_server::ServeOptions;
+use quorate_server::services::Services;
+use quorate_storage::disk::sim::SimDisk;
+
+use super::{SETTINGS_FILE, SimFiles, VOTERS_FILE, settings};
+use crate::disk_latency::DiskLatency;
+use crate::resolver::{DRILL_HOST, DRILL_NAME};
+use crate::run::{FORMATION_TIMEOUT, Run};
+use crate::world::{self, PEER_PORT, Quotas, SimNet, SkewedClock};
+
+pub(super) const COPY_HOST: u32 = 6;
+/// The errors of the drill's wall clock.
+const CLOCK_ERRORS_MS: [i64; 3] = [0, -3_600_000, 3_600_000];
+
+impl Run {
+    /// Starts an empty host that takes itself for node `number`, and advertises that node's address.
+    pub(super) fn start_copy(&mut self, number: u32) {
+        let (options, files) = (super::serve_options(number), self.site().files[&number].clone());
+        self.start_spare(COPY_HOST, options, files, 0);
+    }
+
+    /// Restores a cluster of one node from the archive. It writes a key, and archives to the same location.
+    pub(super) fn start_drill(&mut self) -> Result<(), String> {
+        self.note(format_args!("a drill begins"));
+        let options = ServeOptions {
+            // Node 1 is the drill's host.
+            peer_pattern: Some(format!("{DRILL_NAME}:{}{{0}}", PEER_PORT / 10)),
+            ..super::serve_options(1)
+        };
+        let files =
+            SimFiles(Mutex::new([(VOTERS_FILE, "1".to_owned()), (SETTINGS_FILE, settings(1))].into()));
+        let clock_error_ms = CLOCK_ERRORS_MS[self.site().seeds.below(3) as usize];
+        let drill = self.start_spare(DRILL_HOST, options, Arc::new(files), clock_error_ms);
+        self.until("the drill serves", FORMATION_TIMEOUT, |_| {
+            drill.lock().as_ref().is_some_and(|services| services.node().readiness().is_ok())
+        })?;
+        let services = drill.lock().clone().expect("it was just seen");
+        let (client, before) = (services.node().client(), services.node().applied());
+        self.sim.spawn(DRILL_HOST, async move { drop(client.set("drill", "1").await) });
+        self.until("the drill has archived its write", FORMATION_TIMEOUT, |_| {
+            services.archive_status().and_then(|status| status.archived).is_some_and(|at| at.index > before)
+        })
+    }
+
+    /// Starts a node with an empty disk on `host`.
+    fn start_spare(
+        &mut self,
+        host: u32,
+        options: ServeOptions,
+        files: Arc<SimFiles>,
+        clock_error_ms: i64,
+    ) -> Arc<Mutex<Option<Arc<Services>>>> {
+        let (site, slot) = (self.site().clone(), Arc::new(Mutex::new(None)));
+        let (disk, pace) = (SimDisk::new(site.seeds.draw()), DiskLatency::new(&site.seeds, self.disk_pause));
+        let clock = SkewedClock { error_ms: Arc::new(AtomicI64::new(clock_error_ms)), drift_per_million: 0 };
+        let started = slot.clone();
+        self.sim.add(host, 0, move || {
+            let components = world::components(&disk, clock.clone(), &site.seeds, pace, SimNet::default());
+            let number = options.node.expect("it has a number");
+            let mut node_options = world::options(number, number, Quotas::default());
+            if host == DRILL_HOST {
+                node_options.announce.peer = format!("{DRILL_NAME}:{PEER_PORT}");
+            }
+            let (site, options, files, started) =
+                (site.clone(), options.clone(), files.clone(), started.clone());
+            async move {
+                // A copy of a mistyped file prevents the start.
+                let services = site.start_with(options, files, node_options, components).await;
+                *started.lock() = services.ok().map(Arc::new);
+                std::future::pending().await
+            }
+        });
+        slot
+    }
+}
