@@ -24,6 +24,7 @@ mod eviction;
 mod failover;
 mod golden;
 mod health;
+mod late_writes;
 mod listening;
 mod load;
 mod log_lines;

@@ -407,6 +407,8 @@ pub(super) mod tests {
         let copied = |view: &LeaderView| admit(&members, view, Some(2), "new:1", true);
         assert_eq!(kind(copied(&view(&[(1, 0), (2, 0), (3, 0)]))), RefusalKind::Invalid);
         assert_eq!(copied(&view(&[(1, 0), (3, 0)])), Ok((NodeId(1002), false)), "a new host for a dead one");
+        let at_its_address = admit(&members, &view(&[(1, 0), (2, 0), (3, 0)]), Some(2), "host2:1", true);
+        assert_eq!(kind(at_its_address), RefusalKind::Invalid);
     }
 
     #[test]

@@ -113,6 +113,20 @@ fn a_copy_that_misses_its_deadline_is_skipped_and_can_be_replaced() {
 }
 
 #[test]
+fn a_loss_report_keeps_the_earliest_time_until_it_is_cleared() {
+    let mut machine = Machine::new(Audience::default());
+    let crash_after = |machine: &mut Machine, time: i64| {
+        machine.apply_timestamped(&batch::tick(Timestamp { time: Millis(time), seed: 1 }));
+        machine.apply_timestamped(&batch::loss_report(Timestamp { time: Millis(time + 1), seed: 1 }));
+        machine.replicated.state.settings.loss_report().map(|(after, reported)| (after.0, reported.0))
+    };
+    assert_eq!(crash_after(&mut machine, 10_000), Some((10_000, 10_001)));
+    assert_eq!(crash_after(&mut machine, 50_000), Some((10_000, 50_001)));
+    machine.apply(60_000, batch(ORIGIN, 1, &["CONFIG SET loss-reported-ms 0"]));
+    assert_eq!(crash_after(&mut machine, 90_000), Some((90_000, 90_001)));
+}
+
+#[test]
 fn the_notifications_of_a_push_precede_the_reply_of_its_waiter() {
     let mut machine = Machine::new(Audience { subscribers: true, trackers: true, replicas: false });
     let first = batch(ORIGIN, 1, &["CONFIG SET notify-keyspace-events KEA"]);

@@ -1,0 +1,41 @@
+//! Writes whose clients have left. Partitions are covered by the simulation.
+
+use quorate_testkit::wait_until;
+
+use crate::{call_ok, start_cluster, wait_until_info};
+
+#[test]
+fn a_node_that_was_frozen_drops_the_writes_of_departed_clients() {
+    let cluster = start_cluster(3, &[]);
+    for is_leader in [false, true] {
+        cluster.wait_ready();
+        let frozen = if is_leader { cluster.leader() } else { cluster.follower() };
+        let other = (frozen + 1) % 3;
+        let (mut departs, mut waits) = (cluster.client(frozen), cluster.client(frozen));
+        call_ok(&mut departs, &["CONFIG", "RESETSTAT"]);
+        call_ok(&mut waits, &["SET", "status", "new"]);
+        cluster.pause(frozen, true);
+        waits.send(&[&["INCR", "awaited"]]).unwrap();
+        // One connection is established, and one stays in the listen backlog.
+        for mut client in [departs, cluster.client(frozen)] {
+            client.send(&[&["SET", "status", "running"]]).unwrap();
+        }
+        cluster.wait_logged(other, &format!("peer unreachable for 3 s node={}", frozen + 1));
+        call_ok(&mut cluster.client(other), &["SET", "status", "done"]);
+        cluster.pause(frozen, false);
+
+        assert!(matches!(waits.receive().unwrap(), quorate_resp::Value::Integer(_)));
+        wait_until_info(&mut waits, "errorstat_CLUSTERDOWN:count=2");
+        assert_eq!(waits.text(&["GET", "status"]).as_deref(), Some("done"));
+    }
+}
+
+#[test]
+fn a_client_may_send_a_write_and_close() {
+    let cluster = start_cluster(3, &[]);
+    for node in 0..3 {
+        cluster.client(node).send(&[&["GET", "count"], &["INCR", "count"], &["INCR", "count"]]).unwrap();
+    }
+    let mut client = cluster.client(0);
+    wait_until("all writes have run", || client.text(&["GET", "count"]).as_deref() == Some("6"));
+}
