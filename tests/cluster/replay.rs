@@ -167,8 +167,10 @@ fn verify_detects_a_log_that_leads_to_another_state() {
         let timeline = &catalog.timelines()[0];
         for file in timeline.segments() {
             let mut segment = archive.check_segment(timeline, file).await.expect("an intact segment");
-            for entry in segment.entries.iter_mut().filter(|entry| entry.data.ends_with(b"the original")) {
-                entry.data = [&entry.data[..entry.data.len() - 8], b"imitated"].concat().into();
+            for entry in &mut segment.entries {
+                if let Some(at) = entry.data.windows(12).position(|text| text == b"the original") {
+                    entry.data = [&entry.data[..at], b"the imitated", &entry.data[at + 12..]].concat().into();
+                }
             }
             segment.digests.iter_mut().for_each(|recorded| recorded.digest ^= 1);
             fs::remove_file(dir.join(timeline.cluster().to_string()).join(file.name())).expect("a file");

@@ -28,10 +28,10 @@ impl Archive {
     /// The store is unreachable, or the location is a file, or has a binary file at any depth.
     pub async fn confirm_empty(&self) -> Result<(), Error> {
         let location = self.location().describe("");
-        let not_empty = |found: String| Error::Location { reason: format!("{location} {found}") };
+        let not_empty = |found: String| Error::NotEmpty { location: location.clone(), found };
         if self.store.is_root_a_file().await? {
             return Err(not_empty(
-                "is an object, not the prefix of an archive; to restore a backup file, download it first"
+                "it is an object, not the prefix of an archive; to restore a backup file, download it first"
                     .to_owned(),
             ));
         }
@@ -52,7 +52,7 @@ impl Archive {
                 inspected += 1;
                 if inspected > INSPECTED_MAX {
                     return Err(not_empty(format!(
-                        "has no archive, but more than {INSPECTED_MAX} other files; expected an archive or an empty location"
+                        "it has more than {INSPECTED_MAX} other files; expected an archive or an empty location"
                     )));
                 }
                 match child.file_bytes {
@@ -61,7 +61,7 @@ impl Archive {
                     Some(_) if is_text(&self.store.read_start(&key).await?) => {}
                     Some(_) => {
                         return Err(not_empty(format!(
-                            "has no archive, but the file {key}, which may belong to a backup; expected the directory \
+                            "it has the file {key}, which may belong to a backup; expected the directory \
                              that holds the cluster ids, a backup file, or an empty location"
                         )));
                     }

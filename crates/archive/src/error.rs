@@ -9,6 +9,14 @@ use crate::{ClusterId, FORMAT_VERSION, Moment, Range, Target};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
+    /// The location has no archive, and is not provably empty.
+    #[error("{location} holds no backup in the format of an archive: {found}")]
+    NotEmpty {
+        /// The location.
+        location: String,
+        /// What it has instead, and what was expected.
+        found: String,
+    },
     /// The location, endpoint or region is malformed.
     #[error("invalid archive location: {reason}")]
     Location {

@@ -387,6 +387,7 @@ pub(super) mod tests {
         assert_eq!((pending_replacements(&demoted), obsolete_ids(&demoted)), (Vec::new(), ids(&[3])));
         let done = members(&[1, 2, 1003], &[]);
         assert_eq!(replace(&done, &alive, NodeId(3), NodeId(1003), false), Ok(None));
+        let alive = view(&[(1, 0), (2, 0)]);
         assert_eq!(admit(&done, &alive, Some(3), "host3:1", true), Ok((NodeId(2003), false)));
     }
 
