@@ -24,6 +24,7 @@ mod invariants;
 mod liveness;
 mod memory;
 mod mutations;
+mod openings;
 mod outages;
 mod parallel;
 mod plan;

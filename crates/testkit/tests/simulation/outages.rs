@@ -15,7 +15,7 @@ use quorate_engine::{Client, Node, Phase, Value};
 use crate::liveness::scenario::FOREVER;
 use crate::plan::{Death, Fault, Victim};
 use crate::run::{RECOVERY_TIMEOUT, Run};
-use crate::sim;
+use crate::sim::{self, network};
 use crate::world::{Seeds, between};
 
 /// Every voter has created its marker after writes for this long.
@@ -27,6 +27,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The operator repeats the command, since a restart forgets it.
 const ACCEPTANCE_INTERVAL: Duration = Duration::from_millis(200);
+const APPEND_DELAY: Duration = Duration::from_millis(200);
 /// The key or the user that must survive.
 const CONFIRMED: &str = "confirmed";
 /// A key that is written after an accepted loss.
@@ -132,6 +133,7 @@ impl Run {
                 self.crash_all_but(chosen, death, down);
             }
             Outage::AbsentVoter => {
+                self.write_on_all_nodes(window);
                 self.write_until(window, |_| false)?;
                 self.recover_without(chosen, down, seeds)?;
             }
@@ -189,6 +191,16 @@ impl Run {
             self.step()?;
         }
         Ok(())
+    }
+
+    /// Adds writers for a while, so that many entries are lost.
+    fn write_on_all_nodes(&self, duration: Duration) {
+        for (number, node) in self.nodes().flat_map(|node| std::iter::repeat_n(node, 3)) {
+            let (client, end) = (node.client(), sim::now() + duration);
+            self.sim.spawn(number, async move {
+                while sim::now() < end && client.set("outage", "v").await.is_ok() {}
+            });
+        }
     }
 
     /// Crashes all nodes but `spared`, which is 0 for none, and makes the disks fast again.
@@ -291,6 +303,9 @@ impl Run {
             self.read_new_write_on(absent, operated, &is_stale)?;
         }
         self.heal();
+        if !is_interrupted {
+            self.delay_first_append_to(absent)?;
+        }
         self.until("the absent voter rejoins or restarts", RECOVERY_TIMEOUT, |run| {
             !run.invariants.losses.is_absent(absent)
         })?;
@@ -298,6 +313,21 @@ impl Run {
         if is_stale.load(Ordering::Relaxed) {
             return Err(format!("a stale read: node {absent} reads from the entries that were lost"));
         }
+        Ok(())
+    }
+
+    /// The first append shows the absent voter that its entries are lost. Before that, it may learn of the new leader.
+    fn delay_first_append_to(&mut self, absent: u32) -> Result<(), String> {
+        let leader = self.invariants.leader();
+        self.until("the absent voter learns of the leader", RECOVERY_TIMEOUT, |run| {
+            let node = run.hosts[&absent].node.lock().clone();
+            !run.invariants.losses.is_absent(absent)
+                || node.is_none_or(|node| {
+                    node.report().term >= run.invariants.term() && node.report().leader == leader
+                })
+        })?;
+        let (from, until) = (self.number(Victim::Leader), sim::now() + APPEND_DELAY);
+        network::with(|network| network.link(from, absent).requests_held_until = until);
         Ok(())
     }
 

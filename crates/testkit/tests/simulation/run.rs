@@ -25,8 +25,9 @@ use crate::host::{Host, HostOptions};
 use crate::invariants::{Invariants, deliveries, membership, replies};
 use crate::liveness::scenario::Scenario;
 use crate::memory::MemoryLevel;
+use crate::openings::{Opening, SHORT_HOLD};
 use crate::outages::{Confirmation, Outage};
-use crate::plan::{self, Fault, Planned};
+use crate::plan::{self, Planned};
 use crate::services::Site;
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
@@ -49,9 +50,6 @@ pub(crate) const DRIFT: u64 = 8;
 /// Nodes have different leader priorities if the seed, divided by the first number, leaves the second. The corpus has no
 /// such seed besides a liveness run, and liveness runs have no priorities.
 const PRIORITY_SEEDS: (u64, u64) = (7, 5);
-
-/// The same for the runs that begin with a rollback, unless they are of another kind.
-const ROLLBACK_SEEDS: (u64, u64) = (20, 9);
 
 /// Workload clients, not counting subscribers and probes.
 const CLIENTS: usize = 10;
@@ -123,7 +121,7 @@ pub(crate) struct Run {
     scenario: Option<Scenario>,
     /// The nodes' `hold-max`, unless some start below the feature level that bounds late writes.
     bounded_hold: Option<Duration>,
-    begins_with_rollback: bool,
+    opening: Option<Opening>,
     busy_until: Duration,
     /// The mode of the probing reads on nodes that are behind, if any.
     probe_reads: Option<ReadMode>,
@@ -151,6 +149,8 @@ impl Run {
             && quotas.memory_bytes.is_none()
             && memory_level.is_none()
             && !crate::services::is_service_run(seed);
+        let opening = Opening::of(seed).filter(|_| !is_mixed && !crate::services::is_service_run(seed));
+        let hold = if opening == Some(Opening::LateWrite) { Some(SHORT_HOLD) } else { hold };
         let has_priorities = seed % PRIORITY_SEEDS.0 == PRIORITY_SEEDS.1 && scenario.is_none();
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
@@ -218,7 +218,7 @@ impl Run {
             forked: None,
             scenario,
             bounded_hold: (!is_mixed).then(|| hold.unwrap_or(world::options(1, 1, quotas).limits.hold)),
-            begins_with_rollback: seed % ROLLBACK_SEEDS.0 == ROLLBACK_SEEDS.1,
+            opening,
             busy_until,
             steps: 0,
         }
@@ -241,8 +241,8 @@ impl Run {
         } else {
             let mut plan = plan::draw(&self.seeds, self.nodes, is_formed);
             self.add_actions(&mut plan);
-            if self.begins_with_rollback && is_formed && self.site.is_none() {
-                self.roll_back_a_healthy_node(&mut plan)?;
+            if let Some(opening) = self.opening.filter(|_| is_formed) {
+                self.open_with(opening, &mut plan)?;
             }
             for planned in plan {
                 self.inject(planned)?;
@@ -279,17 +279,6 @@ impl Run {
         self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
         self.check_history()?;
         self.check_services()
-    }
-
-    /// Restarts a node, and then restores its earlier disk image, with no other fault to hide the rollback. That is the
-    /// run's one loss of data.
-    fn roll_back_a_healthy_node(&mut self, plan: &mut Vec<Planned>) -> Result<(), String> {
-        plan.retain(|planned| !planned.fault.loses_data() && !matches!(planned.fault, Fault::Demote { .. }));
-        let (victim, age) = (plan::victim(&self.seeds, self.nodes), between(&self.seeds, 1_500, 2_500));
-        self.begin(Fault::OldImage { victim, dies: true, age });
-        self.until("the node has started on its old image", FORMATION_TIMEOUT, |run| {
-            run.repairs.is_empty() && run.all_serve()
-        })
     }
 
     /// Checks what the clients have seen.

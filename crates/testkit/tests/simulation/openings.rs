@@ -1,0 +1,90 @@
+//! Faults with which some runs begin, on a healthy cluster. Random faults rarely meet their conditions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_engine::Value;
+
+use crate::plan::{self, Fault, Planned, Victim};
+use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
+use crate::sim;
+use crate::world::between;
+
+/// The nodes' `hold-max` in a run that begins with a late write, and the resulting bound with a margin.
+pub(crate) const SHORT_HOLD: Duration = Duration::from_secs(1);
+const BOUND: Duration = Duration::from_millis(2_200);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Opening {
+    /// A node restarts, and then gets its earlier disk image back.
+    Rollback,
+    /// A node's traffic is held for longer than the bound on late writes, just as it gets a write.
+    LateWrite,
+}
+
+impl Opening {
+    /// Returns the opening of a seed, unless it is another kind of run. The corpus has none of these seeds.
+    pub(crate) fn of(seed: u64) -> Option<Opening> {
+        match seed % 20 {
+            9 => Some(Opening::Rollback),
+            11 => Some(Opening::LateWrite),
+            _ => None,
+        }
+    }
+}
+
+impl Run {
+    pub(crate) fn open_with(&mut self, opening: Opening, plan: &mut Vec<Planned>) -> Result<(), String> {
+        self.note(format_args!("opening: {opening:?}"));
+        let victim = plan::victim(&self.seeds, self.nodes);
+        match opening {
+            Opening::Rollback => {
+                // This is the run's one loss of data, which needs three voters.
+                plan.retain(|planned| {
+                    !planned.fault.loses_data() && !matches!(planned.fault, Fault::Demote { .. })
+                });
+                self.begin(Fault::OldImage { victim, dies: true, age: between(&self.seeds, 1_500, 2_500) });
+                self.until("the node has started on its old image", FORMATION_TIMEOUT, |run| {
+                    run.repairs.is_empty() && run.all_serve()
+                })
+            }
+            Opening::LateWrite => self.abandon_a_write(self.number(victim)),
+        }
+    }
+
+    fn abandon_a_write(&mut self, held: u32) -> Result<(), String> {
+        let (other, start) = (held % self.nodes + 1, sim::now());
+        self.begin(Fault::Hold {
+            victim: Victim::Node(held),
+            length: BOUND + between(&self.seeds, 200, 600),
+        });
+        let client = self.hosts[&held].node.lock().as_ref().ok_or("a node has ended")?.client();
+        self.sim.spawn(held, async move { drop(client.set("status", "running").await) });
+        self.until("the bound passes", RECOVERY_TIMEOUT, |_| sim::now() >= start + BOUND)?;
+        self.reply_to(other, &["SET", "status", "done"])?;
+        // A node's batches are applied in order, so the abandoned write is settled after this one.
+        self.reply_to(held, &["SET", "returned", "1"])?;
+        match self.reply_to(other, &["GET", "status"])? {
+            Value::Bulk(status) if status == "done" => Ok(()),
+            status => Err(format!("a write took effect after its bound: the key holds {status:?}")),
+        }
+    }
+
+    /// Repeats a command on a node until it succeeds.
+    fn reply_to(&mut self, number: u32, command: &'static [&'static str]) -> Result<Value, String> {
+        let client = self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.client();
+        let reply = Arc::new(Mutex::new(None));
+        let result = reply.clone();
+        self.sim.spawn(number, async move {
+            loop {
+                if let Ok(value) = client.execute(command).await {
+                    return *result.lock() = Some(value);
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        });
+        self.until("a command succeeds", RECOVERY_TIMEOUT, |_| reply.lock().is_some())?;
+        Ok(reply.lock().take().expect("it was just seen"))
+    }
+}
