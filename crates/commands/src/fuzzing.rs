@@ -16,12 +16,14 @@ const REQUESTS_MAX: usize = 60;
 /// A standalone state and its log position.
 pub(crate) struct Machine {
     pub(crate) state: State,
+    /// The level at which requests are applied.
+    pub(crate) feature_level: u32,
     version: Version,
 }
 
 impl Machine {
     pub(crate) fn new(state: State) -> Machine {
-        Machine { state, version: Version(1 << 20) }
+        Machine { state, feature_level: u32::MAX, version: Version(1 << 20) }
     }
 
     /// Applies a request and returns its reply. Asserts that a failed request changes nothing.
@@ -31,7 +33,7 @@ impl Machine {
         let mut reply = Reply::new(Protocol::Resp3);
         self.version.0 += 1;
         let now = Millis(self.state.clock.0.saturating_add(1));
-        self.state.begin(now, u32::MAX);
+        self.state.begin(now, self.feature_level);
         let before = self.state.capture();
         match resolve(args) {
             Err(error) => reply.error(&error.to_string()),

@@ -98,5 +98,8 @@ levels! {
         WRITE_DEADLINES;
         /// A [loss report](durability.md#after-a-crash-of-all-voters) keeps its earliest time until it is cleared.
         EARLIEST_LOSS;
+        /// [ACL rules](migration.md#rules-for-commands-that-quorate-lacks) that name commands and categories which
+        /// Quorate lacks, or deny a subcommand of `CLUSTER` or `MODULE`.
+        ABSENT_ACL_NAMES;
     }
 }

@@ -62,7 +62,7 @@ pub mod table;
 mod version;
 mod work_estimate;
 
-pub use acl::{AclDenied, DEFAULT_USER, DenialReason, PasswordHash, User, Users};
+pub use acl::{AclDenied, DEFAULT_USER, DenialReason, InvalidUser, PasswordHash, User, Users};
 pub use args::Args;
 pub use blocking::{
     BlockContext, PendingDeliveries, PendingDelivery, Ticket, UNBLOCKED, Unblock, UnblockOutcome,

@@ -4,11 +4,12 @@
 
 use quorate_resp::Reply;
 
+use super::absent::first_absent_rule;
 use super::selector::Selector;
 use super::users::DEFAULT_USER;
 use crate::context::check_feature_level;
 use crate::settings::SettingId;
-use crate::{Args, Error, Read, Write, table};
+use crate::{Args, Error, Read, State, Write, table};
 
 const ACL_PUBSUB_DEFAULT: SettingId = SettingId::of("acl-pubsub-default");
 const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via \
@@ -27,6 +28,11 @@ pub(crate) fn setuser(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
 /// Rejects rules that name a command above the cluster's feature level. An older node would reject them, and its users
 /// would diverge.
 fn check_rules_feature_level(write: &Write<'_>, rules: &[&[u8]]) -> Result<(), Error> {
+    if write.state.feature_level < State::ABSENT_ACL_NAMES
+        && let Some(rule) = first_absent_rule(rules)
+    {
+        return Err(Error::TooNew(format!("acl|setuser … {rule}")));
+    }
     // A selector holds several rules in one argument.
     for rule in rules.iter().flat_map(|rule| rule.split(|byte| b"( )".contains(byte))) {
         let Some((b'+' | b'-', name)) = rule.split_first() else { continue };

@@ -6,6 +6,8 @@
 //!
 //! [`User::is_unrestricted`] takes constant time. Only the SHA-256 of a password is stored, and `Debug` hides it.
 
+mod absent;
+mod canonical;
 mod check;
 mod command_set;
 pub(crate) mod commands;
@@ -16,9 +18,10 @@ mod selector;
 mod user;
 mod users;
 
+pub use self::canonical::InvalidUser;
+pub(crate) use self::canonical::check_rules;
 pub use self::check::{AclDenied, DenialReason};
 pub use self::password::PasswordHash;
 pub use self::user::User;
-pub(crate) use self::user::first_invalid_rule;
 pub use self::users::{DEFAULT_USER, Users};
 pub(crate) use self::users::{RULES_BYTES_MAX, RULES_MAX};

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use super::absent::AbsentRule;
 use super::command_set::{self, CommandSet};
 use super::rule::{RuleError, has_spaces};
-use crate::table::{all_commands, lookup_full_name};
+use crate::table::{all_commands, lookup, lookup_full_name};
 use crate::{Category, Command};
 
 /// Read and write permission for keys.
@@ -45,6 +46,8 @@ pub(super) struct Selector {
     commands: CommandSet,
     /// The allowed first arguments of otherwise denied commands, in lower case, by command id.
     first_args: BTreeMap<usize, Vec<String>>,
+    /// The denied subcommands of containers that have a single row, by command id.
+    denied_first_args: BTreeMap<usize, Vec<&'static str>>,
     /// The command rules that follow `+@all` or `-@all`.
     rules: Vec<String>,
     pub(super) patterns: Vec<KeyPattern>,
@@ -61,6 +64,7 @@ impl Selector {
             allows_future_commands: false,
             commands: CommandSet::NONE,
             first_args: BTreeMap::new(),
+            denied_first_args: BTreeMap::new(),
             rules: Vec::new(),
             patterns: Vec::new(),
             channels: Vec::new(),
@@ -78,6 +82,10 @@ impl Selector {
 
     /// Applies one rule.
     pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
+        if let Some(rule) = AbsentRule::parse(rule) {
+            self.apply_absent(rule);
+            return Ok(());
+        }
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         match rule {
             _ if is("allkeys") || is("~*") => self.set_all_keys(true),
@@ -103,12 +111,12 @@ impl Selector {
     /// Whether the command is allowed with this first argument.
     pub(super) fn permits(&self, command: &Command, first_arg: Option<&[u8]>) -> bool {
         let Some(id) = command_set::command_id(command) else { return false };
-        if self.commands.has(id) {
-            return true;
+        let is_first = |known: &str| first_arg.is_some_and(|arg| arg.eq_ignore_ascii_case(known.as_bytes()));
+        if self.denied_first_args.get(&id).is_some_and(|denied| denied.iter().any(|arg| is_first(arg))) {
+            return false;
         }
-        let is_first =
-            |known: &String| first_arg.is_some_and(|arg| arg.eq_ignore_ascii_case(known.as_bytes()));
-        self.first_args.get(&id).is_some_and(|known| known.iter().any(is_first))
+        self.commands.has(id)
+            || self.first_args.get(&id).is_some_and(|known| known.iter().any(|arg| is_first(arg)))
     }
 
     /// Formats the selector as rules.
@@ -175,6 +183,7 @@ impl Selector {
         self.allows_future_commands = all;
         self.commands = if all { CommandSet::ALL } else { CommandSet::NONE };
         self.first_args.clear();
+        self.denied_first_args.clear();
         self.rules.clear();
     }
 
@@ -241,11 +250,31 @@ impl Selector {
         let argument = std::str::from_utf8(argument).map_err(|_| RuleError::Syntax)?.to_ascii_lowercase();
         self.record_rule(&format!("{}|{argument}", command.name), true);
         let id = command_set::command_id(command).expect("the command is in the command table");
+        if let Some(denied) = self.denied_first_args.get_mut(&id) {
+            denied.retain(|denied| *denied != argument);
+        }
         let known = self.first_args.entry(id).or_default();
         if !known.contains(&argument) {
             known.push(argument);
         }
         Ok(())
+    }
+
+    /// Applies a rule whose name has no row. Only a denied subcommand changes a permission.
+    fn apply_absent(&mut self, rule: AbsentRule) {
+        match rule {
+            AbsentRule::Command { name, permitted } => self.record_rule(name, permitted),
+            AbsentRule::Category { name, permitted } => self.record_rule(&format!("@{name}"), permitted),
+            AbsentRule::DeniedFirstArg { command, first_arg } => {
+                let id = lookup(command.as_bytes()).and_then(command_set::command_id);
+                let denied = self.denied_first_args.entry(id.expect("the container has a row")).or_default();
+                if !denied.contains(&first_arg) {
+                    denied.push(first_arg);
+                }
+                self.all_commands = false;
+                self.record_rule(&format!("{command}|{first_arg}"), false);
+            }
+        }
     }
 
     fn set_category(&mut self, name: &[u8], permitted: bool) -> Result<(), RuleError> {
@@ -262,8 +291,9 @@ impl Selector {
     fn set_command(&mut self, command: &'static Command, permitted: bool) {
         self.commands.set(command, permitted);
         self.all_commands &= permitted;
-        self.first_args
-            .remove(&command_set::command_id(command).expect("the command is in the command table"));
+        let id = command_set::command_id(command).expect("the command is in the command table");
+        self.first_args.remove(&id);
+        self.denied_first_args.remove(&id);
     }
 
     /// Records a command rule and drops earlier rules for the same name or its subcommands.

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::password::PasswordHash;
-use super::rule::{RuleError, merge_selector_args};
+use super::rule::RuleError;
 use super::selector::Selector;
 
 /// A user.
@@ -136,8 +136,8 @@ impl User {
         self.rules().join(&b' ')
     }
 
-    /// Returns the rules that describe the user.
-    pub(crate) fn rules(&self) -> Vec<Vec<u8>> {
+    /// Returns the rules that describe the user. After `reset`, they define it under any `acl-pubsub-default`.
+    pub fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules: Vec<Vec<u8>> = self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords.iter().map(|password| format!("#{}", password.to_hex()).into_bytes()));
         let root = self.selectors[0].describe();
@@ -173,15 +173,4 @@ impl User {
         self.passwords.remove(at);
         Ok(())
     }
-}
-
-/// Describes the first rule that a new user would reject, by its position. The rule itself may be a password.
-pub(crate) fn first_invalid_rule(rules: &[&[u8]]) -> Option<String> {
-    let Ok(rules) = merge_selector_args(rules) else {
-        return Some("a selector has no closing parenthesis".into());
-    };
-    let mut user = User::new(Bytes::new(), 0, false);
-    (1..).zip(rules).find_map(|(position, rule): (usize, _)| {
-        user.apply(&rule, false).err().map(|error| format!("invalid rule {position}: {error}"))
-    })
 }

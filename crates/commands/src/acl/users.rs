@@ -335,6 +335,12 @@ mod tests {
             "@string",
             "@read",
             "@admin",
+            "@slow",
+            "@json",
+            "vadd",
+            "cluster",
+            "cluster|nodes",
+            "cluster|reset",
         ]);
         prop_oneof![
             word.prop_map(str::to_owned),

@@ -60,6 +60,9 @@ pub enum InvalidFile {
         /// What is wrong with it.
         reason: String,
     },
+    /// Several lines are invalid. Each element is a [`InvalidFile::Line`].
+    #[error("{} invalid lines:{}", .0.len(), listed(.0))]
+    Lines(Vec<InvalidFile>),
 }
 
 /// The part of the replicated state that the files declare. It is a cheap snapshot.
@@ -98,7 +101,7 @@ impl Declaration {
     /// Parses a file.
     ///
     /// # Errors
-    /// The first problem in the file.
+    /// The problems in the file: every invalid line of a settings file or a users file.
     pub fn parse(kind: FileKind, bytes: &[u8]) -> Result<Declaration, InvalidFile> {
         let text = std::str::from_utf8(bytes).map_err(|_| InvalidFile::NotUtf8)?;
         let content = match kind {
@@ -157,6 +160,31 @@ impl Declaration {
 fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_content = |line: &str| !line.trim_ascii().is_empty() && !line.trim_ascii_start().starts_with('#');
     (1..).zip(text.lines()).filter(move |(_, line)| is_content(line))
+}
+
+/// Parses each content line, and continues after an invalid one, so that one run names them all.
+fn parse_lines<'a>(
+    text: &'a str,
+    mut parse: impl FnMut(usize, &'a str) -> Result<(), InvalidFile>,
+) -> Result<(), InvalidFile> {
+    let mut problems: Vec<_> =
+        content_lines(text).filter_map(|(number, line)| parse(number, line).err()).collect();
+    match problems.len() {
+        0 => Ok(()),
+        1 => Err(problems.remove(0)),
+        _ => Err(InvalidFile::Lines(problems)),
+    }
+}
+
+/// Formats problems on lines of their own.
+fn listed(problems: &[InvalidFile]) -> String {
+    /// More than a stock `redis.conf` has lines.
+    const LISTED_MAX: usize = 100;
+    let mut lines: Vec<String> = problems.iter().take(LISTED_MAX).map(InvalidFile::to_string).collect();
+    if problems.len() > LISTED_MAX {
+        lines.push(format!("and {} more", problems.len() - LISTED_MAX));
+    }
+    format!("\n  {}", lines.join("\n  "))
 }
 
 fn invalid(number: usize, reason: impl Into<String>) -> InvalidFile {

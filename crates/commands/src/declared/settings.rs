@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Configuration, InvalidFile, Words, content_lines, invalid, words};
+use super::{Configuration, InvalidFile, Words, invalid, parse_lines, words};
 use crate::Settings;
 use crate::settings::{Kind, Scope, SettingId, Value, check_level};
 
@@ -22,7 +22,7 @@ impl DeclaredSettings {
     pub(super) fn parse(text: &str) -> Result<DeclaredSettings, InvalidFile> {
         let mut declared = BTreeMap::<&str, (SettingId, Value)>::new();
         let defaults = Settings::default();
-        for (number, line) in content_lines(text) {
+        parse_lines(text, |number, line| {
             let (name, value) = line
                 .trim_ascii()
                 .split_once([' ', '\t'])
@@ -42,7 +42,8 @@ impl DeclaredSettings {
             let value = row.kind.parse(value.as_bytes(), Some(base));
             let value = value.map_err(|error| invalid(number, format!("invalid {}: {error}", row.name)))?;
             declared.insert(row.name, (id, value));
-        }
+            Ok(())
+        })?;
         Ok(DeclaredSettings(declared))
     }
 

@@ -152,6 +152,23 @@ fn errors_name_the_line_and_quote_no_password() {
 }
 
 #[test]
+fn one_error_names_every_invalid_line() {
+    let error = |kind, text: &str| Declaration::parse(kind, text.as_bytes()).err().expect(text).to_string();
+    assert_eq!(
+        error(FileKind::Settings, "port 1\ntimeout 5\ntimeout 6\n# comment\nbind a"),
+        "3 invalid lines:\n  line 1: port is a node setting; set it in the node's configuration\n  \
+         line 3: timeout is listed twice\n  line 5: bind is a node setting; set it in the node's configuration"
+    );
+    assert_eq!(
+        error(FileKind::Users, "user a hunter2 on what\nuser b on\nusr c"),
+        "2 invalid lines:\n  line 1: invalid rule 1: Syntax error; invalid rule 3: Syntax error\n  \
+         line 3: expected: user NAME RULE..."
+    );
+    let long = error(FileKind::Settings, &"port 1\n".repeat(1000));
+    assert!(long.lines().count() == 102 && long.ends_with("and 900 more"), "{long}");
+}
+
+#[test]
 fn fuzzing_any_declared_file() {
     let valid = [
         "user app on >a ~app:* %R~r &c +@all -flushall (~other:* +get)\nuser default off\n",

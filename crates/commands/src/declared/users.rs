@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Configuration, InvalidFile, Words, content_lines, invalid, words};
-use crate::acl::first_invalid_rule;
+use super::{Configuration, InvalidFile, Words, content_lines, invalid, parse_lines, words};
+use crate::acl::check_rules;
 use crate::settings::{SettingId, TEXT_BYTES_MAX};
 use crate::{DEFAULT_USER, PasswordHash, User, Users};
 
@@ -28,7 +28,7 @@ pub(super) struct DeclaredUsers {
 impl DeclaredUsers {
     pub(super) fn parse(text: &str) -> Result<DeclaredUsers, InvalidFile> {
         let (mut users, mut names) = (Users::default(), BTreeSet::new());
-        for (number, line) in content_lines(text) {
+        parse_lines(text, |number, line| {
             let fields: Vec<&[u8]> = line.split_ascii_whitespace().map(str::as_bytes).collect();
             let [b"user", name, rules @ ..] = fields.as_slice() else {
                 return Err(invalid(number, "expected: user NAME RULE..."));
@@ -37,12 +37,10 @@ impl DeclaredUsers {
                 return Err(invalid(number, "this user is listed twice"));
             }
             // The errors of `Users::set` quote an invalid rule, which may be a password.
-            if let Some(reason) = first_invalid_rule(rules) {
-                return Err(invalid(number, reason));
-            }
+            check_rules(rules, false).map_err(|error| invalid(number, error.to_string()))?;
             let rules = [&[b"reset".as_slice()][..], rules].concat();
-            users.set(name, &rules, 0, false).map_err(|error| invalid(number, error.to_string()))?;
-        }
+            users.set(name, &rules, 0, false).map_err(|error| invalid(number, error.to_string()))
+        })?;
         Ok(DeclaredUsers { has_default: names.contains(DEFAULT_USER), users })
     }
 

@@ -82,6 +82,8 @@ impl Watcher {
                     self.shared.set(declaration);
                 }
                 Some(Err(error)) => {
+                    // A log entry is one line.
+                    let error = error.to_string().replace("\n  ", " | ");
                     tracing::warn!("{error}; the previous contents stay in use");
                     self.shared.set_invalid(file.kind);
                 }
