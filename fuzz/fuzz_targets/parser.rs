@@ -29,6 +29,7 @@ const PARSERS: &[(&str, Accepts)] = &[
     ("migrate-log", quorate_migrate::fuzzing::log),
     ("migrate-manifest", quorate_migrate::fuzzing::manifest),
     ("migrate-rdb", quorate_migrate::fuzzing::rdb),
+    ("migrate-redis-conf", quorate_migrate::fuzzing::redis_conf),
     ("node-entry", quorate_engine::fuzzing::entry),
     ("node-head", quorate_engine::fuzzing::head),
     ("node-message", quorate_engine::fuzzing::message),

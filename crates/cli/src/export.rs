@@ -1,24 +1,40 @@
-//! `quorate export`: writes a cluster's data to a Redis RDB file.
+//! `quorate export`: writes a cluster's data to a Redis RDB file, or into a running Redis.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_migrate::Address;
+use quorate_migrate::{Address, Error, ServerExportOptions, export_to_server};
 use serde_json::json;
 
 use crate::exit::Failure;
-use crate::import::{Screen, failure, with_flags};
-use crate::password::PasswordArgs;
+use crate::import::{Screen, comparison_json, failure, verified_line, with_flags};
+use crate::password::{PasswordArgs, read_password_file};
 use crate::tls::TlsArgs;
+use crate::usage;
+
+const AOF_ADVICE: &str = "a Redis with `appendonly yes` ignores this file and loads its old append-only file. Start it \
+    with `--appendonly no`, and then run `CONFIG SET appendonly yes`; or use `quorate export --to ADDRESS` instead";
 
 /// Arguments of `quorate export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
     /// The RDB file to write, such as dump.rdb. An existing file is replaced.
-    file: PathBuf,
+    #[arg(required_unless_present = "to", conflicts_with = "to")]
+    file: Option<PathBuf>,
+    /// Copy all databases into this running Redis (4.0 or later) or Valkey, and compare the result. HOST:PORT,
+    /// redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
+    #[arg(long, value_name = "ADDRESS")]
+    to: Option<String>,
+    /// File with the password of the --to server: its first line, after any comment lines that start with #.
+    #[arg(long, value_name = "FILE", requires = "to", conflicts_with = "file")]
+    target_password_file: Option<PathBuf>,
+    /// Delete all keys and function libraries of the --to server before the copy. Without this flag, it must be empty.
+    #[arg(long, requires = "to", conflicts_with = "file")]
+    flush: bool,
     /// The Redis address of any node: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
     #[arg(long, value_name = "ADDRESS")]
     from: String,
+    /// The cluster's password.
     #[command(flatten)]
     password: PasswordArgs,
     #[command(flatten)]
@@ -35,19 +51,67 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 }
 
 fn export(args: &ExportArgs, screen: &mut Screen) -> Result<(), Failure> {
-    let source = with_flags(Address::parse(&args.from).map_err(failure)?, &args.password, &args.tls)?;
-    let exported = quorate_migrate::export(&source, &args.file, screen).map_err(failure)?;
-    let event = json!({
-        "event": "exported", "keys": exported.keys, "functions": exported.functions, "bytes": exported.bytes,
-        "millis": crate::output::millis(screen.elapsed()),
-    });
-    let text = format!(
-        "exported {} keys and {} function libraries ({} bytes) in {:.1} s",
-        exported.keys,
-        exported.functions,
-        exported.bytes,
-        screen.elapsed().as_secs_f64(),
-    );
+    let source = source(args)?;
+    match (&args.file, &args.to) {
+        (Some(file), _) => to_file(&source, file, screen),
+        (None, Some(to)) => {
+            to_server(&ServerExportOptions { source, target: target(to, args)?, flush: args.flush }, screen)
+        }
+        (None, None) => Err(usage("nothing to export to: give a file, or --to ADDRESS")),
+    }
+}
+
+/// Returns the address of `--from`, with its password and TLS settings.
+fn source(args: &ExportArgs) -> Result<Address, Failure> {
+    with_flags(Address::parse(&args.from).map_err(failure)?, &args.password, &args.tls)
+}
+
+/// Returns the address of `--to`. It never gets the cluster's password, and uses TLS only if its URL says so.
+fn target(text: &str, args: &ExportArgs) -> Result<Address, Failure> {
+    let mut target = Address::parse(text).map_err(failure)?;
+    if target.tls {
+        target.tls_client = Some(args.tls.client()?);
+    }
+    if let Some(file) = &args.target_password_file {
+        target.password = Some(read_password_file("target-password-file", file)?);
+    }
+    Ok(target)
+}
+
+fn to_file(source: &Address, file: &Path, screen: &mut Screen) -> Result<(), Failure> {
+    let exported = quorate_migrate::export(source, file, screen).map_err(failure)?;
+    screen.advise(AOF_ADVICE);
+    let (text, event) = summary(exported.keys, exported.functions, exported.bytes, screen);
     screen.done(&text, &event);
     Ok(())
+}
+
+fn to_server(options: &ServerExportOptions, screen: &mut Screen) -> Result<(), Failure> {
+    screen.handle_signals()?;
+    let exported = export_to_server(options, screen).map_err(|error| match error {
+        Error::Interrupted => {
+            anyhow::anyhow!("interrupted by a signal before the export was complete").into()
+        }
+        error => failure(error),
+    })?;
+    let loaded = &exported.loaded;
+    let (mut text, mut event) = summary(loaded.keys_total(), loaded.functions, exported.bytes, screen);
+    text += &verified_line(&exported.comparison);
+    event["databases"] = json!(loaded.keys);
+    event["compared"] = comparison_json(&exported.comparison);
+    screen.done(&text, &event);
+    Ok(())
+}
+
+/// The final output, as text and as JSON.
+fn summary(keys: u64, functions: u64, bytes: u64, screen: &Screen) -> (String, serde_json::Value) {
+    let event = json!({
+        "event": "exported", "keys": keys, "functions": functions, "bytes": bytes,
+        "millis": crate::output::millis(screen.elapsed()),
+    });
+    let seconds = screen.elapsed().as_secs_f64();
+    (
+        format!("exported {keys} keys and {functions} function libraries ({bytes} bytes) in {seconds:.1} s"),
+        event,
+    )
 }

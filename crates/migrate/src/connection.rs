@@ -138,6 +138,14 @@ impl Connection {
         Ok(pairs.map(|(name, value)| (name.to_owned(), value.trim_end().to_owned())).collect())
     }
 
+    /// Returns the names and values of the settings that match a pattern.
+    pub(crate) fn settings(&mut self, pattern: &str) -> Result<Vec<(String, String)>, Error> {
+        let reply = self.call(&[b"CONFIG", b"GET", pattern.as_bytes()])?;
+        let text = |value: &Value| String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned();
+        let (pairs, _) = reply.as_array().unwrap_or_default().as_chunks::<2>();
+        Ok(pairs.iter().map(|[name, value]| (text(name), text(value))).collect())
+    }
+
     /// Returns the major version of Redis that the server reports.
     pub(crate) fn major_version(&mut self) -> Result<Option<u32>, Error> {
         Ok(major_version(&self.info("server")?, "redis_version"))

@@ -32,6 +32,9 @@ pub enum Error {
     /// The data does not fit the target or the options; the text says why and what to do.
     #[error("{0}")]
     Unimportable(String),
+    /// A server lacks a feature or is in a state that the work needs; the text says which, and what to do.
+    #[error("{0}")]
+    Incompatible(String),
     /// A file operation failed.
     #[error("{what}: {source}")]
     Io {
@@ -123,6 +126,14 @@ impl Error {
             Error::Rejected { text, .. } => Some(Rejection::of(text.as_bytes())),
             _ => None,
         }
+    }
+}
+
+/// Turns a lasting rejection into `None`, for a command that a server may lack or forbid.
+pub(crate) fn unless_rejected<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error @ Error::Rejected { .. }) if !error.is_transient() => Ok(None),
+        result => result.map(Some),
     }
 }
 

@@ -1,13 +1,20 @@
-//! Exports a node's data as an RDB file, by requesting a full resync as a replica does.
+//! Exports a node's data as an RDB file, by requesting a full resync as a replica does. `server` copies such a file
+//! into a running Redis.
 //!
 //! Invariant: the file gets its final name only once it is complete, verified and fsynced.
+
+mod destination;
+mod persistence;
+mod portable;
+mod server;
 
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::live::request_snapshot;
+pub use self::server::{ServerExport, ServerExportOptions, export_to_server};
+use crate::live::{SnapshotStream, request_snapshot};
 use crate::rdb::{Item, Reader};
 use crate::{Address, Error, Observer, Progress, Stage};
 
@@ -61,20 +68,30 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
 }
 
 fn download(source: &Address, path: &Path, observer: &mut dyn Observer) -> Result<Exported, Error> {
-    let mut copy = request_snapshot(source)?;
+    let copy = request_snapshot(source)?;
     let writing = || Error::io(format!("writing {}", path.display()));
     // A leftover file would keep its mode.
     let _removed = fs::remove_file(path);
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(writing())?;
+    let bytes = receive(copy, &mut file, &path.display().to_string(), observer)?;
+    file.sync_all().map_err(writing())?;
+    check(path, bytes, observer)
+}
+
+/// Writes a snapshot to a file, and returns its size. `shown` names the file in errors.
+fn receive(
+    mut copy: SnapshotStream,
+    file: &mut File,
+    shown: &str,
+    observer: &mut dyn Observer,
+) -> Result<u64, Error> {
     let mut progress = Progress { bytes_total: copy.bytes_total(), ..Progress::default() };
     while let Some(bytes) = copy.next_bytes(READ_BYTES)? {
-        file.write_all(&bytes).map_err(writing())?;
+        file.write_all(&bytes).map_err(Error::io(format!("writing {shown}")))?;
         progress.bytes += bytes.len() as u64;
         observer.progress(&progress)?;
     }
-    file.sync_all().map_err(writing())?;
-    drop(copy);
-    check(path, progress.bytes, observer)
+    Ok(progress.bytes)
 }
 
 /// Parses the whole file to verify it and to count its contents.

@@ -12,7 +12,8 @@ use crate::load::{Loaded, OnUnsupported, load};
 use crate::rdb::Reader;
 use crate::sink::Sink;
 use crate::{
-    Comparison, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target, aof, compare_file,
+    Comparison, Databases, Error, Event, Generation, Observer, OnConflict, Progress, Stage, Target, aof,
+    compare_file,
 };
 
 /// Options of a file import.
@@ -218,7 +219,8 @@ fn compare(
     for part in dumps {
         let mut compare = || {
             let mut reader = Reader::new(content(part)?)?;
-            compare_file(&mut reader, target.connection()?, databases, &mut progress, observer)
+            let server = target.connection()?;
+            compare_file(&mut reader, server, Generation::Current, databases, &mut progress, observer)
         };
         let found = compare().map_err(|error| with_path(error, &part.path))?;
         all.add(found);

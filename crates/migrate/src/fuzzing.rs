@@ -107,6 +107,11 @@ pub fn address(text: &[u8]) -> bool {
     true
 }
 
+/// Parses a `redis.conf` or an ACL file, which must not open a protected cluster.
+pub fn redis_conf(text: &[u8]) -> bool {
+    crate::config::file::fuzz(text)
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_fuzzing::{Allocator, Parser};
@@ -158,6 +163,22 @@ mod tests {
         Parser::new("migrate-manifest", manifest, owned(&[text]))
             .words(["/", "..", "\"", "\\", " type ", "file ", "\0"])
             .fuzz(2000);
+    }
+
+    #[test]
+    fn any_redis_conf() {
+        let valid = owned(&[
+            b"# comment\nmaxmemory 2gb\nrequirepass \"a \\x62\"\nclient-output-buffer-limit normal 1 2 3\ndir /a\n",
+            b"user app on >a ~app:* &c +@all -cluster|reset (~other:* +get)\nuser default on >b ~* +@read\n",
+            b"databases 300\nnotify-keyspace-events 'Ex'\nrename-command FLUSHALL \"\"\ninclude none-*\n",
+        ]);
+        Parser::new("migrate-redis-conf", redis_conf, valid)
+            .words([
+                "include ", "aclfile ", "user ", "default ", "nopass", "alldbs", "(", ")", "*", "\"", "\n",
+                "\0",
+            ])
+            .allocates(64 << 20, 20_000)
+            .fuzz(1000);
     }
 
     #[test]

@@ -1,11 +1,12 @@
-//! Imports data from Redis files and servers, and exports it as an RDB file.
+//! Imports data from Redis files and servers, and exports it to an RDB file or a running Redis.
 //!
 //! ```text
 //! dump.rdb ──► rdb ──┐
 //! AOF ───────► aof ──┼──► load ──► target ──► a node, by RESP
 //! Redis ─────► live ─┘              compare: both sides, key by key
 //!       └────► scan ──────────────► a node, for a Redis that rejects replication
-//! a node ────► export ──► dump.rdb
+//! a node ────► export ──► dump.rdb, or a running Redis
+//! redis.conf, Redis ──► config ──► a node: users and settings
 //! ```
 //!
 //! `quorate import` and `quorate export` call this crate from one blocking thread, and show its progress through an
@@ -24,6 +25,7 @@ mod aof;
 mod check;
 mod command_stats;
 mod compare;
+pub mod config;
 mod connection;
 mod databases;
 mod deferral;
@@ -49,12 +51,12 @@ mod unsupported;
 
 pub use address::Address;
 pub use compare::Comparison;
-use compare::compare_file;
+use compare::{Generation, compare_file};
 use connection::Connection;
 pub use databases::Databases;
 pub use deferral::restore_expiries;
 pub use error::Error;
-pub use export::{Exported, export};
+pub use export::{Exported, ServerExport, ServerExportOptions, export, export_to_server};
 pub use observer::{Event, Observer, Progress, Stage};
 pub use target::{OnConflict, Target};
 pub use unsupported::Unsupported;

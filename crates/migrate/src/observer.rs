@@ -17,6 +17,8 @@ pub enum Stage {
     Compare,
     /// Deferred expiries are restored.
     Restore,
+    /// The target of an export saves the data.
+    Save,
 }
 
 impl Stage {
@@ -28,6 +30,7 @@ impl Stage {
             Stage::Follow => "follow",
             Stage::Compare => "compare",
             Stage::Restore => "restore",
+            Stage::Save => "save",
         }
     }
 }

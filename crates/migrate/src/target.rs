@@ -163,6 +163,13 @@ impl Target {
         self.connection
     }
 
+    /// Restores a value and then sets its expiry, because `RESTORE` takes an absolute time only since Redis 5.0.
+    pub(crate) fn restore_and_expire(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
+        self.select(key.db)?;
+        self.send(&[b"RESTORE", &key.name, b"0", payload], Expected::Restored(key.name.clone()))?;
+        key.expires.map_or(Ok(()), |at| self.command(&[b"PEXPIREAT", &key.name, at.to_string().as_bytes()]))
+    }
+
     /// The expiry to write for one of the source.
     fn expiry(&mut self, scope: Scope, at: i64) -> i64 {
         // `RESTORE` takes 0 for no expiry.

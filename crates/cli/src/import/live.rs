@@ -1,20 +1,25 @@
 //! `quorate import --from`: imports a running Redis by replication.
 
-use quorate_migrate::Databases;
 use quorate_migrate::live::{LiveOptions, import_live};
+use quorate_migrate::{Address, Databases};
 use serde_json::json;
 
 use super::screen::Screen;
-use super::{ImportArgs, comparison_json, failure, source, targets, verified_line};
+use super::{ImportArgs, Report, comparison_json, failure, verified_line};
 use crate::exit::Failure;
 use crate::output::millis;
 
-pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) -> Result<(), Failure> {
+pub(super) fn run(
+    args: &ImportArgs,
+    source: Address,
+    targets: Vec<Address>,
+    screen: &mut Screen,
+) -> Result<Report, Failure> {
     let options = LiveOptions {
-        source: source(args)?,
-        targets: targets(args)?,
+        source,
+        targets,
         on_conflict: args.on_conflict.into(),
-        databases,
+        databases: Databases::new(args.db.clone()),
         cut_over_below_bytes: args.cut_over_when_lag_below,
         verify: !args.no_verify,
         fence: !args.no_fence,
@@ -59,6 +64,5 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         }
         (false, false, false) => "\nthe source accepts writes again; they are not copied to the cluster",
     };
-    screen.done(&text, &event);
-    Ok(())
+    Ok(Report { text, event })
 }

@@ -2,13 +2,15 @@
 //!
 //! `quorate_migrate` does the work, and [`Screen`] shows the progress.
 
+mod config;
 mod live;
 mod scan;
 mod screen;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use quorate_migrate::config::{CONFIG_NOT_IMPORTED, note_left_behind};
 use quorate_migrate::files::{self, FileOptions};
 use quorate_migrate::{
     Address, Comparison, Databases, Error, Event, Observer, OnConflict, Target, Unsupported,
@@ -16,6 +18,7 @@ use quorate_migrate::{
 use quorate_settings::printable;
 use serde_json::json;
 
+use self::config::ConfigArgs;
 pub(crate) use self::screen::Screen;
 use crate::exit::{Code, Failure};
 use crate::password::{PasswordArgs, read_password_file};
@@ -26,11 +29,11 @@ use crate::usage;
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
     /// An RDB file, an append-only file (AOF), an AOF manifest, or a Redis data directory. Files may be gzip-compressed.
-    #[arg(required_unless_present_any = ["from", "restore_expiries"], conflicts_with = "from")]
+    #[arg(required_unless_present_any = ["from", "restore_expiries", "config_only"], conflicts_with = "from")]
     file: Option<PathBuf>,
     /// Replicate from this running Redis until the cutover, which starts when you press Enter or at
     /// --cut-over-when-lag-below. HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
-    #[arg(long, value_name = "ADDRESS", conflicts_with = "dry_run")]
+    #[arg(long, value_name = "ADDRESS")]
     from: Option<String>,
     /// File with the source's password: its first line, after any comment lines that start with #.
     #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "file")]
@@ -78,7 +81,10 @@ pub(crate) struct ImportArgs {
     /// Skip and list keys of unsupported types, such as module types. Without this flag, such a key fails the import.
     #[arg(long)]
     skip_unsupported: bool,
-    /// Run the checks of a file import and write nothing. With --to, also check that target's keys and limits.
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Run the checks of a file import, show which users and settings would change, and write nothing. With --to, also
+    /// check that target's keys and limits.
     #[arg(long)]
     dry_run: bool,
     /// Skip the final comparison of every key with the source.
@@ -126,20 +132,97 @@ pub(crate) fn run(args: &ImportArgs) -> Result<(), Failure> {
     screen.end(result)
 }
 
+/// The final output of an import, as text and as JSON.
+struct Report {
+    text: String,
+    event: serde_json::Value,
+}
+
 fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
-    let databases = Databases::new(args.db.clone());
-    let file = match &args.file {
-        Some(file) => file,
-        None if args.restore_expiries => return restore_expiries(args, &databases, screen),
-        None if args.by_scan => return scan::run(args, databases, screen),
-        None => return live::run(args, databases, screen),
+    if args.restore_expiries {
+        return restore_expiries(args, &Databases::new(args.db.clone()), screen);
+    }
+    let source = args.from.as_deref().map(|text| source(text, args)).transpose()?;
+    let targets = targets(args)?;
+    if args.config.is_wanted() {
+        return import_with_config(args, source, &targets, screen);
+    }
+    if args.dry_run && source.is_some() {
+        return Err(usage("--dry-run cannot be used with --from, except to preview --with-config"));
+    }
+    match &source {
+        Some(source) => note_left_behind(source, screen).map_err(failure)?,
+        None => screen.advise(CONFIG_NOT_IMPORTED),
+    }
+    let report = import_data(args, source, targets, screen)?;
+    screen.done(&report.text, &report.event);
+    Ok(())
+}
+
+/// Imports the data between the two steps that copy users and settings.
+fn import_with_config(
+    args: &ImportArgs,
+    source: Option<Address>,
+    targets: &[Address],
+    screen: &mut Screen,
+) -> Result<(), Failure> {
+    let mut config = args.config.prepare(source.as_ref(), targets, args.dry_run, screen)?;
+    let has_data = !args.config.config_only && (args.file.is_some() || !args.dry_run);
+    if !args.dry_run {
+        if has_data {
+            screen.event(Event::Note(format!("this import will also change {}", config.changes())));
+        }
+        config.begin().map_err(failure)?;
+    }
+    let data = has_data.then(|| import_data(args, source, config.targets().to_vec(), screen)).transpose()?;
+    let changes = if args.dry_run { Ok(config.changes()) } else { config.finish(screen) };
+    let changes = changes.map_err(|error| {
+        if let Some(data) = &data {
+            screen.done(&data.text, &data.event);
+            let what = "the data is imported, but the users and settings are not; to copy them, repeat the command \
+                        with --config-only, and without a data file or --by-scan";
+            screen.event(Event::Warning(what.into()));
+        }
+        failure(error)
+    })?;
+    let (line, changes) = config::report(&changes, args.dry_run);
+    let mut report = match data {
+        Some(Report { text, event }) => Report { text: format!("{text}\n{line}"), event },
+        None => {
+            Report { text: line, event: json!({ "event": if args.dry_run { "read" } else { "configured" } }) }
+        }
     };
+    report.event["config"] = changes;
+    screen.done(&report.text, &report.event);
+    Ok(())
+}
+
+fn import_data(
+    args: &ImportArgs,
+    source: Option<Address>,
+    targets: Vec<Address>,
+    screen: &mut Screen,
+) -> Result<Report, Failure> {
+    match (&args.file, source) {
+        (Some(file), _) => import_file(args, file, &targets, screen),
+        (None, Some(source)) if args.by_scan => scan::run(args, source, targets, screen),
+        (None, Some(source)) => live::run(args, source, targets, screen),
+        (None, None) => Err(usage("nothing to import: give a file, or --from ADDRESS")),
+    }
+}
+
+fn import_file(
+    args: &ImportArgs,
+    file: &Path,
+    targets: &[Address],
+    screen: &mut Screen,
+) -> Result<Report, Failure> {
+    let databases = Databases::new(args.db.clone());
     let on_conflict = args.on_conflict.into();
     let open = |addresses: &[Address]| Target::open(addresses, on_conflict);
     let options = FileOptions { databases, verify: !args.no_verify, skip_unsupported: args.skip_unsupported };
     let report = if args.dry_run {
-        let addresses = targets(args)?;
-        let target = match (!addresses.is_empty()).then(|| open(&addresses)).transpose() {
+        let target = match (!targets.is_empty()).then(|| open(targets)).transpose() {
             // The files can be checked before the cluster exists.
             Err(error) if error.is_transient() => {
                 screen.event(Event::Warning(format!("{error}; checking the files without the target")));
@@ -149,7 +232,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         };
         files::check_files(file, target, on_conflict, &options, screen)
     } else {
-        let target = open(&targets(args)?).map_err(failure)?;
+        let target = open(targets).map_err(failure)?;
         screen.handle_signals()?;
         files::import_files(file, target, &options, screen)
     };
@@ -185,8 +268,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
     }
     text += &skipped_line(&loaded.unsupported);
     text.extend(report.comparison.as_ref().map(verified_line));
-    screen.done(&text, &event);
-    Ok(())
+    Ok(Report { text, event })
 }
 
 fn restore_expiries(args: &ImportArgs, databases: &Databases, screen: &mut Screen) -> Result<(), Failure> {
@@ -196,11 +278,11 @@ fn restore_expiries(args: &ImportArgs, databases: &Databases, screen: &mut Scree
     Ok(())
 }
 
-fn comparison_json(found: &Comparison) -> serde_json::Value {
+pub(crate) fn comparison_json(found: &Comparison) -> serde_json::Value {
     json!({ "keys": found.keys, "same": found.same, "expired": found.expired, "different": found.different })
 }
 
-fn verified_line(Comparison { keys, same, expired, different, .. }: &Comparison) -> String {
+pub(crate) fn verified_line(Comparison { keys, same, expired, different, .. }: &Comparison) -> String {
     format!("\nverified {keys} keys: {same} identical, {expired} expired, {different} different")
 }
 
@@ -216,9 +298,7 @@ fn skipped_line(unsupported: &Unsupported) -> String {
 }
 
 /// Returns the address of `--from`, with its password and TLS settings.
-fn source(args: &ImportArgs) -> Result<Address, Failure> {
-    let text =
-        args.from.as_ref().ok_or_else(|| usage("nothing to import: give a file, or --from ADDRESS"))?;
+fn source(text: &str, args: &ImportArgs) -> Result<Address, Failure> {
     let (source, db) = Address::parse_with_database(text).map_err(failure)?;
     // The cutover fences the whole source, so a URL alone must not exclude its other databases.
     if db != 0 && !args.db.iter().any(|(from, _)| *from == db) {
@@ -272,9 +352,11 @@ pub(crate) fn failure(error: Error) -> Failure {
     let code = match &error {
         Error::Usage(_) => Code::Usage,
         error if error.is_transient() => Code::Unavailable,
-        Error::Rejected { .. } | Error::PsyncRejected { .. } | Error::Conflict(_) | Error::NotEmpty(_) => {
-            Code::Refused
-        }
+        Error::Rejected { .. }
+        | Error::PsyncRejected { .. }
+        | Error::Conflict(_)
+        | Error::NotEmpty(_)
+        | Error::Incompatible(_) => Code::Refused,
         _ => Code::Failed,
     };
     // The text may quote a server or a file.

@@ -1,20 +1,25 @@
 //! `quorate import --from … --by-scan`: imports a running Redis that does not allow replication.
 
-use quorate_migrate::Databases;
 use quorate_migrate::scan::{CONNECTIONS, ScanOptions, import_by_scan};
+use quorate_migrate::{Address, Databases};
 use serde_json::json;
 
 use super::screen::Screen;
-use super::{ImportArgs, comparison_json, failure, source, targets, verified_line};
+use super::{ImportArgs, Report, comparison_json, failure, verified_line};
 use crate::exit::Failure;
 use crate::output::millis;
 
-pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) -> Result<(), Failure> {
+pub(super) fn run(
+    args: &ImportArgs,
+    source: Address,
+    targets: Vec<Address>,
+    screen: &mut Screen,
+) -> Result<Report, Failure> {
     let options = ScanOptions {
-        source: source(args)?,
-        targets: targets(args)?,
+        source,
+        targets,
         on_conflict: args.on_conflict.into(),
-        databases,
+        databases: Databases::new(args.db.clone()),
         connections: args.connections.map_or(CONNECTIONS, usize::from),
         cut_over_below_keys: args.cut_over_when_changes_below,
         verify: !args.no_verify,
@@ -53,6 +58,5 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     for unseen in &report.caveats {
         text += &format!("\nwarning: {unseen}");
     }
-    screen.done(&text, &event);
-    Ok(())
+    Ok(Report { text, event })
 }

@@ -95,6 +95,13 @@ impl Screen {
         }
     }
 
+    /// Prints a note that does not depend on the data. JSON output omits it, so a short run stays a single object.
+    pub(crate) fn advise(&mut self, text: &str) {
+        if !self.json {
+            self.event(Event::Note(text.into()));
+        }
+    }
+
     pub(crate) fn done(&mut self, text: &str, event: &Value) {
         self.close();
         output::line(&if self.json { event.to_string() } else { printable(text).into_owned() });
@@ -156,6 +163,7 @@ impl Screen {
             ),
             Stage::Check => format!("checking: {} keys ({keys} keys/s)", progress.keys),
             Stage::Restore => format!("restoring expiries: {} keys ({keys} keys/s)", progress.keys),
+            Stage::Save => "waiting for the target to save the data".to_owned(),
             Stage::Compare => format!("verifying: {} keys ({keys} keys/s)", progress.keys),
         };
         if self.terminal {

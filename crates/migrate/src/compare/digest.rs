@@ -142,6 +142,15 @@ pub(crate) fn of_payload(payload: &[u8]) -> Result<Fingerprint, rdb::Error> {
     of_payload_with(payload, &Some)
 }
 
+/// Returns the fingerprint that a payload's value has in Redis before 7.0, whose streams lack some counters.
+pub(super) fn of_payload_before_7(payload: &[u8]) -> Result<Fingerprint, rdb::Error> {
+    let settings = Settings::default();
+    match rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &settings })? {
+        stream @ Value::Stream(_) => of_payload(&rdb::dump_legacy(&stream)),
+        value => Ok(of_value(&value, &Some)),
+    }
+}
+
 /// As [`of_payload`], with each field expiry mapped. A field whose expiry maps to `None` is left out.
 pub(crate) fn of_payload_with(
     payload: &[u8],

@@ -1,4 +1,4 @@
-//! Verifies an import key by key: an RDB file against a server, or two servers against each other.
+//! Verifies an import or an export key by key: an RDB file against a server, or two servers against each other.
 //!
 //! Each value is fetched with `DUMP` and compared by its [`digest`]. Expiries are compared as absolute times. The
 //! caller ensures that nothing changes meanwhile.
@@ -8,6 +8,7 @@ mod digest;
 mod servers;
 
 use std::io::Read;
+use std::ops::RangeInclusive;
 
 use quorate_resp::Value;
 
@@ -22,6 +23,15 @@ use crate::{Connection, Databases, Error, Observer, Progress};
 const KEYS_PER_PIPELINE: usize = 64;
 /// The number of differences that are described individually.
 const EXAMPLES_MAX: usize = 20;
+
+/// The kind of server that a file is compared with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Generation {
+    /// Redis before 7.0, which shows only relative expiries and keeps fewer counters of a stream.
+    Before7,
+    /// Any later server, or Quorate.
+    Current,
+}
 
 /// The result of a comparison.
 #[derive(Debug, Clone, Default)]
@@ -100,6 +110,7 @@ impl Comparison {
 pub(crate) fn compare_file(
     reader: &mut Reader<impl Read>,
     server: &mut Connection,
+    generation: Generation,
     databases: &Databases,
     progress: &mut Progress,
     observer: &mut dyn Observer,
@@ -113,7 +124,11 @@ pub(crate) fn compare_file(
         progress.bytes = before + reader.offset();
         match item {
             Item::Whole(key, payload) => {
-                let digest = digest::of_payload(&payload).map_err(|error| Error::Corrupt {
+                let digest = match generation {
+                    Generation::Before7 => digest::of_payload_before_7(&payload),
+                    Generation::Current => digest::of_payload(&payload),
+                };
+                let digest = digest.map_err(|error| Error::Corrupt {
                     offset: key.offset,
                     what: format!("key {}: {error}", quoted(&key.name)),
                 })?;
@@ -127,7 +142,7 @@ pub(crate) fn compare_file(
             }
             Item::Complete => batch.extend(parts.take().map(|(key, digest)| (key, digest.finish()))),
             Item::End { .. } => {
-                compare_batch(&mut batch, server, databases, &mut comparison)?;
+                compare_batch(&mut batch, server, generation, databases, &mut comparison)?;
                 observer.progress(progress)?;
                 return Ok(comparison);
             }
@@ -136,7 +151,7 @@ pub(crate) fn compare_file(
         }
         if batch.len() >= KEYS_PER_PIPELINE {
             progress.keys += batch.len() as u64;
-            compare_batch(&mut batch, server, databases, &mut comparison)?;
+            compare_batch(&mut batch, server, generation, databases, &mut comparison)?;
             observer.progress(progress)?;
         }
     }
@@ -145,10 +160,15 @@ pub(crate) fn compare_file(
 fn compare_batch(
     batch: &mut Vec<(Key, Fingerprint)>,
     server: &mut Connection,
+    generation: Generation,
     databases: &Databases,
     comparison: &mut Comparison,
 ) -> Result<(), Error> {
     batch.retain(|(key, _)| databases.to(key.db).is_some());
+    let uses_pttl = generation == Generation::Before7;
+    if uses_pttl {
+        server.queue(&[b"TIME"])?;
+    }
     let mut selected = None;
     for (key, _) in &*batch {
         let db = databases.to(key.db).unwrap_or_default();
@@ -156,10 +176,11 @@ fn compare_batch(
             server.queue(&[b"SELECT", db.to_string().as_bytes()])?;
             selected = Some(db);
         }
-        queue_fetch(server, &key.name, false)?;
+        queue_fetch(server, &key.name, uses_pttl)?;
     }
     server.queue(&[b"TIME"])?;
     server.flush()?;
+    let started = uses_pttl.then(|| read_time(server)).transpose()?;
     let mut sides = Vec::with_capacity(batch.len());
     let mut selected = None;
     for (key, _) in &*batch {
@@ -168,14 +189,26 @@ fn compare_batch(
             server.receive_checked(|| "SELECT".into())?;
             selected = Some(db);
         }
-        sides.push(read_fetch(server, &key.name, false, None)?);
+        sides.push(read_fetch(server, &key.name, uses_pttl, None)?);
     }
     let now = read_time(server)?;
-    for ((key, digest), side) in batch.drain(..).zip(sides) {
+    for ((key, digest), mut side) in batch.drain(..).zip(sides) {
+        if let (Some(started), Some((_, Some(expires)))) = (started, &mut side) {
+            *expires = absolute_expiry(*expires, started..=now, key.expires);
+        }
         let db = databases.to(key.db).unwrap_or_default();
         comparison.record(db, &key.name, Some((digest, key.expires)), side, now);
     }
     Ok(())
+}
+
+/// Converts a time to live that was read at some moment of `read_at`. Returns `expected` if that is a possible result.
+fn absolute_expiry(ttl: i64, read_at: RangeInclusive<i64>, expected: Option<i64>) -> i64 {
+    /// The server rounds its times to milliseconds, and may cache them.
+    const SLACK_MILLIS: i64 = 100;
+    let [earliest, latest] = [read_at.start() - SLACK_MILLIS, read_at.end() + SLACK_MILLIS];
+    let possible = earliest.saturating_add(ttl)..=latest.saturating_add(ttl);
+    expected.filter(|at| possible.contains(at)).unwrap_or(read_at.start().saturating_add(ttl))
 }
 
 /// Queues the requests for a key's expiry and value.
@@ -214,4 +247,16 @@ pub(crate) fn read_time(server: &mut Connection) -> Result<i64, Error> {
     let reply = server.receive_checked(|| "TIME".into())?;
     let number = |i: usize| reply.as_array()?.get(i)?.as_str()?.parse::<i64>().ok();
     Ok(number(0).unwrap_or_default() * 1000 + number(1).unwrap_or_default() / 1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relative_expiry_matches_only_within_the_time_of_its_batch() {
+        let convert = |expected| absolute_expiry(60_000, 1000..=4000, expected);
+        assert_eq!([61_000, 64_000].map(|at| convert(Some(at))), [61_000, 64_000]);
+        assert_eq!([Some(60_000), Some(65_000), None].map(convert), [61_000; 3]);
+    }
 }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use super::with_retries;
+use crate::error::unless_rejected;
 use crate::{Address, Connection, Error, Event, Observer};
 
 /// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
@@ -93,6 +94,19 @@ pub(crate) fn release(source: &Address, fence: Option<&Fence>, observer: &mut dy
         );
         observer.event(Event::Warning(what));
     }
+}
+
+/// Removes the fence and the pause that a cutover has left, and returns whether there was a fence.
+pub(crate) fn remove_leftover(control: &mut Connection) -> Result<bool, Error> {
+    // Redis 4.0 knows only the setting's older name.
+    let pairs = unless_rejected(control.settings("min-*-to-write"))?.unwrap_or_default();
+    let fence = pairs.iter().find(|(_, value)| value == FENCE_REPLICAS);
+    if let Some((name, _)) = fence {
+        configure(control, name, "0")?;
+    }
+    // A source without `CONFIG` stays paused instead.
+    unless_rejected(control.call(&[b"CLIENT", b"UNPAUSE"]))?;
+    Ok(fence.is_some())
 }
 
 #[cfg(test)]

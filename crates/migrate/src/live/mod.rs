@@ -30,7 +30,7 @@ pub(crate) use self::apply::{PROGRESS_KEY, delete_progress};
 pub use self::cut_over::CutOver;
 use self::excluded::ExcludedKeys;
 use self::link::{Link, Position, Resync, resync};
-pub(crate) use self::snapshot::request_snapshot;
+pub(crate) use self::snapshot::{SnapshotStream, request_snapshot};
 use crate::check::require_databases;
 use crate::connection::RECONNECT_TIMEOUT;
 use crate::deferral::{ADVICE, Deferral};

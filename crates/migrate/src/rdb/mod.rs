@@ -37,7 +37,7 @@ use self::input::Input;
 pub(crate) use self::newer::describe_type;
 use self::newer::{Support, support};
 pub(crate) use self::repair::repair_stream;
-pub(crate) use self::value::{FIELD_EXPIRES_MAX, PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER};
+pub(crate) use self::value::{FIELD_EXPIRES_MAX, PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER, with_footer};
 pub use self::value::{Part, Type};
 use crate::Error;
 use crate::error::quoted;

@@ -250,7 +250,8 @@ fn payload(kind: u8, value: &[u8]) -> Vec<u8> {
     with_footer(kind, value, version)
 }
 
-pub(super) fn with_footer(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
+/// Builds a `DUMP` payload from a type and its encoded value.
+pub(crate) fn with_footer(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
     let mut payload = Vec::with_capacity(value.len() + 11);
     payload.push(if kind == HASH_VALKEY { HASH_METADATA_PRE_GA } else { kind });
     payload.extend_from_slice(value);
