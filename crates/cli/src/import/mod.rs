@@ -150,11 +150,13 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
     if args.dry_run && source.is_some() {
         return Err(usage("--dry-run cannot be used with --from, except to preview --with-config"));
     }
-    match &source {
-        Some(source) => note_left_behind(source, screen).map_err(failure)?,
-        None => screen.advise(CONFIG_NOT_IMPORTED),
+    if let Some(source) = &source {
+        note_left_behind(source, screen).map_err(failure)?;
     }
     let report = import_data(args, source, targets, screen)?;
+    if args.file.is_some() {
+        screen.advise(CONFIG_NOT_IMPORTED);
+    }
     screen.done(&report.text, &report.event);
     Ok(())
 }
