@@ -130,6 +130,10 @@ def migration(reader: Reader):
     reader.run("From a running Redis", old)
     site["a"].sh("redis-cli FLUSHALL")
     reader.run("From a managed Redis", old)
+    site["a"].sh("redis-cli FLUSHALL")
+    reader.run("Users and settings", old)
+    # The rest of the page assumes a cluster without a password.
+    site["a"].sh('redis-cli CONFIG SET requirepass ""', REDISCLI_AUTH="password")
     old.sh("rm dump.rdb")
     old.environment["REDISCLI_AUTH"] = "password"
     reader.run("Back to Redis", old)
