@@ -44,6 +44,7 @@ getent group quorate >/dev/null || groupadd --system quorate
 getent passwd quorate >/dev/null || useradd --system --gid quorate --home-dir /var/lib/quorate --no-create-home --shell /sbin/nologin quorate
 
 %post
+[ -e /var/lib/quorate ] || install -d -m 700 -o quorate -g quorate /var/lib/quorate
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 
 %preun

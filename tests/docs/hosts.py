@@ -26,7 +26,7 @@ NAMES = {
     "d": "d.example d",
     "e": "e.example e",
     "here": "here",
-    "old": "old",
+    "old": "old old.example",
     "f": "f.example f",
 }
 ADDRESSES = {name: f"10.9.0.{number}" for number, name in enumerate(NAMES, 1)}
@@ -178,6 +178,7 @@ class Site:
             shutil.copy(stand_in, root / "usr/local/bin" / stand_in.name)
         names = [f"{ADDRESSES[name]} {names}\n" for name, names in NAMES.items()]
         (root / "etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(names))
+        (root / "etc/suite-hosts").write_text(str(self.folder.resolve()))
         run("umount", "--recursive", "--lazy", root)
 
     def __getitem__(self, name: str) -> Host:

@@ -69,9 +69,8 @@ class Cluster:
         host.environment = dict(ENVIRONMENT)
 
     def configure(self, extra: str = ""):
-        for number, name in enumerate(THREE, 1):
-            own = self.config.replace("node = 1", f"node = {number}")
-            self.site[name].write(CONFIG, own + REMOTE_ACCESS + extra)
+        for name in THREE:
+            self.site[name].write(CONFIG, self.config + REMOTE_ACCESS + extra)
 
     def restart(self, reader: Reader, extra: str = ""):
         """Restarts all nodes at once, with extra settings."""
@@ -136,13 +135,9 @@ def security(reader: Reader, cluster: Cluster):
         site[name].sh("install -d -m 750 -g quorate /etc/quorate/tls")
         for target, source in (("ca.crt", "ca.crt"), ("node.crt", f"{name}.crt"), ("node.key", f"{name}.key")):
             site[name].write(f"/etc/quorate/tls/{target}", a.path(f"/root/{source}").read_text())
-        site[name].environment["QUORATE_URL"] = f"https://{name}.example:8379"
-        site[name].environment["QUORATE_CACERT"] = "/etc/quorate/tls/ca.crt"
     cluster.restart(reader, settings.text)
     run(reader, [connect, *reader.take_rest()])
     a.sh("redis-cli --user app --pass new-password GET app:greeting | grep -x hello")
-    for name in THREE:
-        site[name].environment = dict(ENVIRONMENT)
     cluster.restart(reader)
 
 
@@ -238,7 +233,6 @@ def scaling(reader: Reader, cluster: Cluster):
 
 # In the order in which they run: pages that discard the cluster come last.
 STORIES = {
-    DEPLOY: lambda reader, _: reader.take_rest(),  # Cluster.deploy has run its blocks.
     "docs/administration.md": administration,
     "docs/monitoring.md": as_written,
     "docs/doctor.md": with_password,

@@ -156,39 +156,27 @@ IBM = {
 
 def hsts(reader: Reader):
     site, a, password = reader.site, reader.site["a"], "a-site-s-own-password"
-    a.sh("openssl rand -hex 32 > secret")
+    a.environment["PASSWORD"] = site["here"].environment["PASSWORD"] = password
     for name in THREE:
-        site[name].environment["PASSWORD"] = password
-        site[name].write("/root/secret", a.path("/root/secret").read_text())
         for unit, command in IBM.items():
             line = command.replace("${PASSWORD}", password)
             site[name].write(f"/etc/systemd/system/{unit}.service", f"[Service]\nExecStart={line}\n")
         site[name].sh(f"systemctl start {' '.join(IBM)}")
     a.sh(f"until redis-cli -p 31415 PING; do sleep 0.1; done\n{DATA}", PORT="31415", REDISCLI_AUTH=password)
 
-    prepare, stop, take, bring, secure = reader.take("Replace Redis")
-    for block in (prepare, stop, take):
-        reader.at = str(block)
-        reader.everywhere(THREE, block.text)
-        if block is prepare:
-            for number, name in enumerate(THREE, 1):
-                site[name].sh(f"sed -i 's/^node = .*/node = {number}/' /etc/quorate/quorate.toml")
-    reader.everywhere(THREE, SERVING)
-    a.sh("mkdir -p /path/to; cp /var/lib/redis/dump.rdb /path/to")
-    reader.type(bring, a)
-    reader.type(secure, a)
+    reader.run("Replace Redis", site["here"])
+    a.sh('quorate doctor; [ "$(readlink /etc/systemd/system/asperaredisd.service)" = /lib/systemd/system/quorate.service ]')
+    keys = site["b"].sh("redis-cli -p 31415 DBSIZE", REDISCLI_AUTH=password)
 
     (checks,) = reader.take("Keeping HAProxy")
     reader.at = str(checks)
     a.write("/root/haproxy.cfg", f"listen redis\nmode tcp\nbind 127.0.0.1:31414\n{checks.text}\n")
     a.sh("haproxy -c -f haproxy.cfg")
 
-    (back,) = reader.take("Roll back")
-    reader.at = str(back)
-    a.write("/root/back.py", f"PASSWORD = {password!r}\n{back.text}")
-    a.sh("redis-server --port 31999 --daemonize yes; until redis-cli -p 31999 PING; do sleep 0.1; done")
-    a.sh("/usr/bin/python3 back.py")
-    a.sh('[ "$(redis-cli -p 31999 DBSIZE)" = "$(redis-cli -p 31415 -a "$PASSWORD" DBSIZE)" ]')
+    spare = "redis-server --port 31999 --daemonize yes; until redis-cli -p 31999 PING; do sleep 0.1; done"
+    a.sh(spare)
+    reader.run("Roll back", a)
+    a.sh(f'{spare}; [ "$(redis-cli -p 31999 DBSIZE)" = {keys} ] && [ {keys} -gt 0 ]')
 
 
 def chaos(reader: Reader):

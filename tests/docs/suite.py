@@ -5,12 +5,15 @@ import pathlib
 import sys
 import time
 
+import bundles
 import manual
 import pages
 import stories
 from hosts import Failed, Site
 
 REPOSITORY = pathlib.Path(__file__).resolve().parent.parent.parent
+# The stories that start on fresh hosts.
+OWN_HOSTS = stories.STORIES | {manual.DEPLOY: bundles.deploy}
 
 
 def main() -> int:
@@ -33,7 +36,7 @@ def main() -> int:
         raise pages.Wrong("not-run.toml names what the documentation does not have:\n  " + "\n  ".join(stale))
 
     site = Site(args.package, args.work)
-    cluster = manual.Cluster(site, found[manual.DEPLOY])
+    cluster = manual.Cluster(site, [block for block in found[manual.DEPLOY] if block.section == "Manual set-up"])
     passed = failed = 0
     for page in [*(page for page in found if page not in manual.STORIES), *manual.STORIES]:
         blocks = found[page]
@@ -45,9 +48,9 @@ def main() -> int:
             if page in manual.STORIES:
                 cluster.deploy(reader)
                 manual.STORIES[page](reader, cluster)
-            elif page in stories.STORIES:
+            elif page in OWN_HOSTS:
                 site.clear()
-                stories.STORIES[page](reader)
+                OWN_HOSTS[page](reader)
             else:
                 raise pages.Wrong(f"no story in stories.py or manual.py runs {', '.join(map(str, blocks))}")
             reader.end()

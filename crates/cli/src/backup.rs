@@ -18,6 +18,7 @@ use quorate_recovery::backup::{self, BackupError, Contents};
 use serde_json::{Value, json};
 
 use crate::credentials::CredentialArgs;
+use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
 use crate::tls::TlsArgs;
@@ -71,14 +72,11 @@ pub(crate) struct VerifyArgs {
 /// Creates, downloads and verifies a backup.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     check_target(&args.file, args.force)?;
-    let credentials = args.credentials.read()?;
     let part = with_suffix(&args.file, ".part");
-    let found = args.url.resolve(|note| output::note(&format!("quorate: {note}\n")))?;
-    let (urls, tls) = args.tls.urls(&found)?;
-    let client = |url: &String, time_max| {
-        AdminClient::with_tls(std::slice::from_ref(url), credentials.clone(), time_max, tls.clone())
-    };
-    let fetched = fetch(&urls, client, &part);
+    let endpoint = Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::DevCluster)?;
+    let client =
+        |url: &String, time_max| Endpoint { urls: vec![url.clone()], ..endpoint.clone() }.client(time_max);
+    let fetched = fetch(&endpoint.urls, client, &part);
     let checked = fetched.and_then(|()| backup::verify(&part, true).map_err(|e| backup_failure(&part, e)));
     let contents = match checked {
         Ok(contents) => contents,

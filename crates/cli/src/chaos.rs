@@ -20,8 +20,8 @@ use quorate_chaos::{
 use quorate_history::{History, Tolerances, Verdict};
 use quorate_settings::HostPort;
 
+use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
-use crate::http::AdminClient;
 use crate::output;
 use crate::password::PasswordArgs;
 use crate::servers::Servers;
@@ -371,9 +371,8 @@ fn start(args: &ChaosArgs, nodes: u16, fault_kinds: &[FaultKind]) -> Result<Clus
 
 /// Queries the admin API for the nodes' client addresses.
 fn addresses(args: &ChaosArgs) -> Result<Vec<String>, Failure> {
-    let found = args.url.resolve(|note| output::note(&format!("quorate: {note}\n")))?;
-    let (urls, tls) = args.tls.urls(&found)?;
-    let status = AdminClient::with_tls(&urls, None, STATUS_TIMEOUT, tls).status().map_err(Failure::from)?;
+    let endpoint = Endpoint::find(&args.url, None, &args.tls, Fallback::DevCluster)?;
+    let status = endpoint.client(STATUS_TIMEOUT).status().map_err(Failure::from)?;
     let addresses = status.nodes.into_values().map(|node| node.addresses.resp);
     Ok(addresses.filter(|address| !address.is_empty()).collect())
 }

@@ -15,10 +15,12 @@ use quorate_server::doctor::{self, Report, Status};
 use quorate_settings::printable;
 use serde_json::json;
 
+use crate::account::{Account, SERVICE_USER};
 use crate::credentials::CredentialArgs;
+use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::Failure;
-use crate::http::{AdminClient, CallError};
-use crate::output;
+use crate::http::CallError;
+use crate::local_node::PACKAGED_CONFIG;
 use crate::settings::{ServeArgs, duration, environment, load};
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
@@ -37,10 +39,13 @@ Exit status:
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
 pub(crate) struct DoctorArgs {
-    /// Check this host instead of a cluster: whether a node with this configuration file can start. Run it as the
-    /// node's user, with the node's QUORATE_* variables.
+    /// Check this host instead of a cluster: whether a node with this configuration file can start. Run it as root
+    /// or as the node's user, with the node's QUORATE_* variables.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// With --config, as root: check as this system user [default: quorate for /etc/quorate/quorate.toml, else root].
+    #[arg(long, value_name = "USER", requires = "config")]
+    run_as: Option<String>,
     #[command(flatten)]
     url: UrlArgs,
     #[command(flatten)]
@@ -58,7 +63,7 @@ pub(crate) struct DoctorArgs {
 /// Prints the report to standard output, where monitoring systems read it, even if there is no diagnosis.
 pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
     let report = match &args.config {
-        Some(config) => check_host(config),
+        Some(config) => check_host(config, args.run_as.as_deref()),
         None => query(args),
     };
     let (text, code) = match report {
@@ -88,14 +93,9 @@ fn exit_status(status: Status) -> u8 {
 }
 
 fn query(args: &DoctorArgs) -> Result<Report, Failure> {
-    let credentials = args.credentials.read()?;
-    let found = args.url.resolve(|note| {
-        if !args.json {
-            output::note(&format!("quorate: {note}\n"));
-        }
-    })?;
-    let (urls, tls) = args.tls.urls(&found)?;
-    let client = AdminClient::with_tls(&urls, credentials, args.timeout, tls);
+    let endpoint =
+        Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::dev_cluster(args.json))?;
+    let client = endpoint.client(args.timeout);
     // A node that is paused or runs an older version must not hide the diagnosis of the next one.
     let body = client.get_text("/v1/doctor").map_err(|error| match error {
         CallError::Problem(problem) if problem.kind == ProblemKind::NotFound => {
@@ -107,7 +107,16 @@ fn query(args: &DoctorArgs) -> Result<Report, Failure> {
         .context("unexpected response; check that the URL is a node's admin API")?)
 }
 
-fn check_host(config: &Path) -> Result<Report, Failure> {
+fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {
+    // Root can read files that the service cannot.
+    let is_packaged = || rustix::process::geteuid().is_root() && config == Path::new(PACKAGED_CONFIG);
+    let account = match user {
+        Some(user) => Some(Account::find(user)?),
+        None => is_packaged().then(|| Account::find(SERVICE_USER).ok()).flatten(),
+    };
+    if let Some(account) = account {
+        account.switch_to()?;
+    }
     let args = ServeArgs { config: Some(config.to_owned()), ..ServeArgs::default() };
     let options = match load(&args, &environment()) {
         Ok(loaded) => loaded.options,
@@ -121,7 +130,7 @@ fn check_host(config: &Path) -> Result<Report, Failure> {
     Ok(report)
 }
 
-fn format(report: &Report) -> String {
+pub(crate) fn format(report: &Report) -> String {
     let mut text = format!("{}\n", report.verdict);
     if let Some(archive) = &report.archive {
         text += &format!("\nArchive: {}\n", archive.location.as_deref().unwrap_or_default());

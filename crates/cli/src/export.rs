@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::exit::Failure;
 use crate::import::{Screen, comparison_json, failure, verified_line, with_flags};
+use crate::local_node::{LocalNode, PACKAGED_CONFIG};
 use crate::password::{PasswordArgs, read_password_file};
 use crate::tls::TlsArgs;
 use crate::usage;
@@ -31,9 +32,10 @@ pub(crate) struct ExportArgs {
     /// Delete all keys and function libraries of the --to server before the copy. Without this flag, it must be empty.
     #[arg(long, requires = "to", conflicts_with = "file")]
     flush: bool,
-    /// The Redis address of any node: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
+    /// The Redis address of any node: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS. Defaults to
+    /// the node that is configured on this host, with its password.
     #[arg(long, value_name = "ADDRESS")]
-    from: String,
+    from: Option<String>,
     /// The cluster's password.
     #[command(flatten)]
     password: PasswordArgs,
@@ -61,9 +63,25 @@ fn export(args: &ExportArgs, screen: &mut Screen) -> Result<(), Failure> {
     }
 }
 
-/// Returns the address of `--from`, with its password and TLS settings.
+/// Returns the address of `--from` or of the local node, with its password and TLS settings.
 fn source(args: &ExportArgs) -> Result<Address, Failure> {
-    with_flags(Address::parse(&args.from).map_err(failure)?, &args.password, &args.tls)
+    if let Some(from) = &args.from {
+        return with_flags(Address::parse(from).map_err(failure)?, &args.password, &args.tls);
+    }
+    let local = LocalNode::find().and_then(|node| Some((node.resp_port(args.tls.tls)?, node)));
+    let (port, node) = local.ok_or_else(|| {
+        usage(format!("no node to export from: give --from ADDRESS, or run this as a user who may read {PACKAGED_CONFIG}"))
+    })?;
+    let address = Address {
+        tls: port.tls_name.is_some(),
+        host: port.tls_name.unwrap_or_else(|| port.address.ip().to_string()),
+        port: port.address.port(),
+        user: None,
+        password: None,
+        tls_client: None,
+    };
+    let address = with_flags(address, &args.password, &args.tls.or_trusting(node.ca_file()))?;
+    Ok(Address { password: address.password.or_else(|| node.password()), ..address })
 }
 
 /// Returns the address of `--to`. It never gets the cluster's password, and uses TLS only if its URL says so.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::Failure;
-use crate::http::AdminClient;
 use crate::output;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
@@ -32,8 +32,7 @@ pub(crate) struct HealthArgs {
 /// Succeeds if the node reports that it is healthy.
 pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
     // No discovery: a `quorate dev` cluster on the same host must never answer a probe.
-    let (urls, tls) = args.tls.urls(&args.url.given_or_default())?;
-    let client = AdminClient::with_tls(&urls, None, args.timeout, tls);
+    let client = Endpoint::find(&args.url, None, &args.tls, Fallback::None)?.client(args.timeout);
     let (path, state) = if args.live { ("/livez", "alive") } else { ("/readyz", "ready") };
     client.get_text(path)?;
     output::line(state);

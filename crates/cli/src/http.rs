@@ -4,6 +4,7 @@ mod download;
 mod failure;
 
 use std::io::Read;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
@@ -11,12 +12,16 @@ use quorate_engine::admin::ClusterStatus;
 use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind, StatusResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use ureq::http::{HeaderValue, Request, Response, header};
+use ureq::config::Config;
+use ureq::http::{HeaderValue, Request, Response, Uri, header};
 use ureq::tls::TlsConfig;
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, Body};
 
 pub(crate) use self::download::Download;
 use crate::credentials::Credentials;
+use crate::endpoint::Endpoint;
 use crate::exit::{Code, Failure};
 
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
@@ -28,9 +33,22 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct AdminClient {
     agent: Agent,
     tls: Option<TlsConfig>,
+    address: Option<SocketAddr>,
     urls: Vec<String>,
     credentials: Option<Credentials>,
     timeout: Duration,
+}
+
+/// Resolves every host to one address.
+#[derive(Debug)]
+struct FixedAddress(SocketAddr);
+
+impl Resolver for FixedAddress {
+    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let mut addresses = self.empty();
+        addresses.push(self.0);
+        Ok(addresses)
+    }
 }
 
 /// A failed API request.
@@ -47,17 +65,12 @@ pub(crate) enum CallError {
 impl AdminClient {
     /// A client of the nodes at `urls`, tried in order.
     pub(crate) fn new(urls: &[String], credentials: Option<Credentials>, timeout: Duration) -> Self {
-        Self::with_tls(urls, credentials, timeout, None)
+        Self::of(Endpoint { urls: urls.to_vec(), credentials, ..Endpoint::default() }, timeout)
     }
 
-    /// As [`AdminClient::new`], where some URLs may be `https`.
-    pub(crate) fn with_tls(
-        urls: &[String],
-        credentials: Option<Credentials>,
-        timeout: Duration,
-        tls: Option<TlsConfig>,
-    ) -> Self {
-        let agent = Agent::config_builder()
+    /// A client of an endpoint, whose URLs may be `https`.
+    pub(crate) fn of(Endpoint { urls, credentials, tls, address }: Endpoint, timeout: Duration) -> Self {
+        let config = Agent::config_builder()
             .tls_config(tls.clone().unwrap_or_default())
             .timeout_global(Some(timeout))
             .timeout_connect(Some(CONNECT_TIMEOUT.min(timeout)))
@@ -66,15 +79,19 @@ impl AdminClient {
             // Ignore proxy variables: they are meant for external hosts, not for the cluster's nodes.
             .proxy(None)
             .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
-            .build()
-            .into();
+            .build();
+        let agent = match address {
+            Some(address) => Agent::with_parts(config, DefaultConnector::default(), FixedAddress(address)),
+            None => config.into(),
+        };
         let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        Self { agent, tls, urls, credentials, timeout }
+        Self { agent, tls, address, urls, credentials, timeout }
     }
 
     /// A client of the same nodes with another time limit. It shares no connection with this one.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
-        Self::with_tls(&self.urls, self.credentials.clone(), timeout, self.tls.clone())
+        let Self { urls, credentials, tls, address, .. } = self.clone();
+        Self::of(Endpoint { urls, credentials, tls, address }, timeout)
     }
 
     /// Makes the next node the first.

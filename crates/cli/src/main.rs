@@ -8,6 +8,7 @@
 // These macros panic on a closed pipe; use `output`.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod account;
 mod advice;
 mod backup;
 mod bench;
@@ -18,6 +19,7 @@ mod compat;
 mod credentials;
 mod dev;
 mod doctor;
+mod endpoint;
 mod exit;
 mod export;
 mod health;
@@ -25,6 +27,7 @@ mod history;
 mod http;
 mod import;
 mod local;
+mod local_node;
 mod logging;
 mod memory;
 mod output;
@@ -36,6 +39,7 @@ mod restore;
 mod serve;
 mod servers;
 mod settings;
+mod setup;
 mod systemd;
 mod tls;
 mod undo;
@@ -66,6 +70,11 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create the secrets and certificates of a cluster, and one bundle for each host. Also adds or replaces hosts, and
+    /// renews certificates.
+    Init(Box<setup::init::InitArgs>),
+    /// Install a bundle from `quorate init` on this host, check the host, and optionally start the service.
+    Install(setup::install::InstallArgs),
     /// Run one node of a cluster.
     Serve(Box<settings::ServeArgs>),
     /// Run a local cluster for development and testing.
@@ -80,7 +89,7 @@ enum Command {
     Chaos(Box<chaos::ChaosArgs>),
     /// Import data from Redis: from an RDB file, an append-only file or a running server.
     Import(Box<import::ImportArgs>),
-    /// Export a cluster's data as an RDB file.
+    /// Export a cluster's data to an RDB file or a running Redis.
     Export(export::ExportArgs),
     /// Back up a cluster to a file, from which `quorate restore` can create a new cluster.
     Backup(backup::BackupArgs),
@@ -117,6 +126,8 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match advice::parse::<Cli>().command {
+        Command::Init(args) => setup::init::run(&args),
+        Command::Install(args) => setup::install::run(&args),
         Command::Serve(args) => serve::run(&args),
         Command::Dev(args) => dev::run(&args),
         Command::Cluster(args) => cluster::run(&args),
@@ -182,6 +193,12 @@ mod tests {
         let good = [
             "serve --node 1 --peers 1=a:1,2=b:1,3=c:1 --secret-file s",
             "serve --join a:1 --log-format json --print-config",
+            "init a.example b.example 10.0.0.3 --profile hsts --set archive=/backup --name lb --dir d",
+            "init --add d e --ca-key k",
+            "init --replace c=d",
+            "init --renew --certificates dir",
+            "install",
+            "install a.bundle --start --replace --spare-port 7379",
             "dev",
             "dev --nodes 5 --base-port 7100 --dir d --kill-leader-every 10s --json -- --log-engine sled",
             "cluster status --watch",
@@ -241,6 +258,11 @@ mod tests {
         let wrong = [
             "",
             "serve --nonsense",
+            "init a:6379",
+            "init a b c --renew",
+            "init --port 1",
+            "init a --ca-cert c",
+            "install --certificates --start",
             "dev --nodes 0",
             "dev --nodes x",
             "dev --kill-leader-every 10",
@@ -255,7 +277,7 @@ mod tests {
             "bench --rate 0",
             "bench --profile P1 --mix set",
             "bench --size x",
-            "export dump.rdb",
+            "export",
             "restore archive --to soon",
             "recover data",
             "recover data backup --before x",

@@ -1,6 +1,6 @@
 //! The TLS flags of client commands, named as in `redis-cli`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use clap::Args;
@@ -28,6 +28,11 @@ pub(crate) struct TlsArgs {
 impl TlsArgs {
     fn options(&self) -> ClientOptions {
         ClientOptions { ca: self.cacert.clone(), certificate: self.cert.clone().zip(self.key.clone()) }
+    }
+
+    /// Returns these flags, with a default for `--cacert`.
+    pub(crate) fn or_trusting(&self, ca: Option<&Path>) -> TlsArgs {
+        TlsArgs { cacert: self.cacert.clone().or(ca.map(Path::to_owned)), ..self.clone() }
     }
 
     /// Loads the TLS client for RESP connections.

@@ -1,6 +1,6 @@
 //! Parses `--url`, and chooses the admin API to use when it is absent.
 //!
-//! [`crate::http`] sends the requests, and [`crate::tls`] applies the TLS flags.
+//! [`crate::http`] sends the requests, and [`crate::endpoint`] adds credentials, TLS and the local node.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::local::{self, LocalCluster};
 use crate::usage;
 
 /// The default of `admin-bind`.
-const DEFAULT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8379);
+pub(crate) const DEFAULT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8379);
 /// Timeout for probing the default address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -23,12 +23,21 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct UrlArgs {
     /// The admin API of a node, as HOST:PORT or a URL. If several are given, the first available one is used
-    /// [default: 127.0.0.1:8379, or a running `quorate dev` cluster].
+    /// [default: the node in /etc/quorate/quorate.toml or QUORATE_CONFIG, with its CA and token; else
+    /// 127.0.0.1:8379, or a running `quorate dev` cluster].
     #[arg(long, global = true, env = "QUORATE_URL", value_delimiter = ',', value_parser = parse_url)]
     pub(crate) url: Vec<String>,
 }
 
+pub(crate) fn is_listening(address: SocketAddr) -> bool {
+    TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok()
+}
+
 impl UrlArgs {
+    pub(crate) fn is_given(&self) -> bool {
+        self.url.iter().any(|url| !url.is_empty())
+    }
+
     /// Returns the given URLs, or the default one.
     pub(crate) fn given_or_default(&self) -> Vec<String> {
         let named: Vec<_> = self.url.iter().filter(|url| !url.is_empty()).cloned().collect();
@@ -38,8 +47,7 @@ impl UrlArgs {
     /// Like `given_or_default`, but falls back to a `quorate dev` cluster if nothing listens on the default address.
     /// `notify` receives a note about the fallback.
     pub(crate) fn resolve(&self, notify: impl FnOnce(&str)) -> Result<Vec<String>, Failure> {
-        let is_default_down = || TcpStream::connect_timeout(&DEFAULT, PROBE_TIMEOUT).is_err();
-        if self.url.iter().any(|url| !url.is_empty()) || !is_default_down() {
+        if self.is_given() || is_listening(DEFAULT) {
             return Ok(self.given_or_default());
         }
         let here = std::env::current_dir().unwrap_or_default();

@@ -2,6 +2,8 @@
 
 #[path = "program/failures.rs"]
 mod failures;
+#[path = "program/setup.rs"]
+mod setup;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -30,7 +30,7 @@ pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;
 pub use options::{
     Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerPattern, PeerTls, ReadMode,
-    Roles, ServeOptions, TlsAuthClients,
+    Roles, ServeOptions, TlsAuthClients, is_this_host,
 };
 pub use quorate_engine::session::Log;
 pub use quorate_engine::{Allocator, ProcessMemory};

@@ -17,11 +17,13 @@ mod archive;
 mod binds;
 mod fields;
 mod pattern;
+mod this_host;
 mod tls;
 
 pub use self::binds::Binds;
 pub use self::fields::ServeOptions;
 pub use self::pattern::PeerPattern;
+pub use self::this_host::is_this_host;
 
 /// The addresses that a node has bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -233,7 +235,8 @@ impl ServeOptions {
         if !self.peers.is_empty() {
             let Some(node) = self.node else {
                 return Err(OptionsError(
-                    "node: required with peers; set it to this node's number in that list".into(),
+                    "node: required with peers, unless exactly one entry names this host; set it to this node's \
+                     number in that list".into(),
                 ));
             };
             if !self.peers.contains_key(&node) {

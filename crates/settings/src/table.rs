@@ -16,8 +16,8 @@ use crate::{Number, Row, Setting, Switch, Text, Unset};
 
 settings! {
     "Node" {
-        /// This node's number, as listed in peers. A node that joins without a number is assigned the next
-        /// free one.
+        /// This node's number, as listed in peers. Defaults to the entry that names this host, if exactly one
+        /// does. A node that joins without a number is assigned the next free one.
         NODE: Unset = "node", () => node: Option<u32> as NodeNumber;
         /// Directory for the log, snapshots and ledger. The node locks it while running.
         DATA_DIR: Text = "data-dir", "/var/lib/quorate" => data_dir: PathBuf as Directory;

@@ -111,6 +111,16 @@ fn stamp(path: &Path) -> Option<(u64, u64, i64, i64)> {
     Some((found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
 }
 
+/// Returns the DNS names and IP addresses of the first certificate in a file that is not a CA.
+///
+/// # Errors
+/// The file holds no usable certificate.
+pub fn alternative_names(path: &Path) -> Result<Vec<String>, Error> {
+    let certs = certs(path)?;
+    let own = certs.iter().filter_map(|cert| Certificate::parse(cert)).find(|cert| !cert.is_ca());
+    Ok(own.map(|own| own.alternative_names()).unwrap_or_default())
+}
+
 /// The CAs of a file.
 pub(crate) fn roots(path: &Path) -> Result<RootCertStore, Error> {
     store(path, certs(path)?)

@@ -15,6 +15,7 @@
 //! - Only TLS 1.2 and 1.3 are supported, with rustls' default cipher suites.
 
 mod advice;
+mod authority;
 mod client;
 mod error;
 mod files;
@@ -31,9 +32,10 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
+pub use self::authority::{Authority, Identity, NODE_CERTIFICATE_DAYS};
 pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
 pub use self::error::{Error, explain, is_rejection};
-pub use self::files::{Files, Validity, read_text};
+pub use self::files::{Files, Validity, alternative_names, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
 pub use self::pin::Pin;
 pub use self::server::{ClientCertificates, Protocols, ProtocolsError, Server, ServerOptions};

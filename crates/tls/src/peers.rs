@@ -15,7 +15,7 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::CertificateDer;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -115,6 +115,39 @@ impl Peers {
         let name = server_name(host(address)).map_err(|error| PeerFailure::Refused(error.to_string()))?;
         let client = Arc::clone(&self.current.read().client);
         Ok(TlsConnector::from(client).connect(name, stream).await.map_err(failure)?.into())
+    }
+}
+
+impl Files {
+    /// Checks that other nodes with the same CA file accept this certificate for `host`, at both ends of a connection.
+    ///
+    /// # Errors
+    /// The files are unusable, or the certificate would be rejected.
+    pub fn check_as_peer(&self, host: &str) -> Result<(), Error> {
+        let configs = load_configs(self)?;
+        let name = server_name(host).map_err(|error| Error::Together(error.to_string()))?;
+        let handshake = || {
+            let mut ends = [
+                Connection::from(ClientConnection::new(Arc::clone(&configs.client), name)?),
+                Connection::from(ServerConnection::new(Arc::clone(&configs.server))?),
+            ];
+            while ends[0].wants_write() {
+                let mut flight = Vec::new();
+                let in_memory = |error: io::Error| rustls::Error::General(error.to_string());
+                ends[0].write_tls(&mut flight).map_err(in_memory)?;
+                let mut rest = &flight[..];
+                while !rest.is_empty() {
+                    ends[1].read_tls(&mut rest).map_err(in_memory)?;
+                    ends[1].process_new_packets()?;
+                }
+                ends.reverse();
+            }
+            Ok(())
+        };
+        handshake().map_err(|error: rustls::Error| Error::Contents {
+            path: self.cert.clone(),
+            what: format!("other nodes would reject this certificate for {host}: {}", explain_tls(&error)),
+        })
     }
 }
 

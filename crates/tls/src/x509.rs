@@ -5,8 +5,11 @@
 //! `x509-parser` decodes each field on demand. Its parser for whole certificates fails on one malformed date, which
 //! must reject neither a CA bundle nor a pinned certificate.
 
+use std::net::IpAddr;
+
 use x509_parser::asn1_rs::{Any, FromBer, FromDer};
 use x509_parser::certificate::{Validity, X509Certificate};
+use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
@@ -59,6 +62,21 @@ impl<'a> Certificate<'a> {
     /// Returns whether it has `basicConstraints` with `CA:TRUE`.
     pub(crate) fn is_ca(&self) -> bool {
         X509Certificate::from_der(self.der).is_ok_and(|(_, certificate)| certificate.is_ca())
+    }
+
+    /// Returns the DNS names and IP addresses in `subjectAltName`.
+    pub(crate) fn alternative_names(&self) -> Vec<String> {
+        let Ok((_, certificate)) = X509Certificate::from_der(self.der) else { return Vec::new() };
+        let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
+        let text = |name: &GeneralName<'_>| match name {
+            GeneralName::DNSName(name) => Some((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                Some(v4.or(<[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()?.to_string())
+            }
+            _ => None,
+        };
+        names.value.general_names.iter().filter_map(text).collect()
     }
 
     pub(crate) fn lacks_alternative_names(&self) -> bool {

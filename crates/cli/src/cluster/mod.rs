@@ -19,6 +19,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::credentials::CredentialArgs;
+use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
 use crate::output;
@@ -149,15 +150,9 @@ struct ChangeOptions {
 
 /// Runs the subcommand and prints its result.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
-    let credentials = args.credentials.read()?;
-    let found = args.url.resolve(|note| {
-        // With `--json`, scripts parse standard error as JSON.
-        if !args.json {
-            output::note(&format!("quorate: {note}\n"));
-        }
-    })?;
-    let (urls, tls) = args.tls.urls(&found)?;
-    let client = AdminClient::with_tls(&urls, credentials, args.timeout, tls);
+    let endpoint =
+        Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::dev_cluster(args.json))?;
+    let client = endpoint.client(args.timeout);
     let result = match &args.action {
         Action::Status { watch: None } => status(&client, args.json),
         Action::Status { watch: Some(pause) } => watch::run(&client, *pause, args.json),

@@ -13,9 +13,9 @@ use quorate_server::admin::ProblemKind;
 
 use super::{Snapshot, Source, Span};
 use crate::credentials::CredentialArgs;
+use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
-use crate::output;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 
@@ -36,9 +36,8 @@ pub(crate) struct ClusterSource {
 impl ClusterSource {
     /// Connects to a cluster, and lists what its nodes have.
     pub(crate) fn open(url: &UrlArgs, credentials: &CredentialArgs, tls: &TlsArgs) -> Result<Self, Failure> {
-        let credentials = credentials.read()?;
-        let (urls, tls) = tls.urls(&url.resolve(|note| output::note(&format!("quorate: {note}\n")))?)?;
-        let client = AdminClient::with_tls(&urls, credentials, REQUEST_TIMEOUT, tls);
+        let client =
+            Endpoint::find(url, Some(credentials), tls, Fallback::DevCluster)?.client(REQUEST_TIMEOUT);
         let range: LogRange = client.send::<(), _>("GET", LOG, None).map_err(|error| {
             let is_old = error.is(ProblemKind::NotFound);
             let failure = Failure::from(error);

@@ -49,9 +49,15 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
     }
     if loaded.options.node.is_none() {
         loaded.options.derive_node();
-        loaded.origins.insert("node", "the host name".to_owned());
+        loaded.origins.insert("node", "this host's name or address".to_owned());
     }
     Ok(loaded)
+}
+
+/// Returns the settings in the text of a file, without the environment. `name` stands for the file in errors.
+pub(crate) fn parse_file(name: &str, text: &str) -> Result<ServeOptions, LoadError> {
+    let mut loaded = Loaded::default();
+    loaded.apply_text(name, text).map(|()| loaded.options)
 }
 
 fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {

@@ -18,7 +18,8 @@ impl<'a> Binds<'a> {
         BindAddress::list(text).map(one).collect::<Result<_, _>>().map(Self)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &HostPort<'a>> {
+    /// Returns the addresses, in their order.
+    pub fn all(&self) -> impl Iterator<Item = &HostPort<'a>> {
         self.0.iter().map(|(address, _)| address)
     }
 

@@ -1,5 +1,6 @@
 //! The setting `peer-pattern`: the peer addresses of all nodes as one text with a placeholder for the ordinal.
 
+use super::this_host::host_name;
 use super::{HostPort, OptionsError, ServeOptions, check_reachable};
 
 /// The highest node number.
@@ -58,11 +59,6 @@ impl<'a> PeerPattern<'a> {
 }
 
 impl ServeOptions {
-    /// Sets `node` from the host name, if it is unset and `peer_pattern` matches that name.
-    pub fn derive_node(&mut self) {
-        self.node = self.node.or_else(|| self.pattern()?.number_of(&host_name()));
-    }
-
     pub(crate) fn pattern(&self) -> Option<PeerPattern<'_>> {
         PeerPattern::parse(self.peer_pattern.as_deref()?).ok()
     }
@@ -106,14 +102,6 @@ impl ServeOptions {
         }
         self.peer_seed.as_ref().map_or(Ok(()), |seed| check_reachable("peer-seed", seed))
     }
-}
-
-/// Returns this host's name, or an empty string. A sandbox may hide `/proc/sys`.
-fn host_name() -> String {
-    let name = ["/proc/sys/kernel/hostname", "/etc/hostname"]
-        .into_iter()
-        .find_map(|path| std::fs::read_to_string(path).ok());
-    name.unwrap_or_default().trim().to_owned()
 }
 
 #[cfg(test)]

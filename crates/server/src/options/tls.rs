@@ -8,7 +8,7 @@ use super::{Binds, OptionsError, PeerTls, ServeOptions, TlsAuthClients};
 
 impl ServeOptions {
     /// Returns the bind addresses of the TLS client port, if enabled.
-    pub(crate) fn tls_bind(&self) -> Option<String> {
+    pub fn tls_bind(&self) -> Option<String> {
         on_same_hosts(&self.tls_port, &self.resp_bind)
     }
 

@@ -17,7 +17,7 @@ use super::table::Kind;
 use crate::secret::is_world_readable;
 use crate::serve::{Tls, secret_paths};
 use crate::services::declared_files::Watcher;
-use crate::{Secret, ServeError, ServeOptions, password};
+use crate::{HostPort, Secret, ServeError, ServeOptions, password};
 
 /// Checks whether a node with these options can start on this host, as the current user.
 pub async fn check_host(options: &ServeOptions) -> Report {
@@ -31,7 +31,8 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     findings.extend(declared.as_ref().err().map(unusable_file));
     match Tls::load(options) {
         Ok(tls) => {
-            facts.certificates = tls.all().iter().flat_map(|tls| facts::certificates(&**tls)).collect()
+            facts.certificates = tls.all().iter().flat_map(|tls| facts::certificates(&**tls)).collect();
+            findings.extend(peer_certificate(options));
         }
         Err(error) => findings.push(unusable_file(&error)),
     }
@@ -48,12 +49,20 @@ pub async fn check_host(options: &ServeOptions) -> Report {
         findings.extend(invalid_config(&error.to_string()).findings);
     }
     match directory::lock_holder(&options.data_dir) {
-        Some(pid) => findings.push(
-            finding(Kind::NodeRunning, Severity::Info, "A node is running on this data directory.")
-                .evidence(format!("Process {pid} holds the lock, so the ports were not checked"))
-                .remedy("To examine the running cluster, run `quorate doctor` without --config."),
-        ),
-        None => findings.extend(network::ports(options).await),
+        Some(pid) => {
+            // A changed port must be free before the restart.
+            let own_ports = network::ports_of(pid);
+            let checked = if own_ports.is_some() { "its own ports were" } else { "the ports were" };
+            findings.push(
+                finding(Kind::NodeRunning, Severity::Info, "A node is running on this data directory.")
+                    .evidence(format!("Process {pid} holds the lock, so {checked} not checked"))
+                    .remedy("To examine the running cluster, run `quorate doctor` without --config."),
+            );
+            if let Some(own_ports) = own_ports {
+                findings.extend(network::ports(options, &own_ports).await);
+            }
+        }
+        None => findings.extend(network::ports(options, &[]).await),
     }
     findings.extend(network::peers(options).await);
     findings.extend(rules::resources::of_host(None, &facts));
@@ -123,6 +132,24 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// A node starts with any certificate, but is locked out if its peers reject it.
+fn peer_certificate(options: &ServeOptions) -> Option<Finding> {
+    let has_peers = options.peers.len() > 1 || !options.join.is_empty();
+    let (tls, address) = (options.peers_tls().ok()?.filter(|_| has_peers)?, options.announced().ok()?.peer);
+    let error = tls.files.check_as_peer(HostPort::parse(&address).ok()?.host).err()?;
+    Some(
+        finding(
+            Kind::ConfigInvalid,
+            Severity::Critical,
+            "The other nodes would reject this node's certificate.",
+        )
+        .evidence(error.to_string())
+        .remedy(
+            "Install a current certificate for this host's peer address, from the CA that the nodes trust.",
+        ),
+    )
 }
 
 fn unusable_file(error: &ServeError) -> Finding {

@@ -1,5 +1,6 @@
 //! Checks that the node's ports are free, and that its peers can be reached.
 
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::FileTypeExt;
@@ -28,7 +29,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Connection attempts per peer. Each takes one round trip, whether it is accepted or refused.
 const ATTEMPTS: usize = 3;
 
-pub(super) async fn ports(options: &ServeOptions) -> Vec<Finding> {
+/// `own_ports` are those of a running node, which frees them when it restarts.
+pub(super) async fn ports(options: &ServeOptions, own_ports: &[u16]) -> Vec<Finding> {
     let ports = [
         ("resp-bind", options.resp_bind.clone()),
         ("tls-port", options.tls_bind().unwrap_or_default()),
@@ -40,7 +42,10 @@ pub(super) async fn ports(options: &ServeOptions) -> Vec<Finding> {
     ];
     let mut findings = Vec::new();
     for (name, list) in ports {
-        let bind = |address, only_v6| std::future::ready(try_bind(address, only_v6)).boxed();
+        let bind = |address: SocketAddr, only_v6| {
+            let is_own = own_ports.contains(&address.port());
+            std::future::ready(if is_own { Ok(()) } else { try_bind(address, only_v6) }).boxed()
+        };
         if let Err(Unbound { address, source }) = listen_at(&list, bind).await {
             findings.push(unavailable(name, &address, &source));
         }
@@ -51,6 +56,27 @@ pub(super) async fn ports(options: &ServeOptions) -> Vec<Finding> {
         findings.push(unavailable("unixsocket", &path.display().to_string(), &error));
     }
     findings
+}
+
+/// Returns the TCP ports that a process listens on, if the system reveals them.
+pub(super) fn ports_of(pid: u32) -> Option<Vec<u16>> {
+    const LISTENING: &str = "0A";
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
+    let files: Vec<_> = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok()).collect();
+    let tables =
+        ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/net/{table}")).unwrap_or_default());
+    let port = |line: &str| {
+        let [_, local, _, LISTENING, _, _, _, _, _, inode, ..] =
+            line.split_whitespace().collect::<Vec<_>>()[..]
+        else {
+            return None;
+        };
+        let is_own = files.iter().any(|file| file.as_os_str() == format!("socket:[{inode}]").as_str());
+        u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok().filter(|_| is_own)
+    };
+    // Every node has a peer port, so a process without any is in another namespace.
+    Some(tables.iter().flat_map(|table| table.lines()).filter_map(port).collect::<Vec<_>>())
+        .filter(|ports| !ports.is_empty())
 }
 
 /// A socket with `SO_REUSEADDR` that does not listen keeps no other process from binding the address.

@@ -72,3 +72,38 @@ async fn each_problem_of_a_host_is_named() {
     }
     assert_eq!(fs::read_to_string(&secret).unwrap(), "0123456789abcdef");
 }
+
+#[tokio::test]
+async fn a_certificate_that_peers_would_reject_is_critical() {
+    use quorate_testkit::certificates::{Authority, Valid};
+    let (dir, peer) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (ca, other) = (Authority::new("ca"), Authority::new("other"));
+    for (issuer, host, validity, is_accepted) in [
+        (&ca, "127.0.0.1", Valid::Now, true),
+        (&ca, "b.example", Valid::Now, false),
+        (&other, "127.0.0.1", Valid::Now, false),
+        (&ca, "127.0.0.1", Valid::Past, false),
+    ] {
+        let (cert, key) = issuer.issue(dir.path(), "node", &[host], validity);
+        let mut options = ServeOptions {
+            peer_tls: crate::PeerTls::Yes,
+            tls_cert_file: Some(cert),
+            tls_key_file: Some(key),
+            tls_ca_cert_file: Some(ca.write(dir.path(), "ca")),
+            ..options(dir.path())
+        };
+        options.peers.insert(2, peer.local_addr().unwrap().to_string());
+        let is_critical = findings(&options).await.contains(&"critical config-invalid".to_owned());
+        assert_eq!(is_critical, !is_accepted, "{host} {validity:?}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn only_a_running_nodes_own_ports_are_not_checked() {
+    let (dir, taken) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let options = ServeOptions { resp_bind: taken.local_addr().unwrap().to_string(), ..options(dir.path()) };
+    let own = network::ports_of(std::process::id()).unwrap();
+    assert!(network::ports(&options, &own).await.is_empty());
+    assert_eq!(network::ports(&options, &[1]).await.len(), 1);
+}

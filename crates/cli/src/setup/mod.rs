@@ -1,0 +1,56 @@
+//! `quorate init` and `quorate install`: a cluster with a password and TLS, from its host names.
+//!
+//! ```text
+//! init ──► the operator's directory ──► HOST.bundle ──ssh──► install ──► /etc/quorate, the host check, systemd
+//! ```
+//!
+//! Invariants: both commands validate everything before they change a file. `init` never replaces a secret, and the CA's
+//! key never enters a bundle.
+
+mod bundle;
+mod hosts;
+pub(crate) mod init;
+pub(crate) mod install;
+mod service;
+mod site;
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{PermissionsExt, fchown};
+use std::path::Path;
+
+use anyhow::Context;
+
+/// The names of the files, in the operator's directory and on the hosts.
+const SECRET: &str = "secret";
+const ADMIN_TOKEN: &str = "admin-token";
+const PASSWORD: &str = "password";
+const CA_CERTIFICATE: &str = "ca.crt";
+
+/// Replaces a file atomically and durably. It is private to its owner, and readable for `group` if there is one.
+fn write_private(path: &Path, text: &str, group: Option<u32>) -> anyhow::Result<()> {
+    let write = || -> io::Result<()> {
+        let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+        let mut file = tempfile::NamedTempFile::new_in(dir)?;
+        if group.is_some() {
+            fchown(file.as_file(), None, group)?;
+            file.as_file().set_permissions(fs::Permissions::from_mode(0o640))?;
+        }
+        file.write_all(text.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        File::open(dir)?.sync_all()
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Reads a text file, or returns `None` if it does not exist.
+fn read_optional(path: &Path) -> anyhow::Result<Option<String>> {
+    const BYTES_MAX: u64 = 1 << 20;
+    match quorate_tls::read_text(path, BYTES_MAX)
+        .and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other))
+    {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).with_context(|| format!("cannot read {}", path.display())),
+    }
+}

@@ -1,0 +1,98 @@
+//! Starts the packages' systemd service.
+
+use std::fs;
+use std::net::ToSocketAddrs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, anyhow};
+use quorate_server::ServeOptions;
+
+use super::bundle::FILE_SETTINGS;
+use crate::endpoint::Endpoint;
+use crate::exit::{Code, Failure};
+use crate::local_node::LocalNode;
+use crate::tls::TlsArgs;
+use crate::{output, url};
+
+const UNIT: &str = "quorate";
+const HSTS_UNIT: &str = "/etc/systemd/system/asperaredisd.service";
+const HSTS_DROP_IN: &str = "/etc/systemd/system/quorate.service.d/hsts.conf";
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Makes `asperaredisd` an alias of the service, because the scripts of HSTS use that name.
+pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
+    // The alias is a link in this place. It overrides a unit in /lib.
+    if fs::symlink_metadata(HSTS_UNIT).is_ok_and(|found| found.is_file()) {
+        let kept = format!("{HSTS_UNIT}.ibm");
+        fs::rename(HSTS_UNIT, &kept).with_context(|| format!("cannot rename {HSTS_UNIT}"))?;
+        output::line(&format!("Renamed IBM's unit to {kept}, so that asperaredisd now means Quorate."));
+    }
+    let drop_in = Path::new(HSTS_DROP_IN);
+    drop_in
+        .parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::write(drop_in, include_str!("../../../../packaging/hsts/hsts.conf")))
+        .with_context(|| format!("cannot write {HSTS_DROP_IN}"))?;
+    systemctl(&["daemon-reload"])
+}
+
+/// Starts the service. A running node is restarted only if it has not read its current files.
+pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure> {
+    let modified = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
+    let files = FILE_SETTINGS.iter().map(|(_, name)| config.with_file_name(name)).chain([config.to_owned()]);
+    // A node writes its process id to this file when it starts.
+    let started: Option<SystemTime> = modified(&options.data_dir.join("lock"));
+    let is_outdated = files.filter_map(|file| modified(&file)).max() >= started;
+    let is_member = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
+    systemctl(&["enable", UNIT])?;
+    systemctl(&[if is_outdated { "restart" } else { "start" }, UNIT])?;
+
+    let others =
+        options.peers.iter().filter(|(number, _)| Some(**number) != options.node).map(|(_, peer)| peer);
+    let is_down =
+        |peer: &&String| !peer.to_socket_addrs().is_ok_and(|mut found| found.any(url::is_listening));
+    let down: Vec<&str> = others.filter(is_down).map(String::as_str).collect();
+    // A new cluster needs all of its nodes.
+    if down.len() > if is_member { options.peers.len() / 2 } else { 0 } {
+        output::line(&format!("The service has started. No node runs yet at {}.", down.join(", ")));
+        return Ok(());
+    }
+    wait_until_ready(config)?;
+    output::line("The service has started, and the node is ready.");
+    Ok(())
+}
+
+fn wait_until_ready(config: &Path) -> Result<(), Failure> {
+    let node = LocalNode::load(config).context("cannot read the installed configuration")?;
+    let Some(port) = node.admin_port() else { return Ok(()) };
+    let client = Endpoint::of(&node, &port, None, &TlsArgs::default())?.client(REQUEST_TIMEOUT);
+    let deadline = Instant::now() + READY_TIMEOUT;
+    while let Err(error) = client.get_text("/readyz") {
+        if Instant::now() >= deadline {
+            let why = anyhow!(
+                "the service has started, but the node is not ready after {READY_TIMEOUT:?} ({}); check it with \
+                 `quorate health`, and `journalctl -u quorate`",
+                Failure::from(error)
+            );
+            return Err(Failure::new(Code::Unavailable, why));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
+    let line = format!("systemctl {}", arguments.join(" "));
+    let output = Command::new("systemctl").args(arguments).stdin(Stdio::null()).output();
+    let output = output.with_context(|| {
+        format!("cannot run `{line}`; without systemd, run `quorate serve --config FILE`")
+    })?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(anyhow!("`{line}` has failed: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
+}

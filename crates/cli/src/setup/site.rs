@@ -1,0 +1,104 @@
+//! The description of a cluster in the operator's directory, from which the settings of each host follow.
+
+use std::collections::BTreeMap;
+
+use clap::ValueEnum;
+use quorate_settings::HostPort;
+use serde::{Deserialize, Serialize};
+
+pub(super) const FILE: &str = "cluster.toml";
+const PEER_PORT: u16 = 16379;
+const ADMIN_PORT: u16 = 8379;
+
+/// The application whose ports and names the cluster takes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Profile {
+    /// Port 6379, and 6380 for TLS.
+    #[default]
+    Redis,
+    /// IBM Aspera HSTS: port 31415, 31416 for TLS, and the Sentinel port 41415 for the master myprimary.
+    Hsts,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Site {
+    /// The first is node 1.
+    pub(super) hosts: Vec<String>,
+    pub(super) profile: Profile,
+    /// Further names that all certificates are valid for.
+    pub(super) names: Vec<String>,
+    /// The node settings that all hosts share.
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+impl Site {
+    /// Returns the settings of a new cluster.
+    pub(super) fn first_settings(
+        profile: Profile,
+        port: Option<u16>,
+        sentinel_name: Option<&str>,
+        has_ipv6: bool,
+    ) -> BTreeMap<String, String> {
+        let (own_port, sentinel_port, own_name) = match profile {
+            Profile::Redis => (6379, 26379, None),
+            Profile::Hsts => (31415, 41415, Some("myprimary")),
+        };
+        let port = port.unwrap_or(own_port);
+        let bind = |port: u16| {
+            if has_ipv6 { format!("0.0.0.0:{port} [::]:{port}") } else { format!("0.0.0.0:{port}") }
+        };
+        let mut settings = vec![
+            ("data-dir", quorate_settings::DATA_DIR.default.to_owned()),
+            ("resp-bind", bind(port)),
+            ("tls-port", (port + 1).to_string()),
+            ("tls-auth-clients", "no".into()),
+            ("peer-bind", bind(PEER_PORT)),
+            ("peer-tls", "yes".into()),
+            ("admin-bind", bind(ADMIN_PORT)),
+            ("admin-tls", "yes".into()),
+        ];
+        if let Some(name) = sentinel_name.or(own_name) {
+            settings.extend([("sentinel-bind", bind(sentinel_port)), ("sentinel-names", name.to_owned())]);
+        }
+        if profile == Profile::Hsts {
+            // Each host's application keeps using its local node when another node fails.
+            settings.push(("roles", "any".into()));
+        }
+        settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    /// Returns the settings of the host at this position.
+    pub(super) fn settings_of(&self, position: usize) -> BTreeMap<String, String> {
+        let port = self.port("peer-bind").unwrap_or(PEER_PORT);
+        let peers: Vec<_> = (1..)
+            .zip(&self.hosts)
+            .map(|(number, host)| format!("{number}={}", HostPort { host, port }))
+            .collect();
+        let mut settings = self.settings.clone();
+        settings.extend([("node".into(), (position + 1).to_string()), ("peers".into(), peers.join(","))]);
+        settings
+    }
+
+    /// Returns the first port of a setting.
+    pub(super) fn port(&self, setting: &str) -> Option<u16> {
+        self.settings.get(setting)?.split([' ', ',']).next()?.rsplit(':').next()?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hsts_profile_agrees_with_the_packaged_example() {
+        let settings = Site::first_settings(Profile::Hsts, None, None, false);
+        let packaged: toml::Table = include_str!("../../../../packaging/hsts/quorate.toml").parse().unwrap();
+        for name in ["resp-bind", "sentinel-bind", "sentinel-names", "roles", "data-dir"] {
+            assert_eq!(Some(settings[name].as_str()), packaged[name].as_str(), "{name}");
+        }
+        assert_eq!(packaged["hold-max"].as_str(), Some("10s"));
+        assert_eq!(quorate_settings::HOLD_MAX.default_duration().as_secs(), 10);
+    }
+}

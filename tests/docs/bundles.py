@@ -1,0 +1,140 @@
+"""The story of deploy.md up to its manual set-up: `quorate init`, `quorate install`, and the moves from and to Redis.
+
+Each task may take only so many commands. The operator works on the host `here`.
+"""
+
+import re
+
+from hosts import ADDRESSES, Failed
+from pages import Block, Wrong
+from stories import THREE, Reader
+
+PASSWORD = "the-old-password"
+REDIS = """
+bind 0.0.0.0
+requirepass {password}
+masterauth {password}
+dir /var/lib/redis
+notify-keyspace-events Ex
+user app on >app-password ~app:* &* +@all -@admin
+"""
+SENTINEL = """
+port 26379
+sentinel monitor mymaster {master} 6379 2
+sentinel auth-pass mymaster {password}
+sentinel down-after-milliseconds mymaster 2000
+"""
+# An application that finds its master through Sentinel. It logs each acknowledged write.
+LOAD = """
+import itertools, time, redis.sentinel
+sentinels = redis.sentinel.Sentinel([(f"{name}.example", 26379) for name in "abc"], socket_timeout=2)
+for number in itertools.count():
+    try:
+        master = sentinels.master_for("mymaster", username="app", password="app-password", socket_timeout=2)
+        master.sadd("app:written", number)
+        print(number, flush=True)
+    except redis.RedisError:
+        pass
+    time.sleep(0.01)
+"""
+# Lists all files that the commands may change, with their checksums.
+FILES = "find /root /etc/quorate -type f -exec cksum {} + | sort"
+
+
+def task(reader: Reader, blocks: list[Block], commands_max: int):
+    """Runs the blocks of a task, and counts their commands."""
+    text = "\n".join(block.text for block in blocks).replace("\\\n", "")
+    lines = [line for line in text.splitlines() if line.strip()]
+    if len(lines) > commands_max or re.search(r"&&|;|\bfor\b|\||openssl|sed", text):
+        raise Wrong(f"{blocks[0]}: expected at most {commands_max} simple commands, found {len(lines)} lines")
+    for block in blocks:
+        reader.type(block, reader.site["here"])
+    print(f"   {blocks[0].section}: {len(lines)} commands", flush=True)
+
+
+def changes_nothing(reader: Reader, command: str, message: str):
+    """Runs a mistaken or repeated command."""
+    here, a = reader.site["here"], reader.site["a"]
+    before = here.sh(FILES), a.sh(FILES)
+    said = here.sh(f"({command}) 2>&1 || true")
+    if message not in said or (here.sh(FILES), a.sh(FILES)) != before:
+        raise Failed(f"`{command}` should change nothing and say {message!r}, but said: {said}")
+
+
+def new_cluster(reader: Reader):
+    site, here = reader.site, reader.site["here"]
+    a, *_ = (site[name] for name in (*THREE, "d", "e", "f"))
+    deploy, connect = reader.take("Deploy a cluster")
+    changes_nothing(reader, "quorate init a.example b.exampel c.example", "b.exampel does not resolve")
+    changes_nothing(reader, "quorate init a.example b.example", "expected an odd number")
+    task(reader, [deploy], 5)
+    reader.type(connect, here)
+
+    install, bundle = "ssh root@a.example quorate install --start", "quorate-cluster/a.example.bundle"
+    pid = a.sh("cat /var/lib/quorate/lock")
+    changes_nothing(reader, deploy.lines()[0], "Nothing was changed")
+    changes_nothing(reader, f"{install} < {bundle}", "already installed")
+    changes_nothing(reader, f"head -c 900 {bundle} | {install} --replace", "is truncated")
+    changes_nothing(reader, f"{install} --replace < quorate-cluster/b.example.bundle", "is for b.example")
+    changes_nothing(reader, f"{install} --spare-port 7379 < {bundle}", "pass --replace")
+    a.sh("quorate health; quorate cluster status; quorate backup /tmp/backup; quorate export /tmp/dump.rdb")
+    a.sh("! quorate undo --dry-run 2>/tmp/said; grep 'found no FLUSHALL' /tmp/said")
+    a.sh("[ \"$(stat -c '%a %U %G' /etc/quorate/* | sort -u)\" = '640 root quorate' ]; [ ! -e /etc/quorate/ca.key ]")
+    a.sh("chgrp root /etc/quorate/node.key; ! quorate doctor --config /etc/quorate/quorate.toml > /tmp/said")
+    a.sh("grep 'node.key: Permission denied' /tmp/said; chgrp quorate /etc/quorate/node.key")
+
+    site["c"].end()
+    task(reader, reader.take("Replace a dead host"), 3)
+    task(reader, reader.take("Add hosts"), 4)
+    a.sh("[ $(quorate cluster status | grep -cE ' (leader|follower) ') = 5 ]")
+    here.sh('redis-cli -h d.example -a "$(cat quorate-cluster/password)" GET greeting | grep -x hello')
+
+    serial = "openssl s_client -connect a.example:6380 </dev/null 2>/dev/null | openssl x509 -noout -serial"
+    old = here.sh(serial)
+    task(reader, reader.take("Renew the certificates"), 2)
+    here.sh(f'until [ "$({serial})" != "{old}" ]; do sleep 0.5; done')
+    a.sh(f'[ "$(cat /var/lib/quorate/lock)" = "{pid}" ]; quorate doctor')
+
+
+def start_redis_with_sentinel(reader: Reader):
+    master = ADDRESSES["a"]
+    for name in THREE:
+        host, replica = reader.site[name], f"replicaof {master} 6379\n" * (name != "a")
+        host.write("/etc/redis/redis.conf", REDIS.format(password=PASSWORD) + replica)
+        host.write("/etc/redis/sentinel.conf", SENTINEL.format(password=PASSWORD, master=master))
+        for unit, arguments in (("server", "redis.conf"), ("sentinel", "sentinel.conf --sentinel")):
+            service = f"[Service]\nExecStart=/usr/bin/redis-server /etc/redis/{arguments}\n"
+            host.write(f"/etc/systemd/system/redis-{unit}.service", service)
+        host.sh("systemctl start redis-server redis-sentinel")
+    reader.site["a"].sh("until redis-cli -p 26379 SENTINEL ckquorum mymaster | grep 'OK 3'; do sleep 0.2; done")
+
+
+def from_redis_and_back(reader: Reader):
+    site, here = reader.site, reader.site["here"]
+    start_redis_with_sentinel(reader)
+    here.environment["PASSWORD"] = PASSWORD
+    here.write("/root/load.py", LOAD)
+    more_writes = 'n=$(wc -l < written); until [ "$(wc -l < written)" -gt $((n + 50)) ]; do sleep 0.1; done'
+    here.sh(f"touch written; setsid /usr/bin/python3 load.py >> written 2>/var/log/load.log & echo $! > pid; {more_writes}")
+    task(reader, reader.take("Replace Redis on the same hosts"), 15)
+    here.sh(f'{more_writes}; kill "$(cat pid)"')
+
+    def has_all_writes(name: str):
+        members = f'redis-cli -h {name}.example --no-auth-warning -a "$PASSWORD" SMEMBERS app:written'
+        if lost := here.sh(f"comm -23 <(sort written) <({members} | sort)"):
+            raise Failed(f"host {name} lacks acknowledged writes: {lost.split()}")
+
+    has_all_writes("b")
+    here.sh('redis-cli -h c.example -a "$PASSWORD" CONFIG GET notify-keyspace-events | grep -x xE')
+    site["old"].sh(f"redis-server --daemonize yes --requirepass {PASSWORD} --protected-mode no")
+    site["old"].sh(f"until redis-cli -a {PASSWORD} PING; do sleep 0.1; done")
+    task(reader, reader.take("Go back to Redis"), 5)
+    has_all_writes("old")
+
+
+def deploy(reader: Reader):
+    new_cluster(reader)
+    reader.site.clear()
+    from_redis_and_back(reader)
+    # `manual.Cluster` runs these.
+    reader.take("Manual set-up")
