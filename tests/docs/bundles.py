@@ -43,7 +43,7 @@ FILES = "find /root /etc/quorate -type f -exec cksum {} + | sort"
 
 def task(reader: Reader, blocks: list[Block], commands_max: int):
     """Runs the blocks of a task, and counts their commands."""
-    text = "\n".join(block.text for block in blocks).replace("\\\n", "")
+    text = re.sub(r" +# .*|\\\n", "", "\n".join(block.text for block in blocks))
     lines = [line for line in text.splitlines() if line.strip()]
     if len(lines) > commands_max or re.search(r"&&|;|\bfor\b|\||openssl|sed", text):
         raise Wrong(f"{blocks[0]}: expected at most {commands_max} simple commands, found {len(lines)} lines")
@@ -86,7 +86,7 @@ def new_cluster(reader: Reader):
     site["c"].end()
     task(reader, reader.take("Replace a dead host"), 3)
     task(reader, reader.take("Add hosts"), 4)
-    a.sh("[ $(quorate cluster status | grep -cE ' (leader|follower) ') = 5 ]")
+    a.sh("[ $(quorate cluster status | grep -cE ' (leader|follower) +ready ') = 5 ]")
     here.sh('redis-cli -h d.example -a "$(cat quorate-cluster/password)" GET greeting | grep -x hello')
 
     serial = "openssl s_client -connect a.example:6380 </dev/null 2>/dev/null | openssl x509 -noout -serial"

@@ -111,6 +111,7 @@ impl Authority {
 }
 
 /// The validity starts a day ago, for hosts whose clocks are behind.
+#[expect(clippy::disallowed_methods, reason = "certificates expire by the wall clock; no data depends on it")]
 fn params(common_name: &str, names: Vec<String>, days: u32) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::new(names).map_err(failed)?;
     params.distinguished_name = DistinguishedName::new();

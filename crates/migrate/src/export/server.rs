@@ -4,10 +4,8 @@
 //! write it, and to compare it.
 //! Invariant: the target is unchanged until the snapshot is complete and has passed the check.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Seek;
-use std::os::unix::fs::OpenOptionsExt;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::destination::Destination;
 use super::portable::{Check, Writer};
@@ -52,9 +50,10 @@ pub fn export_to_server(
 ) -> Result<ServerExport, Error> {
     // An unsuitable target shows before a long download.
     let destination = Destination::inspect(&options.target, options.flush)?;
-    let mut file = temporary_file()?;
     let shown =
         format!("the snapshot in {} (set TMPDIR to use another directory)", std::env::temp_dir().display());
+    // The file has no name, so no copy of the data outlives the process.
+    let mut file = tempfile::tempfile().map_err(Error::io(format!("creating {shown}")))?;
     let bytes = receive(request_snapshot(&options.source)?, &mut file, &shown, observer)?;
     let mut snapshot = Snapshot { file, bytes };
 
@@ -157,15 +156,4 @@ impl Snapshot {
             observer,
         )
     }
-}
-
-/// Creates a file without a name, so that no copy of the data outlives the process.
-fn temporary_file() -> Result<File, Error> {
-    let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    let path = std::env::temp_dir().join(format!("quorate-export-{}-{nanos}.rdb", std::process::id()));
-    let failed = || Error::io(format!("creating {} (set TMPDIR to use another directory)", path.display()));
-    let file =
-        File::options().read(true).write(true).create_new(true).mode(0o600).open(&path).map_err(failed())?;
-    fs::remove_file(&path).map_err(failed())?;
-    Ok(file)
 }
