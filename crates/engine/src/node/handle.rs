@@ -351,8 +351,8 @@ impl Node {
     /// requests, and closes the log.
     pub async fn stop(&self) {
         let inner = &self.inner;
-        if matches!(*inner.phase.borrow(), Phase::Failed(_)) {
-            // A failed node has no leadership to transfer and no requests to finish.
+        if matches!(*inner.phase.borrow(), Phase::Failed(_) | Phase::Removed { .. }) {
+            // Its Raft has stopped, so it has no leadership to transfer and no requests to finish.
             return self.kill().await;
         }
         inner.draining.store(true, Ordering::Release);
