@@ -115,7 +115,9 @@ def from_redis_and_back(reader: Reader):
     here.environment["PASSWORD"] = PASSWORD
     here.write("/root/load.py", LOAD)
     more_writes = 'n=$(wc -l < written); until [ "$(wc -l < written)" -gt $((n + 50)) ]; do sleep 0.1; done'
-    here.sh(f"touch written; setsid /usr/bin/python3 load.py >> written 2>/var/log/load.log & echo $! > pid; {more_writes}")
+    here.sh(
+        f"touch written; setsid /usr/bin/python3 load.py >> written 2>/var/log/load.log & echo $! > pid; {more_writes}"
+    )
     task(reader, reader.take("Replace Redis on the same hosts"), 15)
     here.sh(f'{more_writes}; kill "$(cat pid)"')
 

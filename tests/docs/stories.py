@@ -165,7 +165,9 @@ def hsts(reader: Reader):
     a.sh(f"until redis-cli -p 31415 PING; do sleep 0.1; done\n{DATA}", PORT="31415", REDISCLI_AUTH=password)
 
     reader.run("Replace Redis", site["here"])
-    a.sh('quorate doctor; [ "$(readlink /etc/systemd/system/asperaredisd.service)" = /lib/systemd/system/quorate.service ]')
+    a.sh(
+        'quorate doctor; [ "$(readlink /etc/systemd/system/asperaredisd.service)" = /lib/systemd/system/quorate.service ]'
+    )
     keys = site["b"].sh("redis-cli -p 31415 DBSIZE", REDISCLI_AUTH=password)
 
     (checks,) = reader.take("Keeping HAProxy")
