@@ -8,7 +8,7 @@
 //! Invariant: a [`LeaderClock`] never runs backwards, and its rate is within 1/16 of the monotonic clock's, whatever
 //! the wall clocks say. `replication` carries cluster time across leader changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -95,6 +95,13 @@ impl SharedClock {
         samples.insert(node, Sample { offset, taken: Instant::now() });
         drop(samples);
         self.sampled.notify_waiters();
+    }
+
+    /// Drops the samples of hosts that no longer vote, whose clocks would otherwise count until they expire.
+    pub(crate) fn retain_voters(&self, voters: &BTreeSet<NodeId>) {
+        let votes =
+            |node: &NodeId| voters.iter().any(|voter| rules::number_of(*voter) == rules::number_of(*node));
+        self.samples.lock().retain(|node, _| voters.is_empty() || votes(node));
     }
 
     /// How many voters other than this node have a fresh sample.

@@ -197,6 +197,7 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft) {
         }
         let members = raft.members();
         let voters = rules::voters(&members);
+        inner.clock.retain_voters(&voters);
         let knows_time = !voters.is_empty() && inner.clock.sampled() >= rules::others_in_quorum(&members);
         next = inner.peers.transport().ticker().next(if knows_time {
             PING_INTERVAL
