@@ -594,6 +594,21 @@ tests:
           - { labels: '{alertname="QuorateLogLinesDropped",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
       - { expr: *firing, eval_time: 7m, exp_samples: [] }
 
+  - name: a declared file that stays invalid, and one that is being rolled out
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 1x40 }
+      - { series: 'quorate_declared_file_in_sync{job="q",instance="a1",setting="users-file"}', values: 0x6 1x33 }
+      - { series: 'quorate_declared_file_in_sync{job="q",instance="a1",setting="cluster-settings-file"}', values: 0x24 1x15 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 5m30s
+        exp_samples:
+          - { labels: '{alertname="QuorateDeclaredFileNotApplied",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+      - { expr: *firing, eval_time: 7m, exp_samples: [] }
+
   - name: failed scrapes of one node, of a whole cluster, and of a target that never replied
     interval: 15s
     input_series:

@@ -153,6 +153,47 @@ fn a_rolling_restart_introduces_a_password_file() {
 }
 
 #[test]
+fn a_node_with_data_starts_despite_invalid_files() {
+    let files = [
+        (SETTINGS, "timeout 600", "timeout soon"),
+        (USERS, "user app on >a +@all", "usr"),
+        (PASSWORD, "old", ""),
+    ];
+    let mut cluster = prepare_cluster(1, &[]);
+    for (setting, valid, _) in files {
+        declare(&mut cluster, 0, setting, valid);
+    }
+    cluster.start_all();
+    cluster.kill(0);
+    for (setting, _, invalid) in files {
+        write(&cluster, 0, setting, invalid);
+    }
+    cluster.start_all();
+    let mut admin = until("a login", STARTUP_TIMEOUT, || login(&cluster, 0, "default", "old"));
+    assert_eq!(setting(&mut admin, "timeout"), "600");
+    assert!(login(&cluster, 0, "app", "a").is_some());
+    for (setting, valid, _) in files {
+        wait_in_sync(&cluster, 0, setting, false);
+        assert!(log(&cluster, 0).contains(&format!("{setting}-0: ")));
+        write(&cluster, 0, setting, valid);
+        wait_in_sync(&cluster, 0, setting, true);
+    }
+}
+
+#[test]
+fn the_alternate_password_is_accepted_while_its_file_exists() {
+    const ALTERNATE: &str = "alternate-password-file";
+    let mut cluster = prepare_cluster(1, &[]);
+    declare(&mut cluster, 0, PASSWORD, "#first");
+    declare(&mut cluster, 0, ALTERNATE, "#second");
+    cluster.start_all();
+    let accepted = || ["#first", "#second"].map(|password| login(&cluster, 0, "default", password).is_some());
+    wait_until("both passwords work", || accepted() == [true, true]);
+    std::fs::remove_file(path(&cluster, 0, ALTERNATE)).expect("removed");
+    wait_until("only the first password works", || accepted() == [true, false]);
+}
+
+#[test]
 fn an_invalid_file_prevents_the_start() {
     let mut cluster = prepare_cluster(1, &[]);
     declare(&mut cluster, 0, USERS, "user app on\nuser other on forgotten-prefix\n");

@@ -68,7 +68,9 @@ def check_metrics(directory, names):
     files = {"cert": "node.crt", "key": "node.key", "ca-cert": "node.crt"}
     tls = [f"--peer-tls-{kind}-file={directory / name}" for kind, name in files.items()]
     archive = f"--archive={directory / 'archive'}"
-    with DevCluster(QUORATE, directory / "dev", BASE_PORT, "--peer-tls=yes", *tls, archive) as cluster:
+    (directory / "settings").write_text("timeout 600\n")
+    settings = f"--cluster-settings-file={directory / 'settings'}"
+    with DevCluster(QUORATE, directory / "dev", BASE_PORT, "--peer-tls=yes", *tls, archive, settings) as cluster:
         request = urllib.request.Request(cluster.started(1)["admin"] + "/metrics", headers={"accept": "text/plain"})
         until("CONFIG SET", lambda: call(cluster.ports[0], "CONFIG", "SET", "maxmemory", "1gb"), retry=UNAVAILABLE)
 

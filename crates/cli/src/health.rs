@@ -22,6 +22,9 @@ pub(crate) struct HealthArgs {
     /// but not ready, and restarting it does not help.
     #[arg(long)]
     live: bool,
+    /// If the check passes, print the node's metrics. Use the address of probe-bind, which needs no token.
+    #[arg(long)]
+    metrics: bool,
     #[command(flatten)]
     tls: TlsArgs,
     /// Timeout for the response.
@@ -35,7 +38,11 @@ pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
     let client = Endpoint::find(&args.url, None, &args.tls, Fallback::None)?.client(args.timeout);
     let (path, state) = if args.live { ("/livez", "alive") } else { ("/readyz", "ready") };
     client.get_text(path)?;
-    output::line(state);
+    if args.metrics {
+        output::line(client.get_text("/metrics")?.trim_end());
+    } else {
+        output::line(state);
+    }
     Ok(())
 }
 
@@ -68,7 +75,13 @@ mod tests {
 
     fn check(url: String, live: bool) -> Result<(), Failure> {
         let url = UrlArgs { url: vec![url] };
-        run(&HealthArgs { url, live, tls: TlsArgs::default(), timeout: Duration::from_secs(10) })
+        run(&HealthArgs {
+            url,
+            live,
+            metrics: false,
+            tls: TlsArgs::default(),
+            timeout: Duration::from_secs(10),
+        })
     }
 
     #[test]

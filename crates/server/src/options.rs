@@ -288,6 +288,9 @@ impl ServeOptions {
                 self.admin_bind
             )));
         }
+        if self.alternate_password_file.is_some() && self.default_password_file.is_none() {
+            return Err(OptionsError("alternate-password-file requires default-password-file".into()));
+        }
         if self.requirepass_file.is_some() && self.default_password_file.is_some() {
             return Err(OptionsError(
                 "requirepass-file and default-password-file are mutually exclusive: remove requirepass-file"

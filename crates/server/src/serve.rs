@@ -154,7 +154,9 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     options.check()?;
     quorate_engine::check_writable(&options.data_dir)
         .map_err(|error| ServeError::DataDirectory(Box::new(error)))?;
-    let files = Files::open(&options, &services::host_files())?;
+    // Opening the directory reports why it is unreadable.
+    let has_data = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
+    let files = Files::open(&options, &services::host_files(), has_data)?;
     let tls = Tls::load(&options)?;
     let archive = options.open_archive()?;
     let connection_limit = ConnectionLimit::of_process(&options);
@@ -379,6 +381,7 @@ pub(crate) fn secret_paths(options: &ServeOptions) -> Vec<(&'static str, &Path)>
         ("secret-file", &options.secret_file),
         ("requirepass-file", &options.requirepass_file),
         ("default-password-file", &options.default_password_file),
+        ("alternate-password-file", &options.alternate_password_file),
         ("users-file", &options.users_file),
         ("admin-token-file", &options.admin_token_file),
         ("admin-read-token-file", &options.admin_read_token_file),

@@ -91,6 +91,10 @@ settings! {
         /// The cluster follows the file while it runs. Excludes requirepass-file.
         DEFAULT_PASSWORD_FILE: Unset = "default-password-file", ()
             => default_password_file: Option<PathBuf> as File;
+        /// File with further passwords of the default user during rotation, so that default-password-file
+        /// can always hold exactly one. It may be missing or empty. Requires default-password-file.
+        ALTERNATE_PASSWORD_FILE: Unset = "alternate-password-file", ()
+            => alternate_password_file: Option<PathBuf> as File;
         /// File with all users, in the format of Redis' ACL file. The cluster follows the file while it
         /// runs, and deletes every user that it does not list, except default.
         USERS_FILE: Unset = "users-file", () => users_file: Option<PathBuf> as File;

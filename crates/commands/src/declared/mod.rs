@@ -109,6 +109,21 @@ impl Declaration {
             FileKind::Users => Content::Users(DeclaredUsers::parse(text)?),
             FileKind::DefaultPassword => Content::DefaultPassword(DeclaredPasswords::parse(text)?),
         };
+        Ok(Declaration::of(content))
+    }
+
+    /// Adds the content of `alternate-password-file` to a password file. Other kinds of file are returned unchanged.
+    ///
+    /// # Errors
+    /// The problem in the alternate file. It may hold no password.
+    pub fn with_alternate_passwords(mut self, bytes: &[u8]) -> Result<Declaration, InvalidFile> {
+        if let Content::DefaultPassword(passwords) = &mut self.content {
+            passwords.extend(std::str::from_utf8(bytes).map_err(|_| InvalidFile::NotUtf8)?)?;
+        }
+        Ok(Declaration::of(self.content))
+    }
+
+    fn of(content: Content) -> Declaration {
         let commands = match &content {
             Content::Settings(settings) => vec![settings.command()],
             Content::Users(users) => users.commands(),
@@ -119,7 +134,7 @@ impl Declaration {
             digest.update((word.len() as u64).to_le_bytes());
             digest.update(word);
         }
-        Ok(Declaration { content, fingerprint: format!("{:x}", digest.finalize()) })
+        Declaration { content, fingerprint: format!("{:x}", digest.finalize()) }
     }
 
     /// The kind of file that this was read from.

@@ -106,6 +106,23 @@ impl DeclaredPasswords {
         if passwords.is_empty() { Err(InvalidFile::NoPassword) } else { Ok(DeclaredPasswords(passwords)) }
     }
 
+    /// Adds the passwords of another file. The first password stays the first.
+    pub(super) fn extend(&mut self, text: &str) -> Result<(), InvalidFile> {
+        let mut others = match DeclaredPasswords::parse(text) {
+            Err(InvalidFile::NoPassword) => Vec::new(),
+            parsed => parsed?.0,
+        };
+        others.retain(|password| !self.0.contains(password));
+        self.0.append(&mut others);
+        if self.0.len() > PASSWORDS_MAX {
+            return Err(invalid(
+                1,
+                format!("too many passwords: expected at most {PASSWORDS_MAX} in both files"),
+            ));
+        }
+        Ok(())
+    }
+
     fn rules(&self) -> Words {
         let rule = |password: &String| format!("#{}", PasswordHash::of(password.as_bytes()).to_hex());
         self.0.iter().map(|password| rule(password).into_bytes()).collect()

@@ -35,6 +35,8 @@ const STARTUP_BACKOFF: Duration = Duration::from_millis(200);
 const REJECTION_BACKOFF: Duration = Duration::from_secs(30);
 /// How long a file may be in the minority before the log warns. The kubelet takes up to about 90 s to update a mount.
 const MINORITY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The fingerprint of a file that has never been valid. Its voter counts, and agrees with no content.
+const NO_CONTENT: &str = "invalid";
 
 /// The fingerprint of each of a node's files, by the name of its setting.
 pub(crate) type Fingerprints = BTreeMap<String, String>;
@@ -43,9 +45,10 @@ pub(crate) type Fingerprints = BTreeMap<String, String>;
 #[derive(Clone, Default)]
 pub struct DeclaredFiles(Arc<Mutex<BTreeMap<FileKind, File>>>);
 
+#[derive(Default)]
 struct File {
-    /// The last valid content.
-    declaration: Arc<Declaration>,
+    /// The last valid content. `None` if the file has been invalid since the node started.
+    declaration: Option<Arc<Declaration>>,
     is_valid: bool,
     /// Whether the state matched the declaration at the last check.
     matches: bool,
@@ -58,26 +61,37 @@ impl std::fmt::Debug for DeclaredFiles {
 }
 
 impl DeclaredFiles {
-    /// Sets the content of a file. The first call for each file must precede the node's start.
+    /// Sets the content of a file. For each file, this or [`Self::set_invalid`] must precede the node's start.
     pub fn set(&self, declaration: Declaration) {
-        let file = File { declaration: Arc::new(declaration), is_valid: true, matches: false };
-        self.0.lock().insert(file.declaration.kind(), file);
+        let kind = declaration.kind();
+        let file = File { declaration: Some(Arc::new(declaration)), is_valid: true, matches: false };
+        self.0.lock().insert(kind, file);
     }
 
-    /// Records that a file has become invalid or unreadable. Its last content stays in force.
+    /// Records that a file is invalid or unreadable. Its last content, if any, stays in force.
     pub fn set_invalid(&self, kind: FileKind) {
-        self.0.lock().entry(kind).and_modify(|file| file.is_valid = false);
+        self.0.lock().entry(kind).or_default().is_valid = false;
     }
 
     /// Whether any file forbids access without a password.
     pub fn requires_login(&self) -> bool {
-        self.all().iter().any(|file| file.requires_login())
+        self.requiring_login().is_some()
+    }
+
+    /// Returns the last file that forbids access without a password. An unknown content is assumed to.
+    fn requiring_login(&self) -> Option<FileKind> {
+        let requires = |(kind, file): &(&FileKind, &File)| {
+            file.declaration.as_ref().map_or(**kind != FileKind::Settings, |file| file.requires_login())
+        };
+        self.0.lock().iter().rfind(requires).map(|(kind, _)| *kind)
     }
 
     pub(crate) fn fingerprints(&self) -> Fingerprints {
-        let entry =
-            |file: Arc<Declaration>| (file.kind().setting().to_owned(), file.fingerprint().to_owned());
-        self.all().into_iter().map(entry).collect()
+        let entry = |(kind, file): (&FileKind, &File)| {
+            let fingerprint = file.declaration.as_deref().map_or(NO_CONTENT, Declaration::fingerprint);
+            (kind.setting().to_owned(), fingerprint.to_owned())
+        };
+        self.0.lock().iter().map(entry).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -90,7 +104,7 @@ impl DeclaredFiles {
     }
 
     fn all(&self) -> Vec<Arc<Declaration>> {
-        self.0.lock().values().map(|file| file.declaration.clone()).collect()
+        self.0.lock().values().filter_map(|file| file.declaration.clone()).collect()
     }
 }
 
@@ -144,13 +158,10 @@ impl<T: Target> Reconciler<T> {
         loop {
             let _in_time = tokio::time::timeout(STARTUP_TIMEOUT, self.check_all()).await;
             let is_open = self.cluster.configuration().await.is_open();
-            let Some(file) = self.files.all().into_iter().rfind(|file| is_open && file.requires_login())
-            else {
-                return;
-            };
+            let Some(kind) = self.files.requiring_login().filter(|_| is_open) else { return };
             report(format!(
                 "waiting for the password in {}: it needs a leader, and the same file on a majority of the voters",
-                file.kind().setting()
+                kind.setting()
             ));
             tokio::time::sleep(STARTUP_BACKOFF).await;
         }
@@ -177,7 +188,8 @@ impl<T: Target> Reconciler<T> {
                 self.pending.remove(&declaration.kind());
             }
             if let Some(file) = files.0.lock().get_mut(&declaration.kind()) {
-                file.matches = matches && Arc::ptr_eq(&file.declaration, &declaration);
+                file.matches =
+                    matches && file.declaration.as_ref().is_some_and(|now| Arc::ptr_eq(now, &declaration));
             }
         }
     }

@@ -32,14 +32,22 @@ struct Watched {
     system: Arc<dyn FileSystem>,
     kind: FileKind,
     path: PathBuf,
-    last_read: Contents,
+    /// `alternate-password-file`. It is read and applied together with the password file.
+    alternate: Option<PathBuf>,
+    /// The contents of `path` and of `alternate`.
+    last_read: [Contents; 2],
     /// Whether `last_read` was passed to the node or reported as invalid.
     is_handled: bool,
 }
 
 impl Watcher {
-    /// Reads the configured files.
-    pub(crate) fn open(options: &ServeOptions, system: &Arc<dyn FileSystem>) -> Result<Watcher, ServeError> {
+    /// Reads the configured files. An unusable one is an error unless the node `has_data`: its cluster has a
+    /// configuration, and a mistake that the running nodes tolerate must not stop them at their next restart.
+    pub(crate) fn open(
+        options: &ServeOptions,
+        system: &Arc<dyn FileSystem>,
+        has_data: bool,
+    ) -> Result<Watcher, ServeError> {
         let mut watcher = Watcher { files: Vec::new(), shared: DeclaredFiles::default() };
         for (kind, path) in [
             (FileKind::Settings, &options.cluster_settings_file),
@@ -47,9 +55,15 @@ impl Watcher {
             (FileKind::DefaultPassword, &options.default_password_file),
         ] {
             let Some(path) = path.clone() else { continue };
-            let last_read = read(system.as_ref(), &path);
-            let file = Watched { system: system.clone(), kind, last_read, path, is_handled: true };
-            watcher.shared.set(file.parse()?);
+            let alternate =
+                options.alternate_password_file.clone().filter(|_| kind == FileKind::DefaultPassword);
+            let last_read = read(system.as_ref(), &path, alternate.as_deref());
+            let file = Watched { system: system.clone(), kind, last_read, path, alternate, is_handled: true };
+            match file.parse() {
+                Ok(declaration) => watcher.shared.set(declaration),
+                Err(error) if has_data => report_invalid(&watcher.shared, kind, &error),
+                Err(error) => return Err(error),
+            }
             watcher.files.push(file);
         }
         Ok(watcher)
@@ -81,12 +95,7 @@ impl Watcher {
                     tracing::info!("{}: the file has changed and was reloaded", file.kind.setting());
                     self.shared.set(declaration);
                 }
-                Some(Err(error)) => {
-                    // A log entry is one line.
-                    let error = error.to_string().replace("\n  ", " | ");
-                    tracing::warn!("{error}; the previous contents stay in use");
-                    self.shared.set_invalid(file.kind);
-                }
+                Some(Err(error)) => report_invalid(&self.shared, file.kind, &error),
             }
         }
     }
@@ -95,7 +104,7 @@ impl Watcher {
 impl Watched {
     /// Returns each new content once, when it has stopped changing.
     fn poll(&mut self) -> Option<Result<Declaration, ServeError>> {
-        let contents = read(self.system.as_ref(), &self.path);
+        let contents = read(self.system.as_ref(), &self.path, self.alternate.as_deref());
         if contents != self.last_read {
             (self.last_read, self.is_handled) = (contents, false);
             return None;
@@ -108,13 +117,34 @@ impl Watched {
             name: self.kind.setting(),
             detail: format!("{}: {reason}", self.path.display()),
         };
-        let bytes = self.last_read.as_ref().map_err(|error| unusable(error))?;
-        Declaration::parse(self.kind, bytes).map_err(|error| unusable(&error))
+        let [contents, alternate] = &self.last_read;
+        let bytes = contents.as_ref().map_err(|error| unusable(error))?;
+        let declaration = Declaration::parse(self.kind, bytes).map_err(|error| unusable(&error))?;
+        let Some(path) = &self.alternate else { return Ok(declaration) };
+        let unusable = |reason: &dyn std::fmt::Display| ServeError::SecretFile {
+            name: "alternate-password-file",
+            detail: format!("{}: {reason}", path.display()),
+        };
+        let bytes = alternate.as_ref().map_err(|error| unusable(error))?;
+        declaration.with_alternate_passwords(bytes).map_err(|error| unusable(&error))
     }
 }
 
-fn read(system: &dyn FileSystem, path: &Path) -> Contents {
-    system.read_text(path, FILE_BYTES_MAX).map_err(|error| error.to_string())
+fn report_invalid(shared: &DeclaredFiles, kind: FileKind, error: &ServeError) {
+    // A log entry is one line.
+    let error = error.to_string().replace("\n  ", " | ");
+    tracing::warn!("{error}; the previous contents stay in use");
+    shared.set_invalid(kind);
+}
+
+/// A missing alternate file counts as empty.
+fn read(system: &dyn FileSystem, path: &Path, alternate: Option<&Path>) -> [Contents; 2] {
+    let contents = system.read_text(path, FILE_BYTES_MAX);
+    let alternate = match alternate.map(|path| system.read_text(path, FILE_BYTES_MAX)) {
+        Some(Err(error)) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
+        other => other.unwrap_or(Ok(Vec::new())),
+    };
+    [contents, alternate].map(|read| read.map_err(|error| error.to_string()))
 }
 
 #[cfg(test)]
@@ -127,8 +157,10 @@ mod tests {
         let path = dir.path().join("users");
         std::fs::write(&path, "user a on\nuser b on\n").expect("written");
         let options = ServeOptions { users_file: Some(path.clone()), ..ServeOptions::default() };
-        let mut file =
-            Watcher::open(&options, &crate::services::host_files()).expect("a valid file").files.remove(0);
+        let mut file = Watcher::open(&options, &crate::services::host_files(), false)
+            .expect("a valid file")
+            .files
+            .remove(0);
         let mut poll = |text: &str| {
             std::fs::write(&path, text).expect("written");
             file.poll().map(|parsed| parsed.is_ok())

@@ -82,12 +82,16 @@ pub struct Files {
 }
 
 impl Files {
-    /// Reads the files that `options` name.
+    /// Reads the files that `options` name. A node that `has_data` only reports an unusable declared file.
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub fn open(options: &ServeOptions, system: &Arc<dyn FileSystem>) -> Result<Files, ServeError> {
-        let declared = declared_files::Watcher::open(options, system)?;
+    pub fn open(
+        options: &ServeOptions,
+        system: &Arc<dyn FileSystem>,
+        has_data: bool,
+    ) -> Result<Files, ServeError> {
+        let declared = declared_files::Watcher::open(options, system, has_data)?;
         Ok(Files { declared, voters: VotersFile::open(options, system)? })
     }
 }

@@ -411,6 +411,18 @@ groups:
           summary: Applications send unsupported commands to cluster {{ $labels.cluster_id }}.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#unsupported-commands
 
+      # The kubelet takes up to 90 s to give all nodes a changed file.
+      - alert: QuorateDeclaredFileNotApplied
+        expr: |
+          (quorate_declared_file_in_sync == 0)
+          * on (job, instance) group_left (cluster_id, node_id) quorate:node:info
+          and on (job, instance) quorate_ready == 1
+        for: 5m
+        labels: { severity: warning, finding: declared-file-not-applied }
+        annotations:
+          summary: The {{ $labels.setting }} of the node at {{ $labels.instance }} is invalid or not applied.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#declared-file-not-applied
+
       - alert: QuorateLogLinesDropped
         expr: |
           (increase(quorate_log_lines_dropped_total[5m]) > 0)

@@ -27,7 +27,7 @@ pub async fn check_host(options: &ServeOptions) -> Report {
     };
     let mut facts = NodeFacts { election_ms: options.election_ms, ..NodeFacts::default() };
     let mut findings = secret_files(options);
-    let declared = Watcher::open(options, &crate::services::host_files());
+    let declared = Watcher::open(options, &crate::services::host_files(), false);
     findings.extend(declared.as_ref().err().map(unusable_file));
     match Tls::load(options) {
         Ok(tls) => {
@@ -113,6 +113,7 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
             // Loading the TLS configuration and the declared files, and opening the archive, check these.
             "archive-credentials-file"
             | "default-password-file"
+            | "alternate-password-file"
             | "users-file"
             | "tls-key-file"
             | "peer-tls-key-file" => None,

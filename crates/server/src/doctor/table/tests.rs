@@ -10,7 +10,8 @@ use crate::doctor::facts::COMPARED_SETTINGS;
 
 const TABLE_HEADER: &str = "| finding | severity | condition |\n|---|---|---|\n";
 /// Causes that have an alert and a section in the runbook, and that the doctor does not report.
-const ONLY_ALERTS: [&str; 3] = ["frequent-elections", "log-lines-dropped", "scrape-failing"];
+const ONLY_ALERTS: [&str; 4] =
+    ["declared-file-not-applied", "frequent-elections", "log-lines-dropped", "scrape-failing"];
 
 pub(super) struct Row {
     pub(super) kind: Kind,

@@ -22,6 +22,7 @@ use quorate_archive::Archive;
 use quorate_engine::{Components, NodeOptions};
 use quorate_server::ServeOptions;
 use quorate_server::services::{Environment, FileSystem, Files, Services};
+use quorate_storage::Identity;
 
 use self::store::SimStore;
 use crate::liveness::scenario;
@@ -121,9 +122,11 @@ impl Site {
         components: Components,
     ) -> Result<Services, String> {
         let options = ServeOptions { snapshot_log_bytes: node_options.snapshot_log_bytes, ..options };
+        let identity = components.disk.as_ref().and_then(|disk| Identity::load(disk.as_ref()).ok().flatten());
+        let has_data = identity.is_some_and(|identity| identity.cluster_id.is_some());
         let environment = Environment {
             components,
-            files: Files::open(&options, &files).map_err(|error| error.to_string())?,
+            files: Files::open(&options, &files, has_data).map_err(|error| error.to_string())?,
             archive: Some(Archive::simulated(self.store.clone())),
             restore: Some(archive::restore_source(self.store.clone(), self.production.clone())),
             certificates: Vec::new(),
