@@ -3,7 +3,9 @@
 import json
 import os
 import pathlib
+import shutil
 import subprocess
+import tempfile
 import tomllib
 import unittest
 
@@ -21,15 +23,19 @@ EVERYTHING = {
     "metrics": {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}},
     "config": {"batch-requests-max": 1000000, "sentinel-auth": True, "shutdown-delay": "7s"},
     "requireDistinctHosts": True,
+    "sentinel": {"enabled": True},
+    "ipFamilies": ["IPv6", "IPv4"],
+    "serviceAccount": {"create": True},
+    "commonLabels": {"owner": "shop", "app.kubernetes.io/name": "other"},
     "podLabels": {"team": "a"},
     "tolerations": [{"operator": "Exists"}],
 }
 
 
-def helm(*args, values):
+def helm(*args, values, chart=CHART):
     # No test here may reach a cluster that the user has configured.
     environment = os.environ | {"KUBECONFIG": os.devnull}
-    command = [os.environ["HELM"], *args, CHART, "--kube-version=1.34.0", "--values=-"]
+    command = [os.environ["HELM"], *args, chart, "--kube-version=1.34.0", "--values=-"]
     return subprocess.run(
         command, input=json.dumps(values), env=environment, text=True, capture_output=True, check=False
     )
@@ -112,13 +118,97 @@ class Chart(unittest.TestCase):
         self.assertTrue(service["spec"]["publishNotReadyAddresses"])
         self.assertIn(monitor["endpoints"][0]["port"], [port["name"] for port in service["spec"]["ports"]])
 
+    def test_sizes(self):
+        sizes = {"512Mi": "536870912", "1.5Gi": "1610612736", "1.5G": "1500000000", "1G": "1G", "50%": "536870912"}
+        for size, expected in sizes.items():
+            files = render({"settings": {"maxmemory": size, "maxmemory-clients": "5%"}})["ConfigMap", "quorate"]["data"]
+            lines = files["settings.conf"].splitlines()[1:]
+            self.assertEqual(lines, [f'maxmemory "{expected}"', 'maxmemory-clients "5%"'])
+
+    def test_helm_test_rejects_invalid_files(self):
+        with tempfile.TemporaryDirectory() as directory:
+            work = pathlib.Path(directory)
+            (work / "quorate").symlink_to(QUORATE)
+            for variable, text, status in [
+                ("QUORATE_CLUSTER_SETTINGS_FILE", "maxmemory 1gb", 0),
+                ("QUORATE_CLUSTER_SETTINGS_FILE", "maxmemroy 1gb", 1),
+                ("QUORATE_USERS_FILE", "user app on", 0),
+                ("QUORATE_USERS_FILE", "usr app on", 1),
+            ]:
+                (work / "file").write_text(text)
+                environment = {"PATH": work, "QUORATE_DATA_DIR": work / "data", variable: work / "file"}
+                command = ["/bin/sh", CHART / "files/check-files.sh"]
+                done = subprocess.run(command, env=environment, capture_output=True, check=False)
+                self.assertEqual(done.returncode, status, (text, done.stdout))
+
+    def test_stores_of_one_release_have_different_selectors(self):
+        with tempfile.TemporaryDirectory() as directory:
+            parent = pathlib.Path(directory)
+            shutil.copytree(CHART, parent / "charts/quorate")
+            dependencies = [{"name": "quorate", "version": ">=0.0.0", "alias": alias} for alias in "ab"]
+            metadata = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
+            (parent / "Chart.yaml").write_text(json.dumps(metadata))
+            for value in ("nameOverride", "fullnameOverride"):
+                done = helm("template", "shop", chart=parent, values={alias: {value: alias} for alias in "ab"})
+                sets = [item for item in yaml.safe_load_all(done.stdout) if item and item["kind"] == "StatefulSet"]
+                names = [item["spec"]["selector"]["matchLabels"]["app.kubernetes.io/name"] for item in sets]
+                self.assertEqual(sorted(names), ["a", "b"], done.stderr)
+            for values in ({}, {alias: {"fullnameOverride": alias, "nameOverride": "same"} for alias in "ab"}):
+                self.assertIn("its own nameOverride", helm("template", "shop", chart=parent, values=values).stderr)
+
+    def test_global_registry(self):
+        for repository in ("team/quorate", "registry.example/team/quorate", "mirror.example/hub/team/quorate"):
+            values = {
+                "global": {"imageRegistry": "mirror.example/hub"},
+                "image": {"repository": repository, "tag": "a"},
+            }
+            self.assertEqual(pod(render(values))["spec"]["containers"][0]["image"], "mirror.example/hub/team/quorate:a")
+
+    def test_common_labels_are_on_all_objects_and_in_no_selector(self):
+        objects = render(EVERYTHING | {"auth": {}})
+        for item in (*objects.values(), pod(objects)):
+            labels = item["metadata"]["labels"]
+            self.assertEqual((labels["owner"], labels["app.kubernetes.io/name"]), ("shop", "quorate"))
+        plain = render({})["StatefulSet", "quorate"]["spec"]
+        for field in ("selector", "volumeClaimTemplates"):
+            self.assertEqual(objects["StatefulSet", "quorate"]["spec"][field], plain[field])
+
+    def test_service_ports_and_egress(self):
+        redis, rule = {"port": 7000, "appProtocol": "tcp"}, {"ports": [{"port": 443}]}
+        values = {"service": {"ports": {"redis": redis}}, "sentinel": {"enabled": True}, "ipFamilies": ["IPv6"]}
+        objects = render(values | {"networkPolicy": {"egress": {"enabled": True, "rules": [rule]}}})
+        sentinel = {"name": "sentinel", "port": 26379, "targetPort": "sentinel"}
+        ports = [redis | {"name": "redis", "targetPort": "redis"}, sentinel]
+        self.assertEqual(objects["Service", "quorate"]["spec"]["ports"], ports)
+        self.assertIn(".local:7000", objects["Pod", "quorate-test"]["spec"]["containers"][0]["command"][2])
+        families = [item["spec"]["ipFamilies"] for (kind, _), item in objects.items() if kind == "Service"]
+        self.assertEqual(families, [["IPv6"]] * 3)
+        policy = objects["NetworkPolicy", "quorate"]["spec"]
+        self.assertEqual(policy["policyTypes"], ["Ingress", "Egress"])
+        self.assertEqual([each["ports"][0]["port"] for each in policy["egress"]], [16379, 53, 443])
+        self.assertEqual(policy["ingress"][1]["ports"], [{"port": 6379}, {"port": 26379}])
+
+    def test_additions_to_the_pods(self):
+        extra = [{"name": "extra", "image": "extra"}]
+        values = {"extraContainers": extra, "initContainers": extra, "serviceAccount": {"create": True}}
+        objects = render(values | {"livenessProbe": {"periodSeconds": 2}, "startupProbe": {"failureThreshold": 9}})
+        spec = pod(objects)["spec"]
+        node, *others = spec["containers"]
+        self.assertEqual((others, spec["initContainers"]), (extra, extra))
+        self.assertIn(("ServiceAccount", spec["serviceAccountName"]), objects)
+        self.assertEqual((node["livenessProbe"]["periodSeconds"], node["livenessProbe"]["timeoutSeconds"]), (2, 5))
+        self.assertEqual(node["startupProbe"]["failureThreshold"], 9)
+
     def test_longest_release_name(self):
         self.assertLessEqual(max(len(name) for _, name in render({}, release="r" * 53)), 63)
 
     def test_invalid_values_are_rejected(self):
         for values, words in [
             ({"replica": 5}, "replica"),
-            ({"replicas": 0}, "replicas"),
+            ({"replicas": -1}, "replicas"),
+            ({"replicas": 0, "persistence": {"whenScaled": "Delete"}}, "would delete all data"),
+            ({"settings": {"maxmemory": "120%"}}, "invalid settings.maxmemory"),
+            ({"auth": {"password": "a", "existingSecret": "b"}}, "exclude each other"),
             ({"replicas": 4}, "expected an odd number"),
             ({"voters": 5}, "expected at most replicas"),
             ({"voters": 2}, "voters"),

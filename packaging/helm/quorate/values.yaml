@@ -1,6 +1,6 @@
 # The manual's page kubernetes.md explains these values by task.
 
-# Number of pods, from 1 to 9. Three survive one failure, and five survive two.
+# Number of pods, from 1 to 9. Three survive one failure, and five survive two. 0 pauses the cluster.
 replicas: 3
 # Number of voters: odd, and at most `replicas`. The other pods are learners. Default: `replicas`.
 voters: null
@@ -16,11 +16,21 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
+global:
+  # Replaces the registry in image.repository, or is put in front of it.
+  imageRegistry: ""
+  # Added to image.pullSecrets.
+  imagePullSecrets: []
+
 # The pods follow changes to all of these Secrets without a restart.
 auth:
-  # A Secret with the password of the user `default`. If empty, the chart generates one, and keeps it across upgrades.
+  # A Secret with the password of the user `default`. If empty, the chart generates one, and keeps it across upgrades,
+  # rollbacks and uninstalls.
   existingSecret: ""
+  # During a rotation, the key alternate-password (this name with the prefix) holds a second accepted password.
   passwordKey: password
+  # The password, instead of a generated one. Every upgrade writes it to the Secret. Helm stores it with the release.
+  password: ""
   # A Secret with a Redis ACL file. It is the complete list: users that it omits are deleted, except `default`.
   usersSecret: ""
   usersKey: users.acl
@@ -28,6 +38,7 @@ auth:
   existingNodeSecret: ""
 
 # Cluster settings, as for CONFIG SET, such as `maxmemory: 512mb` or `acknowledge: memory`. A change restarts no pod.
+# Sizes may have Kubernetes' units, such as 512Mi. maxmemory may be a share of the memory limit, such as 60%.
 settings: {}
 
 # Node settings, as in quorate.toml, such as `log-format: json`. They override the chart's own.
@@ -54,6 +65,17 @@ admin:
 service:
   type: ClusterIP
   annotations: {}
+  # `port`, `nodePort` and `appProtocol` for the ports redis, redis-tls, admin and sentinel.
+  # For example: {redis: {port: 7000, appProtocol: tcp}}
+  ports: {}
+
+# A port for Sentinel clients, 26379. It uses TLS if that is enabled.
+sentinel:
+  enabled: false
+  masterName: mymaster
+
+# [IPv6], [IPv4, IPv6] or [IPv6, IPv4], for the Services and the listeners. Default: IPv4 listeners.
+ipFamilies: []
 
 networkPolicy:
   enabled: true
@@ -63,6 +85,10 @@ networkPolicy:
   # Who may read the metrics. Default: all namespaces.
   monitoring:
     - namespaceSelector: {}
+  # Limit outgoing connections to the other nodes, DNS and these rules. A backup to S3 needs a rule.
+  egress:
+    enabled: false
+    rules: []
 
 # Continuous backup.
 backup:
@@ -122,6 +148,14 @@ resources:
 # How long a terminating pod keeps serving, so that the Service stops routing to it first.
 shutdownDelaySeconds: 5
 
+# The timing fields of the probes, such as periodSeconds. Any field in startupProbe adds that probe.
+readinessProbe: {}
+livenessProbe: {}
+startupProbe: {}
+
+# RollingUpdate, or OnDelete: a pod gets a changed template only when you delete it.
+updateStrategy: RollingUpdate
+
 podDisruptionBudget:
   enabled: true
 
@@ -155,16 +189,27 @@ requireDistinctHosts: false
 
 # An existing service account, for example for access to S3. The nodes do not use the Kubernetes API.
 serviceAccountName: ""
+# Create the account instead. Its name is serviceAccountName, or else that of the StatefulSet.
+serviceAccount:
+  create: false
+  annotations: {}
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
 podAnnotations: {}
 podLabels: {}
+# Labels for all objects and pods, but not for the claims.
+commonLabels: {}
+initContainers: []
+extraContainers: []
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# Replaces "quorate" in the names and in the label app.kubernetes.io/name. Set it and fullnameOverride only when you
+# install: a store with another name starts empty.
+nameOverride: ""
 # The name of the StatefulSet and of the client Service. Default: the release's name, plus "-quorate" if it lacks that.
 fullnameOverride: ""
 clusterDomain: cluster.local

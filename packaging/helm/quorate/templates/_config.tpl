@@ -5,6 +5,15 @@ scaling restarts no pod.
 {{- define "quorate.config" -}}
 {{- $name := include "quorate.name" . }}
 {{- $domain := include "quorate.domain" . }}
+{{- /* A socket on [::] accepts IPv4 too. */}}
+{{- $isIpv6 := has "IPv6" (.Values.ipFamilies | default list) }}
+{{- $any := ternary "[::]" "0.0.0.0" $isIpv6 }}
+{{- if $isIpv6 }}
+peer-bind: "[::]:16379"
+{{- if hasKey (include "quorate.clientPorts" . | fromYaml) "redis" }}
+resp-bind: "[::]:6379"
+{{- end }}
+{{- end }}
 # The node creates this subdirectory with a private mode. The volume's root has the mode that fsGroup gives it.
 data-dir: /var/lib/quorate/data
 peer-pattern: "{{ $name }}-{0}.{{ $name }}-peers.{{ $domain }}:16379"
@@ -15,17 +24,18 @@ cluster-settings-file: /etc/quorate/cluster/settings.conf
 secret-file: /etc/quorate/secrets/peer-secret
 admin-token-file: /etc/quorate/secrets/admin-token
 default-password-file: /etc/quorate/secrets/password
+alternate-password-file: /etc/quorate/secrets/alternate-password
 {{- if .Values.auth.usersSecret }}
 users-file: /etc/quorate/secrets/users.acl
 {{- end }}
-probe-bind: 0.0.0.0:9379
+probe-bind: "{{ $any }}:9379"
 shutdown-delay: {{ int .Values.shutdownDelaySeconds }}s
 {{- if .Values.admin.expose }}
-admin-bind: 0.0.0.0:8379
+admin-bind: "{{ $any }}:8379"
 {{- end }}
 
 {{- if .Values.tls.existingSecret }}
-tls-port: 0.0.0.0:6380
+tls-port: "{{ $any }}:6380"
 tls-cert-file: /etc/quorate/secrets/tls.crt
 tls-key-file: /etc/quorate/secrets/tls.key
 tls-ca-cert-file: /etc/quorate/secrets/ca.crt
@@ -35,6 +45,13 @@ admin-tls: {{ .Values.admin.expose }}
 {{- if not .Values.tls.plaintextPort }}
 resp-bind: ""
 {{- end }}
+{{- end }}
+
+{{- if (.Values.sentinel).enabled }}
+{{ ternary "sentinel-bind" "sentinel-tls-port" (empty .Values.tls.existingSecret) }}: "{{ $any }}:26379"
+sentinel-names: {{ .Values.sentinel.masterName | default "mymaster" | quote }}
+# Otherwise the followers would report role:slave to the clients of the Service.
+roles: any
 {{- end }}
 
 {{- with .Values.backup }}

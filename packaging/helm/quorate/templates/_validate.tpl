@@ -5,17 +5,19 @@
 {{- if eq (mod $voters 2) 0 }}
 {{- fail (printf "invalid replicas %d: expected an odd number, or an odd number in the value voters" $replicas) }}
 {{- end }}
-{{- if gt $voters $replicas }}
+{{- if and (eq $replicas 0) (eq .Values.persistence.whenScaled "Delete") }}
+{{- fail "invalid replicas 0: with persistence.whenScaled=Delete it would delete all data; set that to Retain" }}
+{{- end }}
+{{- if and $replicas (gt $voters $replicas) }}
 {{- fail (printf "invalid voters %d: expected at most replicas, which is %d" $voters $replicas) }}
 {{- end }}
 
-{{- /* Kubernetes deletes the pods before the others read the new number of voters. */}}
-{{- $running := lookup "v1" "ConfigMap" .Release.Namespace (include "quorate.name" .) | default dict }}
-{{- $current := dig "data" "voters" "0" $running | trim | int }}
-{{- if le (mul 2 $replicas) $current }}
-{{- fail (printf "invalid replicas %d: the cluster has %d voters and would lose its quorum. First upgrade with voters=%d and replicas unchanged. Lower replicas when `quorate cluster status` shows the other nodes as learners" $replicas $current $voters) }}
-{{- end }}
+{{- include "quorate.validateSelector" . }}
+{{- include "quorate.validateQuorum" . }}
 
+{{- if and .Values.auth.password .Values.auth.existingSecret }}
+{{- fail "auth.password and auth.existingSecret exclude each other: unset one" }}
+{{- end }}
 {{- if and .Values.restore.enabled (not (or .Values.restore.from .Values.backup.url)) }}
 {{- fail "restore.enabled needs an archive: set backup.url or restore.from" }}
 {{- end }}

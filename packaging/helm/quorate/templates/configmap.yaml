@@ -11,6 +11,6 @@ data:
     # Cluster settings, from the chart's value `settings`.
     {{- range $setting, $value := .Values.settings }}
     {{- if not (kindIs "invalid" $value) }}
-    {{ $setting }} {{ include "quorate.text" $value | quote }}
+    {{ $setting }} {{ if eq $setting "maxmemory" }}{{ include "quorate.maxmemory" $ | quote }}{{ else }}{{ include "quorate.setting" $value | quote }}{{ end }}
     {{- end }}
     {{- end }}

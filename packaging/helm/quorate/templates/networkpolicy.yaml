@@ -8,7 +8,18 @@ metadata:
 spec:
   podSelector:
     matchLabels: {{- include "quorate.selector" . | nindent 6 }}
-  policyTypes: [Ingress]
+  policyTypes: [Ingress{{ if (.Values.networkPolicy.egress).enabled }}, Egress{{ end }}]
+  {{- if (.Values.networkPolicy.egress).enabled }}
+  egress:
+    - ports: [{port: 16379}]
+      to:
+        - podSelector:
+            matchLabels: {{- include "quorate.selector" . | nindent 14 }}
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    {{- with .Values.networkPolicy.egress.rules }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+  {{- end }}
   # An empty `from` would admit everyone. So the last two rules always list this release, which `helm test` needs too.
   ingress:
     - ports: [{port: 16379}]

@@ -11,10 +11,11 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- include "quorate.ipFamilies" . | nindent 2 }}
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
     {{- range $port, $number := include "quorate.clientPorts" . | fromYaml }}
-    - {name: {{ $port }}, port: {{ $number }}, targetPort: {{ $port }}}
+    - {{ mergeOverwrite (dict "name" $port "port" $number "targetPort" $port) (dig "ports" $port dict $.Values.service) | toJson }}
     {{- end }}
 ---
 # A DNS name for each pod. The nodes need each other to become ready, so it includes unready pods.
@@ -29,6 +30,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
+  {{- include "quorate.ipFamilies" . | nindent 2 }}
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - {name: peer, port: 16379, targetPort: peer}
@@ -43,6 +45,7 @@ metadata:
   labels: {{- include "quorate.labels" . | nindent 4 }}
 spec:
   publishNotReadyAddresses: true
+  {{- include "quorate.ipFamilies" . | nindent 2 }}
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - {name: peer, port: 16379, targetPort: peer}

@@ -1,137 +1,30 @@
 {{- include "quorate.validate" . -}}
 {{- $name := include "quorate.name" . -}}
-{{- $nodes := dict "labelSelector" (dict "matchLabels" (include "quorate.selector" . | fromYaml)) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
+  annotations:
+    # Tells the next upgrade whether it replaces the pods.
+    checksum/pod-template: {{ include "quorate.pod" . | sha256sum | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-peers
   # No pod is ready before a quorum runs. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  updateStrategy:
+    {{- $strategy := include "quorate.updateStrategy" . }}
+    type: {{ $strategy }}
+    # Without an explicit partition, a deleted pod would return with the previous template.
+    rollingUpdate: {{ ternary "null" "{partition: 0}" (eq $strategy "OnDelete") }}
   persistentVolumeClaimRetentionPolicy:
     whenScaled: {{ .Values.persistence.whenScaled }}
     whenDeleted: {{ .Values.persistence.whenDeleted }}
   selector:
     matchLabels: {{- include "quorate.selector" . | nindent 6 }}
-  template:
-    metadata:
-      labels: {{- merge (include "quorate.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-    spec:
-      {{- include "quorate.podSpec" . | nindent 6 }}
-      terminationGracePeriodSeconds: {{ add .Values.shutdownDelaySeconds 30 }}
-      {{- $affinity := deepCopy (.Values.affinity | default dict) }}
-      {{- if .Values.requireDistinctHosts }}
-      {{- $field := "requiredDuringSchedulingIgnoredDuringExecution" }}
-      {{- $terms := append (dig "podAntiAffinity" $field list $affinity) (merge (dict "topologyKey" "kubernetes.io/hostname") $nodes) }}
-      {{- $affinity = mergeOverwrite $affinity (dict "podAntiAffinity" (dict $field $terms)) }}
-      {{- end }}
-      {{- with $affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
-      topologySpreadConstraints:
-        {{- range . }}
-        - {{ ternary . (merge (dict) . $nodes) (hasKey . "labelSelector") | toYaml | nindent 10 | trim }}
-        {{- end }}
-      {{- end }}
-      containers:
-        - name: quorate
-          image: {{ include "quorate.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [serve]
-          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          # A node that cannot start shows the reason in `kubectl describe pod`.
-          terminationMessagePolicy: FallbackToLogsOnError
-          ports:
-            {{- range $port, $number := include "quorate.clientPorts" . | fromYaml }}
-            - {name: {{ $port }}, containerPort: {{ $number }}}
-            {{- end }}
-            - {name: peer, containerPort: 16379}
-            - {name: metrics, containerPort: 9379}
-          env:
-            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            {{- $config := include "quorate.config" . | fromYaml }}
-            {{- range $setting, $value := .Values.config }}
-            {{- if not (kindIs "invalid" $value) }}
-            {{- $_ := set $config $setting $value }}
-            {{- end }}
-            {{- end }}
-            {{- range $setting, $value := $config }}
-            - {name: QUORATE_{{ $setting | upper | replace "-" "_" }}, value: {{ include "quorate.text" $value | quote }}}
-            {{- end }}
-            # For `kubectl exec POD -- quorate cluster status`.
-            - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/secrets/admin-token}
-            {{- if and .Values.tls.existingSecret .Values.admin.expose }}
-            - {name: QUORATE_URL, value: "https://$(POD_NAME).{{ $name }}-peers.{{ include "quorate.domain" . }}:8379"}
-            - {name: QUORATE_CACERT, value: /etc/quorate/secrets/ca.crt}
-            {{- end }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-          {{- with .Values.backup.existingSecret }}
-          envFrom:
-            - secretRef: {name: {{ quote . }}}
-          {{- end }}
-          readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
-            periodSeconds: 1
-            timeoutSeconds: 3
-          # A node is alive while it loads or restores data, so no startup probe is needed.
-          livenessProbe:
-            httpGet: {path: /livez, port: metrics}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/quorate}
-            - {name: cluster, mountPath: /etc/quorate/cluster, readOnly: true}
-            - {name: secrets, mountPath: /etc/quorate/secrets, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      volumes:
-        - name: cluster
-          configMap: {name: {{ $name }}}
-        - name: secrets
-          projected:
-            defaultMode: 288 # 0440
-            sources:
-              - secret:
-                  name: {{ include "quorate.passwordSecret" . | quote }}
-                  items: [{key: {{ quote .Values.auth.passwordKey }}, path: password}]
-              - secret:
-                  name: {{ include "quorate.nodeSecret" . | quote }}
-                  items: [{key: peer-secret, path: peer-secret}, {key: admin-token, path: admin-token}]
-              {{- with .Values.auth.usersSecret }}
-              - secret:
-                  name: {{ quote . }}
-                  items: [{key: {{ quote $.Values.auth.usersKey }}, path: users.acl}]
-              {{- end }}
-              {{- with .Values.tls.existingSecret }}
-              - secret:
-                  name: {{ quote . }}
-                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}, {key: ca.crt, path: ca.crt}]
-              {{- end }}
-              {{- with .Values.backup.caSecret }}
-              - secret:
-                  name: {{ quote . }}
-                  items: [{key: ca.crt, path: archive-ca.crt}]
-              {{- end }}
-        - name: tmp
-          emptyDir: {}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+  template: {{- include "quorate.pod" . | nindent 4 }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

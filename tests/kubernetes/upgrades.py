@@ -1,0 +1,183 @@
+"""Tests of the templates that read the running release. Start them with tests/kubernetes/upgrades.
+
+No controller runs, so the tests create the pods and their status.
+"""
+
+import base64
+import json
+import pathlib
+import shlex
+import shutil
+import subprocess
+import tempfile
+import unittest
+
+from api_server import ApiServer
+from previous import ROOT, previous_chart
+
+CHART = ROOT / "packaging/helm/quorate"
+LARGER = "resources.limits.memory=2Gi"
+
+
+class Upgrades(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.work = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.previous = previous_chart(cls.work)
+        cls.api = ApiServer(cls.work)
+        cls.addClassCleanup(cls.api.stop)
+
+    def setUp(self):
+        self.namespace = self._testMethodName.replace("_", "-")
+        self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace}})
+
+    def call(self, method, path, body=None):
+        group = "apis/apps" if path.startswith("statefulsets") else "api"
+        return self.api.call(method, f"/{group}/v1/namespaces/{self.namespace}/{path}", body)
+
+    def helm(self, *args, fails=False):
+        done = subprocess.run(["helm", "-n", self.namespace, *args], text=True, capture_output=True, check=False)
+        self.assertEqual(done.returncode != 0, fails, done.stderr)
+        return done.stderr if fails else done.stdout
+
+    def upgrade(self, values, *flags, fails=False):
+        return self.helm("upgrade", "quorate", CHART, "--reuse-values", f"--set={values}", *flags, fails=fails)
+
+    def plan(self, values):
+        """The output of an upgrade that is accepted, with its hooks."""
+        return self.upgrade(values, "--dry-run=server")
+
+    def create_pods(self, name="quorate"):
+        spec = self.call("GET", f"statefulsets/{name}")["spec"]
+        for ordinal in range(spec["replicas"]):
+            metadata = {"name": f"{name}-{ordinal}", "labels": spec["template"]["metadata"]["labels"]}
+            self.call("POST", "pods", {"metadata": metadata, "spec": {"containers": [{"name": "a", "image": "a"}]}})
+            self.set_ready(ordinal, True, name)
+
+    def set_ready(self, ordinal, is_ready, name="quorate"):
+        status = {"podIP": f"10.0.0.{ordinal + 1}", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+        self.call("PATCH", f"pods/{name}-{ordinal}/status", {"status": status})
+
+    def credentials(self):
+        data = self.call("GET", "secrets/quorate")["data"] | self.call("GET", "secrets/quorate-nodes")["data"]
+        return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+    def test_credentials_survive(self):
+        self.helm("install", "quorate", self.previous)
+        first = self.credentials()
+        self.upgrade("settings.timeout=1")
+        self.assertEqual(self.credentials(), first)
+
+        password, token = {"password": "new", "alternate-password": "old"}, {"admin-token": "new-token"}
+        self.call("PATCH", "secrets/quorate", {"stringData": password})
+        self.call("PATCH", "secrets/quorate-nodes", {"stringData": token})
+        for step in (
+            lambda: self.upgrade("settings.timeout=2"),
+            lambda: self.helm("rollback", "quorate"),
+            lambda: self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"),
+            lambda: self.helm("uninstall", "quorate"),
+            lambda: self.helm("install", "quorate", CHART),
+        ):
+            step()
+            self.assertEqual(self.credentials(), first | password | token)
+
+        self.upgrade("auth.password=from-values")
+        self.helm("rollback", "quorate")
+        self.assertEqual(self.credentials(), first | password | token | {"password": "from-values"})
+
+    def test_pinning_in_the_first_upgrade_keeps_the_secrets(self):
+        self.helm("install", "quorate", self.previous)
+        first = self.credentials()
+        self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes")
+        self.assertEqual(self.credentials(), first)
+
+    def test_a_foreign_secret_is_not_replaced(self):
+        self.call("POST", "secrets", {"metadata": {"name": "quorate"}, "stringData": {"other": "value"}})
+        self.assertIn("does not belong", self.helm("install", "quorate", CHART, fails=True))
+
+    def test_shrinking(self):
+        self.helm("install", "quorate", CHART, "--set=replicas=5")
+        self.create_pods()
+        self.assertIn("at the same time", self.upgrade(f"replicas=3,{LARGER}", fails=True))
+        self.assertNotIn("quorate-voters", self.plan("replicas=3"))
+        self.set_ready(1, False)
+        self.assertIn("cannot remove pods now", self.upgrade("replicas=3", fails=True))
+        self.set_ready(1, True)
+        self.upgrade("voters=1")
+        self.assertIn("quorate-voters", self.plan("replicas=1"))
+        for ordinal in range(5):
+            self.set_ready(ordinal, False)
+        self.assertIn("the voters are unknown", self.upgrade("replicas=1", fails=True))
+
+    def test_replacing_pods(self):
+        self.helm("install", "quorate", CHART)
+        self.create_pods()
+        self.set_ready(0, False)
+        self.assertIn("updateStrategy=OnDelete", self.upgrade(LARGER, fails=True))
+        self.upgrade(f"{LARGER},updateStrategy=OnDelete")
+        self.call("PATCH", "statefulsets/quorate/status", {"status": {"replicas": 3, "updateRevision": "new"}})
+        self.assertIn("cannot replace pods now", self.upgrade("updateStrategy=RollingUpdate", fails=True))
+        # Kubernetes replaces the highest pod first, so a corrected value reaches it.
+        self.set_ready(0, True)
+        self.set_ready(2, False)
+        self.assertNotIn("delete pods", self.upgrade("updateStrategy=RollingUpdate"))
+        self.set_ready(0, False)
+        self.upgrade("settings.timeout=1")
+        self.set_ready(1, False)
+        self.assertIn("delete pods", self.upgrade("resources.limits.memory=3Gi"))
+
+    def test_first_upgrade_with_a_pod_down(self):
+        self.helm("install", "quorate", self.previous)
+        self.create_pods()
+        self.set_ready(0, False)
+        self.assertIn("cannot replace pods now", self.upgrade(LARGER, fails=True))
+        flags = ["--server-side=false"] if self.helm("version", "--short").startswith("v4") else []
+        self.upgrade(f"{LARGER},updateStrategy=OnDelete", *flags)
+        self.set_ready(0, True)
+        self.upgrade("updateStrategy=RollingUpdate")
+
+    def test_a_pause_keeps_the_voters(self):
+        self.helm("install", "quorate", CHART, "--set=replicas=5")
+        self.upgrade("replicas=0")
+        self.assertEqual(self.call("GET", "configmaps/quorate")["data"]["voters"], "5")
+        self.assertIn("would lose its quorum", self.upgrade("replicas=1", fails=True))
+
+    def parent(self, chart, *aliases):
+        parent = pathlib.Path(tempfile.mkdtemp(dir=self.work))
+        shutil.copytree(chart, parent / "charts/quorate")
+        dependencies = [{"name": "quorate", "version": ">=0.0.0", "alias": alias} for alias in aliases]
+        metadata = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
+        (parent / "Chart.yaml").write_text(json.dumps(metadata))
+        (parent / "values.yaml").write_text(json.dumps({alias: {"fullnameOverride": alias} for alias in aliases}))
+        return parent
+
+    def selected(self, service):
+        selector = self.call("GET", f"services/{service}")["spec"]["selector"].items()
+        pods = [pod["metadata"] for pod in self.call("GET", "pods")["items"]]
+        return [pod["name"] for pod in pods if selector <= pod["labels"].items()]
+
+    def test_one_alias_upgrades_in_place(self):
+        self.helm("install", "shop", self.parent(self.previous, "cache"))
+        self.create_pods("cache")
+        self.helm("upgrade", "shop", self.parent(CHART, "cache", "queue"))
+        self.create_pods("queue")
+        self.assertEqual(self.selected("cache"), ["cache-0", "cache-1", "cache-2"])
+
+    def test_two_aliases_get_the_manual_step(self):
+        self.helm("install", "shop", self.parent(self.previous, "cache", "queue"))
+        for name in ("cache", "queue"):
+            self.create_pods(name)
+        parent = self.parent(CHART, "cache", "queue")
+        message = self.helm("upgrade", "shop", parent, fails=True)
+        delete, label = (shlex.split(line) for line in message.splitlines() if line.startswith("  kubectl"))
+        subprocess.run([*delete, "--wait=false"], check=True, capture_output=True)
+        # The garbage collector's part.
+        self.call("PATCH", f"statefulsets/{delete[-2]}", {"metadata": {"finalizers": None}})
+        subprocess.run(label, check=True, capture_output=True)
+        self.helm("upgrade", "shop", parent)
+        for name in ("cache", "queue"):
+            self.assertEqual(self.selected(name), [f"{name}-{ordinal}" for ordinal in range(3)])
+
+
+if __name__ == "__main__":
+    unittest.main()
