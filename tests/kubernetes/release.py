@@ -76,6 +76,18 @@ class Release:
         self.values = values
         return output
 
+    def rollback(self, values):
+        """Returns to the previous revision, which has these values."""
+        self.helm("rollback", "quorate")
+        self.values = values
+
+    def delete_pods(self):
+        self.kubectl("delete", "pods", "--selector=app.kubernetes.io/component=node")
+
+    def deliver_files(self):
+        """A changed annotation makes the kubelet update the mounted files at once."""
+        self.kubectl("annotate", "pods", "--all", "--overwrite", f"refresh={time.time()}")
+
     def uninstall(self):
         self.helm("uninstall", "quorate")
         self.kubectl("delete", "pods,persistentvolumeclaims", "--all")
@@ -100,14 +112,14 @@ class Release:
     def address(self):
         return self.get("services/quorate")["spec"]["clusterIP"]
 
-    def connect(self, address=None):
+    def connect(self, address=None, tls_port=6380):
         """Connects to the Service, or to a pod's address, without logging in."""
         address = address or self.address()
         if not self.tls:
             return Client.to(address)
 
         def dial():
-            return self.tls.wrap_socket(socket.create_connection((address, 6380), 25), server_hostname=self.host)
+            return self.tls.wrap_socket(socket.create_connection((address, tls_port), 25), server_hostname=self.host)
 
         return Client(dialled(dial), 25)
 

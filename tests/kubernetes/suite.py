@@ -4,6 +4,7 @@ A step that exceeds a time limit fails, and the next one still runs. Any other f
 """
 
 import argparse
+import contextlib
 import datetime
 import json
 import os
@@ -16,7 +17,8 @@ import sys
 import time
 
 from daemon import run
-from release import NODE, Release, eventually
+from previous import previous_chart
+from release import CHART, NODE, Release, eventually
 from resp import Closed, Failed, Late, Refused, expect
 from workload import Workload, check_list
 
@@ -138,7 +140,7 @@ def delete_a_volume(suite):
 def delete_all_pods(suite):
     release = suite.release
     ids = release.wait_for_members()
-    release.kubectl("delete", "pods", "--selector=app.kubernetes.io/component=node")
+    release.delete_pods()
     deleted = time.time()
     suite.workload.progress()
     served = min(at for writer in suite.workload.writers for at in writer.times if at > deleted)
@@ -180,6 +182,149 @@ def change_password_and_settings(suite):
     expect_no_restart(release, before)
 
 
+def rotate_the_password(suite):
+    release = suite.release
+    old, new, start = release.password(), secrets.token_hex(16), time.time()
+
+    def store(keys):
+        release.kubectl("patch", "secret", "quorate", "--patch", json.dumps(keys))
+        release.deliver_files()
+
+    def is_rejected(password):
+        try:
+            return not release.call("PING", login=[password])
+        except Refused as error:
+            return "WRONGPASS" in str(error)
+
+    store({"stringData": {"alternate-password": new}})
+    eventually("the new password works", lambda: release.call("PING", login=[new]))
+    store({"stringData": {"password": new, "alternate-password": old}})
+    suite.workload.password = new
+    eventually("the keys are swapped", lambda: release.call("CONFIG", "GET", "requirepass")[1] == new)
+    expect("the old password is rejected", False, is_rejected(old))
+    store({"data": {"alternate-password": None}})
+    eventually("the old password is rejected", lambda: is_rejected(old))
+    expect("errors", {}, dict(suite.workload.errors(start)))
+
+
+def typo_in_settings(suite):
+    release = suite.release
+    release.apply("upgrade", {"settings.maxmemory": "256Mi"})
+    release.deliver_files()
+    wanted, good = ["maxmemory", str(256 << 20)], release.values
+    eventually("maxmemory", lambda: release.call("CONFIG", "GET", "maxmemory") == wanted)
+    release.apply("upgrade", {"settings.maxmemory": "lots"})
+    expect_failure("helm test", Failed, "quorate-test failed", lambda: release.helm("test", "quorate"))
+    expect("the test names the line", True, "invalid maxmemory" in release.kubectl("logs", "quorate-test"))
+    release.delete_pods()
+    release.wait_until_ready()
+    expect("the setting", wanted, release.call("CONFIG", "GET", "maxmemory"))
+    release.rollback(good)
+    release.helm("test", "quorate")
+
+
+def bad_value(suite):
+    """First with a rollback. Then the value reaches all pods, and is corrected."""
+    release, bad = suite.release, {"config.election": "soon"}
+    good, start = release.values, time.time()
+
+    def has_crashed():
+        pods = release.pods().values()
+        return any(status["restartCount"] for pod in pods for status in pod["status"].get("containerStatuses", []))
+
+    release.apply("upgrade", bad)
+    eventually("a pod crashes", has_crashed)
+    release.rollback(good)
+    release.wait_until_ready()
+    suite.limit("longest pause", suite.workload.longest_pause(start), 5)
+
+    release.apply("upgrade", bad)
+    release.delete_pods()
+    eventually("a pod crashes", has_crashed)
+    release.values = good
+    notes = release.apply("upgrade", {})
+    run(*next(line for line in notes.splitlines() if "delete pods" in line).split(), seconds=120)
+    release.wait_until_ready()
+
+
+def shrink_with_a_new_image(suite):
+    release, image = suite.release, {"image.tag": "other"}
+    release.apply("upgrade", {"replicas": 5})
+    release.deliver_files()
+    release.wait_for_members()
+    start = time.time()
+    expect_failure("one step", Failed, "at the same time", lambda: release.apply("upgrade", image | {"replicas": 3}))
+    release.apply("upgrade", {"replicas": 3})
+    # Until the pods have the new file, the cluster has five voters, of which three run.
+    if sum(node["voter"] for node in release.status()["nodes"].values()) == 5:
+        try:
+            release.apply("upgrade", image)
+        except Failed as error:
+            expect("the hook rejects the upgrade", True, "quorate-voters" in str(error))
+            expect("its reason", True, "still has 5 voters" in release.kubectl("logs", "quorate-voters"))
+            print("    the hook rejected an early update", flush=True)
+    release.deliver_files()
+    release.wait_for_members()
+    release.apply("upgrade", image)
+    release.wait_for_members()
+    suite.limit("longest pause", suite.workload.longest_pause(start), 5)
+
+
+def recover_from_one_volume(suite):
+    release, recovery = suite.release, {"recovery.id": "test", "recovery.ordinal": 2}
+    release.apply("upgrade", {"replicas": 3})
+    release.deliver_files()
+    release.wait_for_members()
+
+    def pause():
+        release.apply("upgrade", {"replicas": 0})
+        eventually("the pods are gone", lambda: not release.pods())
+
+    def resume():
+        release.apply("upgrade", {"replicas": 3})
+        release.wait_for_members()
+        suite.workload.progress()
+        suite.workload.verify()
+
+    # A write that the survivor lacks may be lost, so it must have caught up.
+    with contextlib.ExitStack() as writers:
+        for writer in suite.workload.writers:
+            writers.enter_context(writer.lock)
+        release.call("SET", "caught-up", "yes", address=release.pods()["quorate-2"]["status"]["podIP"])
+        release.kubectl("delete", "persistentvolumeclaims", "data-quorate-0", "data-quorate-1", "--wait=false")
+        release.kubectl("delete", "pods", "quorate-0", "quorate-1")
+    expect_failure("without a pause", Failed, "needs a paused cluster", lambda: release.apply("upgrade", recovery))
+    pause()
+    empty = recovery | {"recovery.ordinal": 0}
+    expect_failure("from a lost volume", Failed, "recovery", lambda: release.apply("upgrade", empty))
+    release.kubectl("delete", "pod", "quorate-recovery", "--ignore-not-found")
+    if suite.backup:
+        suite.backup["backup.url"] = release.values["backup.url"] = "s3://backups/recovered"
+    release.apply("upgrade", recovery)
+    resume()
+
+    pause()
+    release.apply("upgrade", {})
+    release.values = {name: value for name, value in release.values.items() if name not in recovery}
+    resume()
+
+
+def upgrade_from_previous_chart(suite):
+    release = Release("previous")
+    release.helm("install", "quorate", previous_chart(suite.work), "--set=settings.maxmemory=100mb")
+    release.wait_for_members()
+    workload, password, before, start = Workload(release), release.password(), release.processes(), time.time()
+    release.helm("upgrade", "quorate", CHART, "--reuse-values")
+    release.wait_for_members()
+    suite.limit("longest pause", workload.longest_pause(start), 1)
+    workload.stop()
+    print(f"    {workload.verify()} acknowledged writes verified; errors: {dict(workload.errors(start))}", flush=True)
+    expect("errors", [], [error for error in workload.errors(start) if error[0] != "disconnected"])
+    expect("pods that were not replaced", set(), set(before.items()) & set(release.processes().items()))
+    expect("the password is unchanged", True, release.password() == password)
+    release.uninstall()
+
+
 def restore(suite):
     release, values = suite.release, suite.backup_values()
     release.apply("upgrade", values)
@@ -204,18 +349,22 @@ def tls_users_and_one_voter(suite):
     create = ("create", "secret", "generic")
     release.kubectl(*create, "tls", *(f"--from-file={work / name}" for name in ("tls.crt", "tls.key", "ca.crt")))
     release.kubectl(*create, "users", "--from-literal=users.acl=user app on >app-password ~app:* +@all")
-    release.apply("install", {"tls.existingSecret": "tls", "auth.usersSecret": "users", "admin.expose": "true"})
+    options = ("admin.expose", "sentinel.enabled", "serviceAccount.create", "networkPolicy.egress.enabled")
+    release.apply(
+        "install", {"tls.existingSecret": "tls", "auth.usersSecret": "users"} | dict.fromkeys(options, "true")
+    )
     release.wait_for_members()
     release.helm("test", "quorate")
     expect("SET as the declared user", "OK", release.call("SET", "app:key", "kept", login=["app", "app-password"]))
     expect_failure("another key", Refused, "NOPERM", lambda: release.call("GET", "key", login=["app", "app-password"]))
+    with release.connect(tls_port=26379) as sentinel:
+        expect("the master's port", "6380", sentinel("SENTINEL", "get-master-addr-by-name", "mymaster")[1])
     with socket.socket() as probe:
         address = release.pods()["quorate-0"]["status"]["podIP"]
         expect("the plaintext port is closed", True, probe.connect_ex((address, 6379)) != 0)
 
     release.apply("upgrade", {"voters": 1})
-    # A changed annotation makes the kubelet update the mounted files at once.
-    release.kubectl("annotate", "pods", "--all", "refresh=1")
+    release.deliver_files()
     release.wait_for_members()
     release.apply("upgrade", {"replicas": 1})
     release.wait_for_members()
@@ -230,6 +379,12 @@ STEPS = [
     delete_all_pods,
     scale,
     change_password_and_settings,
+    rotate_the_password,
+    typo_in_settings,
+    bad_value,
+    shrink_with_a_new_image,
+    recover_from_one_volume,
+    upgrade_from_previous_chart,
     restore,
     tls_users_and_one_voter,
 ]

@@ -199,6 +199,11 @@ class Chart(unittest.TestCase):
         self.assertEqual((node["livenessProbe"]["periodSeconds"], node["livenessProbe"]["timeoutSeconds"]), (2, 5))
         self.assertEqual(node["startupProbe"]["failureThreshold"], 9)
 
+    def test_recovery_runs_only_in_a_pause(self):
+        values = {"recovery": {"id": "a", "ordinal": 0}}
+        self.assertEqual(render(values).keys(), render({}).keys())
+        self.assertIn(("Pod", "quorate-recovery"), render(values | {"replicas": 0}))
+
     def test_longest_release_name(self):
         self.assertLessEqual(max(len(name) for _, name in render({}, release="r" * 53)), 63)
 
@@ -211,6 +216,8 @@ class Chart(unittest.TestCase):
             ({"auth": {"password": "a", "existingSecret": "b"}}, "exclude each other"),
             ({"replicas": 4}, "expected an odd number"),
             ({"voters": 5}, "expected at most replicas"),
+            ({"replicas": 0, "recovery": {"id": "a"}}, "invalid recovery.ordinal"),
+            ({"replicas": 0, "recovery": {"id": "a", "ordinal": 3}}, "invalid recovery.ordinal"),
             ({"voters": 2}, "voters"),
             ({"restore": {"enabled": True}}, "needs an archive"),
             ({"backup": {"url": "bucket/prefix"}}, "url"),

@@ -114,6 +114,13 @@ restore:
   # The id of the cluster to restore, if the archive holds unrelated clusters.
   cluster: ""
 
+# Recover from one volume after a majority of the volumes is lost. It runs once for each id, and only with `replicas: 0`.
+recovery:
+  # A name for this recovery, such as march-14. Empty disables it.
+  id: ""
+  # The ordinal of the pod whose volume has survived: 2 for NAME-2.
+  ordinal: null
+
 # Resources of the Prometheus Operator.
 metrics:
   serviceMonitor:

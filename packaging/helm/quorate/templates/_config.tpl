@@ -14,8 +14,6 @@ peer-bind: "[::]:16379"
 resp-bind: "[::]:6379"
 {{- end }}
 {{- end }}
-# The node creates this subdirectory with a private mode. The volume's root has the mode that fsGroup gives it.
-data-dir: /var/lib/quorate/data
 peer-pattern: "{{ $name }}-{0}.{{ $name }}-peers.{{ $domain }}:16379"
 peer-seed: "{{ $name }}-seed.{{ $domain }}:16379"
 announce-peer-ip: $(POD_IP)

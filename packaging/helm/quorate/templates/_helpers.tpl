@@ -146,3 +146,9 @@ resources:
   requests: {cpu: 10m, memory: 64Mi}
   limits: {memory: 64Mi}
 {{- end }}
+
+{{/* The sources of QUORATE_DATA_DIR. The second exists after a recovery, and overrides the first. */}}
+{{- define "quorate.dataDirSources" -}}
+- configMapRef: {name: {{ include "quorate.name" . }}-env}
+- configMapRef: {name: {{ include "quorate.name" . }}-recovery, optional: true}
+{{- end }}

@@ -67,10 +67,11 @@ spec:
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- with .Values.backup.existingSecret }}
       envFrom:
+        {{- include "quorate.dataDirSources" . | nindent 8 }}
+        {{- with .Values.backup.existingSecret }}
         - secretRef: {name: {{ quote . }}}
-      {{- end }}
+        {{- end }}
       readinessProbe:
         httpGet: {path: /readyz, port: metrics}
         {{- mergeOverwrite (dict "periodSeconds" 1 "timeoutSeconds" 3) (.Values.readinessProbe | default dict) | toYaml | nindent 8 }}
