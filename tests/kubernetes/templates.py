@@ -188,6 +188,12 @@ class Chart(unittest.TestCase):
         self.assertEqual([each["ports"][0]["port"] for each in policy["egress"]], [16379, 53, 443])
         self.assertEqual(policy["ingress"][1]["ports"], [{"port": 6379}, {"port": 26379}])
 
+    def test_redis_ports_listen_on_both_families(self):
+        values = {"ipFamilies": ["IPv4", "IPv6"], "tls": {"existingSecret": "tls", "plaintextPort": True}}
+        variables = {v["name"]: v.get("value") for v in pod(render(values))["spec"]["containers"][0]["env"]}
+        self.assertEqual(variables["QUORATE_RESP_BIND"], "0.0.0.0:6379 [::]:6379")
+        self.assertEqual(variables["QUORATE_TLS_PORT"], "0.0.0.0:6380 [::]:6380")
+
     def test_additions_to_the_pods(self):
         extra = [{"name": "extra", "image": "extra"}]
         values = {"extraContainers": extra, "initContainers": extra, "serviceAccount": {"create": True}}

@@ -5,13 +5,13 @@ scaling restarts no pod.
 {{- define "quorate.config" -}}
 {{- $name := include "quorate.name" . }}
 {{- $domain := include "quorate.domain" . }}
-{{- /* A socket on [::] accepts IPv4 too. */}}
+{{- /* A socket on [::] accepts IPv4 too, except on the Redis ports. */}}
 {{- $isIpv6 := has "IPv6" (.Values.ipFamilies | default list) }}
 {{- $any := ternary "[::]" "0.0.0.0" $isIpv6 }}
 {{- if $isIpv6 }}
 peer-bind: "[::]:16379"
 {{- if hasKey (include "quorate.clientPorts" . | fromYaml) "redis" }}
-resp-bind: "[::]:6379"
+resp-bind: "0.0.0.0:6379 [::]:6379"
 {{- end }}
 {{- end }}
 peer-pattern: "{{ $name }}-{0}.{{ $name }}-peers.{{ $domain }}:16379"
@@ -33,7 +33,7 @@ admin-bind: "{{ $any }}:8379"
 {{- end }}
 
 {{- if .Values.tls.existingSecret }}
-tls-port: "{{ $any }}:6380"
+tls-port: "0.0.0.0:6380{{ if $isIpv6 }} [::]:6380{{ end }}"
 tls-cert-file: /etc/quorate/secrets/tls.crt
 tls-key-file: /etc/quorate/secrets/tls.key
 tls-ca-cert-file: /etc/quorate/secrets/ca.crt
