@@ -91,6 +91,15 @@ class Upgrades(unittest.TestCase):
         self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes")
         self.assertEqual(self.credentials(), first)
 
+    def test_return_to_the_previous_chart(self):
+        self.helm("install", "quorate", self.previous)
+        self.upgrade("settings.timeout=1")
+        self.call("PATCH", "secrets/quorate", {"stringData": {"password": "new"}})
+        current = self.credentials()
+        for chart in (self.previous, CHART):
+            self.helm("upgrade", "quorate", chart)
+            self.assertEqual(self.credentials(), current)
+
     def test_a_foreign_secret_is_not_replaced(self):
         self.call("POST", "secrets", {"metadata": {"name": "quorate"}, "stringData": {"other": "value"}})
         self.assertIn("does not belong", self.helm("install", "quorate", CHART, fails=True))
