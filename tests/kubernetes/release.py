@@ -86,7 +86,9 @@ class Release:
 
     def deliver_files(self):
         """A changed annotation makes the kubelet update the mounted files at once."""
-        self.kubectl("annotate", "pods", "--all", "--overwrite", f"refresh={time.time()}")
+        # A surplus pod may vanish at any moment.
+        staying = self.pods().keys() & {f"quorate-{ordinal}" for ordinal in range(self.values.get("replicas", 3))}
+        self.kubectl("annotate", "pods", *staying, "--overwrite", f"refresh={time.time()}")
 
     def uninstall(self):
         self.helm("uninstall", "quorate")
