@@ -63,11 +63,8 @@ class Upgrades(unittest.TestCase):
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
     def test_credentials_survive(self):
-        self.helm("install", "quorate", self.previous)
+        self.helm("install", "quorate", CHART)
         first = self.credentials()
-        self.upgrade("settings.timeout=1")
-        self.assertEqual(self.credentials(), first)
-
         password, token = {"password": "new", "alternate-password": "old"}, {"admin-token": "new-token"}
         self.call("PATCH", "secrets/quorate", {"stringData": password})
         self.call("PATCH", "secrets/quorate-nodes", {"stringData": token})
@@ -84,6 +81,18 @@ class Upgrades(unittest.TestCase):
         self.upgrade("auth.password=from-values")
         self.helm("rollback", "quorate")
         self.assertEqual(self.credentials(), first | password | token | {"password": "from-values"})
+
+    def test_an_old_release_needs_no_hooks_and_rolls_back(self):
+        self.helm("install", "quorate", self.previous)
+        first = self.credentials()
+        for step in (
+            lambda: self.upgrade("settings.timeout=1", "--no-hooks"),
+            lambda: self.helm("rollback", "quorate"),
+            lambda: self.upgrade("settings.timeout=2"),
+            lambda: self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"),
+        ):
+            step()
+            self.assertEqual(self.credentials(), first)
 
     def test_pinning_in_the_first_upgrade_keeps_the_secrets(self):
         self.helm("install", "quorate", self.previous)

@@ -1,8 +1,12 @@
 {{- /*
 The generated Secrets are hooks, so that they are in no revision's manifest: a rollback would write that revision's
 values back. Helm replaces a hook's object, so a Secret is rendered only if it must change, and with all that it holds.
+
+Two kinds of release keep them in the manifest. Helm 3 could not roll one from chart 0.3.0 back otherwise, and tools that
+use `helm template` may skip hooks.
 */ -}}
 {{- $name := include "quorate.name" . }}
+{{- $hasCluster := lookup "v1" "Secret" .Release.Namespace "" }}
 {{- $wanted := dict $name dict (printf "%s-nodes" $name) dict }}
 {{- if not .Values.auth.existingSecret }}
 {{- $_ := set $wanted $name (dict .Values.auth.passwordKey (.Values.auth.password | default "")) }}
@@ -26,8 +30,14 @@ values back. Helm replaces a hook's object, so a Secret is rendered only if it m
 {{- /* Chart 0.3.0 has the Secrets in its manifest. Without the policy, Helm would now delete them. */}}
 {{- $isGenerated := and $isOwn (or $keys (regexMatch (printf "^%s-[0-9]" $.Chart.Name) (get $labels "helm.sh/chart"))) }}
 {{- $lacksPolicy := and $isGenerated (not (hasKey $annotations "helm.sh/resource-policy")) }}
-{{- if or $lacksPolicy (not (deepEqual $data ($running.data | default dict))) }}
-{{- $own := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/resource-policy" "keep" "meta.helm.sh/release-name" $.Release.Name "meta.helm.sh/release-namespace" $.Release.Namespace }}
+{{- $isInManifest := and $keys (or (not $hasCluster) (and $running (not (hasKey $annotations "helm.sh/hook")))) }}
+{{- if or $isInManifest $lacksPolicy (not (deepEqual $data ($running.data | default dict))) }}
+{{- $own := dict "helm.sh/resource-policy" "keep" }}
+{{- if $isInManifest }}
+{{- $labels = dict }}
+{{- else }}
+{{- $own = merge $own (dict "helm.sh/hook" "pre-install,pre-upgrade" "meta.helm.sh/release-name" $.Release.Name "meta.helm.sh/release-namespace" $.Release.Namespace) $annotations }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Secret
@@ -35,7 +45,7 @@ metadata:
   name: {{ $secret }}
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{- merge (include "quorate.labels" $ | fromYaml) $labels | toYaml | nindent 4 }}
-  annotations: {{- merge $own $annotations | toYaml | nindent 4 }}
+  annotations: {{- $own | toYaml | nindent 4 }}
 type: Opaque
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
