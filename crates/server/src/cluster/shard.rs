@@ -17,6 +17,8 @@ pub(super) struct Shard {
     pub(super) id: String,
     /// The id of the node that replies.
     pub(super) own_id: String,
+    /// The id under which its address is listed. It is another node's if they share a load balancer.
+    listed_id: String,
     epoch: u64,
     is_down: bool,
     /// The master, then its replicas.
@@ -66,7 +68,11 @@ impl Shard {
         if let Some(replicas) = nodes.get_mut(1..) {
             replicas.sort_by(|a, b| a.id.cmp(&b.id));
         }
+        let own = view.member(view.me).and_then(node);
+        let listed =
+            own.and_then(|own| nodes.iter().find(|known| (&known.host, known.port) == (&own.host, own.port)));
         Shard {
+            listed_id: listed.map_or_else(|| view.run_id(view.me), |node| node.id.clone()),
             id: view.run_id(0),
             own_id: view.run_id(view.me),
             epoch: view.epoch,
@@ -181,7 +187,7 @@ impl Shard {
     /// A line of `CLUSTER NODES`. There is no cluster bus, so its port is 0.
     fn line(&self, position: usize) -> String {
         let ShardNode { id, host, port, is_alive, accepts_clients, .. } = &self.nodes[position];
-        let myself = if *id == self.own_id { "myself," } else { "" };
+        let myself = if *id == self.listed_id { "myself," } else { "" };
         let (role, master, slots, has_failed) = match position {
             0 => ("master", "-", format!(" 0-{}", SLOTS - 1), self.is_down),
             _ => ("slave", &*self.nodes[0].id, String::new(), !accepts_clients),

@@ -82,6 +82,14 @@ fn the_slot_map_names_replicas_even_while_all_of_them_seem_to_be_starting() {
 }
 
 #[test]
+fn behind_one_load_balancer_the_only_line_is_myself() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.facts.members.iter_mut().for_each(|member| member.resp = "10.0.0.9:6379".into());
+    let nodes = node.ask("NODES");
+    assert!(nodes.contains("|#1 10.0.0.9:6379@0 myself,master ") && !nodes.contains("slave"), "{nodes}");
+}
+
+#[test]
 fn a_node_without_a_quorum_gives_no_slot_map() {
     let mut node = Fixture::new(Roles::Leader);
     node.readiness = Err(NotReady::NoQuorum { leader: 1 });
