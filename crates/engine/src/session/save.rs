@@ -5,7 +5,9 @@
 //! changes.
 
 use std::ffi::OsStr;
-use std::io::{self, IoSlice};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -145,12 +147,11 @@ fn write(source: RdbSource, path: &Path) -> io::Result<()> {
     let disk = RealDisk::new(dir)?;
     let partial = format!("{name}{PARTIAL}");
     let written = (|| {
-        let file = disk.create(&partial)?;
+        let _absent = disk.remove(&partial);
+        let mut file = create_in_place_of(path, &dir.join(&partial))?;
         let mut copier = RdbEncoder::new(source, RdbParts::ALL, FieldExpiries::Kept, DrainOrder::Interleaved);
-        let mut offset = 0;
         while let Some(piece) = copier.next_chunk() {
-            file.write_at(offset, &[IoSlice::new(&piece)])?;
-            offset += piece.len() as u64;
+            file.write_all(&piece)?;
         }
         file.sync_data()?;
         disk.rename(&partial, name)?;
@@ -160,4 +161,23 @@ fn write(source: RdbSource, path: &Path) -> io::Result<()> {
         let _removed = disk.remove(&partial);
     }
     written
+}
+
+/// Creates the next version of `old`, with its mode and its group, so that a backup job keeps its access. Others cannot
+/// read the first version, and its group can if the umask allows it.
+fn create_in_place_of(old: &Path, new: &Path) -> io::Result<File> {
+    let old = fs::metadata(old).ok().filter(fs::Metadata::is_file);
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(if old.is_some() { 0o600 } else { 0o640 })
+        .open(new)?;
+    if let Some(old) = old {
+        // The node may not belong to that group. The file then stays private, unless everybody could read it.
+        let has_group = fchown(&file, None, Some(old.gid())).is_ok();
+        if has_group || old.mode() & 0o004 != 0 {
+            let _unsupported = file.set_permissions(old.permissions());
+        }
+    }
+    Ok(file)
 }

@@ -193,6 +193,12 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
             tokio::task::yield_now().await;
         }
     }
+    for mode in [0o600, 0o640] {
+        use std::os::unix::fs::PermissionsExt as _;
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).expect("the file");
+        assert_eq!(talk.run("SAVE").await, "+OK|");
+        assert_eq!(file.metadata().expect("the file").permissions().mode() & 0o777, mode);
+    }
     // A directory in the file's place makes the save fail.
     std::fs::remove_file(&file).expect("the file");
     std::fs::create_dir_all(file.join("full")).expect("a folder");
