@@ -115,6 +115,56 @@ fn systemd_is_notified_without_waiting_for_the_other_nodes() {
     wait_for("STOPPING=1");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_node_reports_to_an_abstract_socket_and_stays_live_during_a_long_read() {
+    use std::io::Write as _;
+    use std::os::linux::net::SocketAddrExt as _;
+
+    let cluster = prepare_cluster(1, &["--threads", "1"]);
+    let name = format!("quorate-test-{}", cluster.nodes[0].resp.port());
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("a short name");
+    let socket = UnixDatagram::bind_addr(&address).expect("a socket");
+    socket.set_read_timeout(Some(STARTUP_TIMEOUT)).expect("a timeout");
+    let next = || {
+        let mut buffer = [0; 4096];
+        let length = socket.recv(&mut buffer).expect("a notification");
+        String::from_utf8_lossy(&buffer[..length]).into_owned()
+    };
+    let mut command = cluster.command(0);
+    command
+        .env("NOTIFY_SOCKET", format!("@{name}"))
+        .env("WATCHDOG_USEC", "60000000")
+        .env_remove("WATCHDOG_PID");
+    let _node = Process(command.stderr(Stdio::null()).spawn().expect("the node starts"));
+    wait_until("the node is ready", || next().contains("STATUS=ready"));
+    call_ok(&mut cluster.client(0), &["CONFIG", "SET", "script-max-steps", "10000000000"]);
+
+    let mut reader = std::net::TcpStream::connect(cluster.nodes[0].resp).expect("a connection");
+    reader.write_all(b"EVAL_RO \"while true do redis.call('GET', 'k') end\" 0\r\n").expect("a request");
+    for _ in 0..3 {
+        assert!(next().contains("WATCHDOG=1"));
+        assert!(cluster.nodes[0].get("/livez").is_ok());
+    }
+    reader.set_nonblocking(true).expect("a socket");
+    assert!(reader.peek(&mut [0]).is_err(), "the script is still running");
+}
+
+#[test]
+fn stopping_a_node_that_waits_for_its_peers_logs_no_error() {
+    let mut cluster = start_cluster(3, &[]);
+    (0..3).for_each(|i| cluster.kill(i));
+    let mut command = cluster.command(0);
+    command.arg("--stop-with-stdin").stdin(Stdio::piped()).stderr(Stdio::piped());
+    let mut node = Process(command.spawn().expect("the node starts"));
+    wait_until("the node waits", || {
+        cluster.nodes[0].get("/readyz").is_err_and(|why| why.contains("waiting for"))
+    });
+    drop(node.0.stdin.take());
+    let log = std::io::read_to_string(node.0.stderr.take().expect("a pipe")).expect("the log");
+    assert!(!log.contains(" ERROR ") && !log.contains("startup aborted"), "{log}");
+}
+
 #[test]
 fn an_unwritable_volume_is_reported_before_the_cluster_forms() {
     let cluster = prepare_cluster(3, &[]);

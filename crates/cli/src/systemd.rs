@@ -3,6 +3,8 @@
 //! `READY=1` means that the ports are bound, not that the cluster has a quorum. Otherwise `systemctl start` on the first
 //! host would wait for the others, and a tool that starts the hosts one by one would never get to them.
 
+use std::ffi::OsStr;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 
 use quorate_server::Hooks;
@@ -20,13 +22,13 @@ struct State {
 
 /// Connects the hooks and the shutdown signal to systemd. Call it inside the runtime.
 pub(crate) fn connect(hooks: &mut Hooks, shutdown: &CancellationToken) -> std::io::Result<()> {
-    if std::env::var_os("NOTIFY_SOCKET").is_none() {
-        return Ok(());
-    }
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
     let (state, updates) = watch::channel(State::default());
     let runtime = tokio::runtime::Handle::current();
     // A send blocks while systemd is busy, so it gets its own thread.
-    std::thread::Builder::new().name("systemd".into()).spawn(move || send_updates(&runtime, updates))?;
+    std::thread::Builder::new()
+        .name("systemd".into())
+        .spawn(move || send_updates(&runtime, &socket, updates))?;
 
     let started = state.clone();
     hooks.bound = Arc::new(move |_| started.send_modify(|state| state.is_started = true));
@@ -43,7 +45,7 @@ pub(crate) fn connect(hooks: &mut Hooks, shutdown: &CancellationToken) -> std::i
     Ok(())
 }
 
-fn send_updates(runtime: &tokio::runtime::Handle, mut updates: watch::Receiver<State>) {
+fn send_updates(runtime: &tokio::runtime::Handle, socket: &OsStr, mut updates: watch::Receiver<State>) {
     let has_watchdog = sd_notify::watchdog_enabled().is_some();
     let (mut sent, mut has_warned) = (State::default(), false);
     while runtime.block_on(updates.changed()).is_ok() {
@@ -58,7 +60,7 @@ fn send_updates(runtime: &tokio::runtime::Handle, mut updates: watch::Receiver<S
         if messages.is_empty() {
             continue;
         }
-        match sd_notify::notify(&messages) {
+        match notify(socket, &messages) {
             Ok(()) => sent = state,
             Err(error) if !std::mem::replace(&mut has_warned, true) => {
                 tracing::warn!(%error, "cannot notify systemd through NOTIFY_SOCKET");
@@ -66,4 +68,15 @@ fn send_updates(runtime: &tokio::runtime::Handle, mut updates: watch::Receiver<S
             Err(_) => {}
         }
     }
+}
+
+/// Unlike `sd_notify::notify`, this also reaches an abstract socket, whose name starts with `@`.
+fn notify(socket: &OsStr, messages: &[NotifyState<'_>]) -> std::io::Result<()> {
+    let address = match socket.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(socket)?,
+    };
+    let lines: Vec<String> = messages.iter().map(|message| format!("{message}\n")).collect();
+    UnixDatagram::unbound()?.send_to_addr(lines.concat().as_bytes(), &address).map(drop)
 }

@@ -311,7 +311,8 @@ fn documented_configurations_are_valid() {
         let page = std::fs::read_to_string(path).expect("docs");
         let block = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
         std::fs::write(&settings, block.expect("a configuration file")).expect("writes");
-        let printed = run_quorate(&format!("serve --config {} --print-config", settings.display()));
+        // No entry of the example's `peers` names this host.
+        let printed = run_quorate(&format!("serve --config {} --node 1 --print-config", settings.display()));
         assert_eq!(printed.code, 0, "{name}: {}", printed.err);
     }
 }

@@ -3,6 +3,7 @@
 pub mod admin;
 mod archiver;
 mod cluster;
+mod control_runtime;
 mod descriptors;
 pub mod doctor;
 #[cfg(any(test, fuzzing))]

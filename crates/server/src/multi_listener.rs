@@ -52,6 +52,12 @@ impl MultiListener {
         self.sockets.is_empty()
     }
 
+    /// Registers the sockets with the current runtime, instead of the one that has bound them.
+    pub(crate) fn adopt(self) -> io::Result<MultiListener> {
+        let sockets = self.sockets.into_iter().map(|socket| TcpListener::from_std(socket.into_std()?));
+        sockets.collect::<io::Result<Vec<_>>>().map(MultiListener::from)
+    }
+
     pub(crate) fn into_sockets(self) -> Vec<TcpListener> {
         self.sockets
     }

@@ -22,8 +22,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::{self, AdminOptions};
 use crate::cluster::{Emulation, TlsPort};
+use crate::control_runtime::ControlRuntime;
 use crate::descriptors::ConnectionLimit;
 use crate::lifecycle;
+use crate::multi_listener::MultiListener;
 use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
 use crate::secret::{is_world_readable, password};
@@ -162,6 +164,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let connection_limit = ConnectionLimit::of_process(&options);
     let ports = Ports::bind(&options, tls.clients.as_ref(), &connection_limit).await?;
     let announce = ports.announce(&options)?;
+    let control = ControlRuntime::start().map_err(|error| ServeError::Fault(Box::new(error)))?;
     let cluster_tls = cluster_tls_port(&options, &ports, &announce);
     let mut secret_files = Vec::new();
     let admin_options = admin_options(&options, &mut secret_files)?;
@@ -217,21 +220,35 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !secret_files.is_empty() {
         others.run("secrets", secret_file::watch(secret_files));
     }
-    if let Some(report) = hooks.status.clone() {
-        admin.run("status", lifecycle::report_status(node.clone(), report));
-    }
     if !all.is_empty() {
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
     }
     crate::inspect::clients::register(&node);
-    let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, services.archiver.clone()));
-    if let Some(listener) = ports.probes {
-        admin.tasks.spawn("probe port", admin::run_probe_port(listener, backend.clone(), admin.stop.clone()));
-    }
-    if let Some(listener) = ports.admin {
-        let router = admin::router(backend, &admin_options);
-        let serving = admin::run_port(listener, tls.admin, router, admin_options.limits, admin.stop.clone());
-        admin.tasks.spawn("admin port", serving);
+    {
+        let _entered = control.enter();
+        let adopt =
+            |listener: MultiListener| listener.adopt().map_err(|error| ServeError::Fault(Box::new(error)));
+        if let Some(report) = hooks.status.clone() {
+            admin.run("status", lifecycle::report_status(node.clone(), report));
+        }
+        let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, services.archiver.clone()));
+        if let Some(listener) = ports.probes {
+            admin.tasks.spawn(
+                "probe port",
+                admin::run_probe_port(adopt(listener)?, backend.clone(), admin.stop.clone()),
+            );
+        }
+        if let Some(listener) = ports.admin {
+            let router = admin::router(backend, &admin_options);
+            let serving = admin::run_port(
+                adopt(listener)?,
+                tls.admin,
+                router,
+                admin_options.limits,
+                admin.stop.clone(),
+            );
+            admin.tasks.spawn("admin port", serving);
+        }
     }
 
     let delay = Duration::from_millis(options.shutdown_delay_ms);

@@ -29,3 +29,10 @@ impl TaskGroup {
         self.running.wait().await;
     }
 }
+
+/// A shutdown that times out drops the remaining groups. The end of their tasks is then no failure.
+impl Drop for TaskGroup {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}

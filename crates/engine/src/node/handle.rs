@@ -358,7 +358,10 @@ impl Node {
         inner.draining.store(true, Ordering::Release);
         self.drain().await;
         if let Some(running) = inner.running.get() {
-            let deadline = Instant::now() + inner.options.drain_max;
+            // A starting node has only its own requests, which may be waiting for a quorum.
+            let is_starting = matches!(*inner.phase.borrow(), Phase::Starting(_));
+            let deadline =
+                Instant::now() + if is_starting { Duration::ZERO } else { inner.options.drain_max };
             // Disconnect blocked clients, so that no more elements are popped for them.
             inner.blocked_clients.dismiss();
             while !(inner.blocked_clients.is_empty() && running.batcher.is_drained())
