@@ -579,6 +579,41 @@ tests:
         eval_time: 3m
         exp_samples: [{ labels: '{alertname="QuorateArchiveBehind",severity="warning",cluster_id="a"}', value: 1 }]
 
+  - name: a burst of errors raises no alert, and lasting incidents do
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 1x40 }
+      - { series: 'quorate_client_incidents_total{job="q",instance="a1",kind="request-failed"}', values: 0x3 900x11 901+1x15 916x10 }
+      - { series: 'quorate_client_incidents_total{job="q",instance="a1",kind="connection-rejected"}', values: 0x15 1+1x15 16x10 }
+      - { series: 'quorate_client_incidents_total{job="q",instance="a1",kind="client-disconnected"}', values: 0x15 1+1x15 16x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 105s, exp_samples: [] }
+      - { expr: *firing, eval_time: 135s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="QuorateRequestsFailing",severity="critical",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateConnectionsRejected",severity="critical",cluster_id="a"}', value: 1 }
+          - { labels: '{alertname="QuorateClientsDisconnected",severity="warning",cluster_id="a"}', value: 1 }
+      - { expr: *firing, eval_time: 9m30s, exp_samples: [] }
+
+  - name: writes become slow in one cluster, and have always been slow in another
+    interval: 15s
+    input_series:
+      - *a1
+      - *b1
+      - { series: 'quorate_command_duration_seconds_bucket{job="q",instance="a1",class="write",le="0.002"}', values: 0+900x20 18000x20 }
+      - { series: 'quorate_command_duration_seconds_bucket{job="q",instance="a1",class="write",le="2"}', values: 0+900x20 18010+10x20 }
+      - { series: 'quorate_command_duration_seconds_bucket{job="q",instance="a1",class="write",le="+Inf"}', values: 0+900x20 18010+10x20 }
+      - { series: 'quorate_command_duration_seconds_bucket{job="q",instance="b1",class="write",le="2"}', values: 0+10x40 }
+      - { series: 'quorate_command_duration_seconds_bucket{job="q",instance="b1",class="write",le="+Inf"}', values: 0+10x40 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="QuorateHighLatency",severity="warning",cluster_id="a"}', value: 1 }]
+
   - name: unsupported commands and dropped log lines
     interval: 15s
     input_series:

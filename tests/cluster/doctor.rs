@@ -54,6 +54,38 @@ fn the_doctor_sees_the_facts_of_other_nodes_and_works_without_a_quorum() {
 }
 
 #[test]
+fn the_doctor_reports_what_clients_get_and_names_them() {
+    let mut cluster = prepare_cluster(1, &[]);
+    cluster.start_all();
+    let url = cluster.nodes[0].admin.to_string();
+    let mut client = cluster.client(0);
+    for line in [
+        "CLIENT SETNAME billing",
+        "ACL SETUSER app on >right",
+        "CONFIG SET maxmemory 1 maxmemory-policy volatile-lru",
+    ] {
+        call_line(&mut client, line);
+    }
+    let findings = until("the doctor finds the failed writes and logins", STARTUP_TIMEOUT, || {
+        for line in ["SET key value", "AUTH app wrong"] {
+            call_line(&mut client, line);
+        }
+        let (_, report) = doctor(&cluster, &["--url", &url]);
+        let find = |id| report["findings"].as_array()?.iter().find(|finding| finding["id"] == id).cloned();
+        Some([find("requests-failing")?, find("failed-logins")?])
+    });
+    assert!(findings[0]["evidence"].as_str().is_some_and(|text| text.contains("OOM")), "{findings:?}");
+    let source = findings[1]["sources"][0].as_str();
+    assert!(source.is_some_and(|source| source.starts_with("127.0.0.1 (billing): ")), "{findings:?}");
+
+    until("an application's own errors are no finding", STARTUP_TIMEOUT, || {
+        call_line(&mut client, "EVALSHA 0000000000000000000000000000000000000000 0");
+        let (_, report) = doctor(&cluster, &["--url", &url]);
+        report["findings"].as_array()?.iter().all(|finding| finding["id"] != "requests-failing").then_some(())
+    });
+}
+
+#[test]
 fn the_check_of_a_host_recognizes_a_running_node_and_leaves_it_alone() {
     let mut cluster = prepare_cluster(1, &[]);
     let (node, config) = (&cluster.nodes[0], cluster.dir().join("quorate.toml"));

@@ -103,8 +103,12 @@ fn query(args: &DoctorArgs) -> Result<Report, Failure> {
         }
         error => Failure::from(error),
     })?;
-    Ok(serde_json::from_str(&body)
-        .context("unexpected response; check that the URL is a node's admin API")?)
+    let report: Report = serde_json::from_str(&body)
+        .context("unexpected response; check that the URL is a node's admin API")?;
+    // The names of clients and keys need admin rights, which the caller may lack.
+    let has_sources = report.findings.iter().any(|finding| finding.sources.is_some());
+    let full = has_sources.then(|| client.get_text("/v1/doctor/full").ok()).flatten();
+    Ok(full.and_then(|body| serde_json::from_str(&body).ok()).unwrap_or(report))
 }
 
 fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {
@@ -144,8 +148,13 @@ pub(crate) fn format(report: &Report) -> String {
         }
     }
     for finding in &report.findings {
+        let sources = match finding.sources.as_deref() {
+            None => String::new(),
+            Some([]) => "  Sources:  shown only with admin rights\n".to_owned(),
+            Some(sources) => format!("  Sources:  {}\n", sources.join("\n            ")),
+        };
         text += &format!(
-            "\n{} {}: {}\n  Evidence: {}\n  Remedy:   {}\n  See:      docs/{}\n",
+            "\n{} {}: {}\n  Evidence: {}\n{sources}  Remedy:   {}\n  See:      docs/{}\n",
             finding.severity.name().to_uppercase(),
             finding.id,
             finding.summary,

@@ -18,6 +18,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use quorate_engine::Node;
+use quorate_engine::metrics::{IncidentKind, Incidents};
 use quorate_engine::session::Backend;
 use quorate_tls::Reload;
 
@@ -149,6 +150,7 @@ impl Collector for Scrape {
         )?;
         w.counter("commands", "Commands executed for clients", metrics.commands)?;
         w.counter("error_replies", "Error replies sent to clients", metrics.error_replies)?;
+        encode_incidents(&self.node.incidents(), &mut w)?;
         w.counter("applied_writes", "Write commands applied from the log", self.node.applied_writes())?;
         w.gauge(
             "batches_in_flight",
@@ -186,6 +188,15 @@ fn encode_declared_files(files: &[(&'static str, bool)], w: &mut Writer<'_>) -> 
     let mut family = w.0.encode_descriptor("declared_file_in_sync", help, None, MetricType::Gauge)?;
     for &(setting, is_in_sync) in files {
         ConstGauge::new(i64::from(is_in_sync)).encode(family.encode_family(&[("setting", setting)])?)?;
+    }
+    Ok(())
+}
+
+fn encode_incidents(incidents: &BTreeMap<IncidentKind, Incidents>, w: &mut Writer<'_>) -> fmt::Result {
+    let help = "Failed requests, rejected connections and other incidents of this node's clients";
+    let mut family = w.0.encode_descriptor("client_incidents", help, None, MetricType::Counter)?;
+    for (kind, all) in incidents {
+        ConstCounter::new(all.total).encode(family.encode_family(&[("kind", kind.name())])?)?;
     }
     Ok(())
 }

@@ -84,6 +84,10 @@ impl AdminBackend for NodeAdmin {
         Some(self.node.durability())
     }
 
+    fn voters_wanted(&self) -> Option<u64> {
+        Some(self.node.metrics().voters_wanted).filter(|wanted| *wanted > 0)
+    }
+
     fn accept_loss(&self) -> Result<bool, Refusal> {
         let starting = || Refusal {
             kind: RefusalKind::Unavailable,

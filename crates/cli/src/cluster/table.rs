@@ -10,7 +10,7 @@ const COLUMNS: [&str; 12] =
 
 /// Renders the table, followed by the leader priorities above 0 and the durability.
 pub(super) fn render_full(full: &StatusResponse) -> String {
-    let mut text = render(&full.status);
+    let mut text = render(&full.status, full.voters_wanted);
     for (id, priority) in &full.leader_priorities {
         text.push_str(&format!("node {id}: leader-priority {priority}\n"));
     }
@@ -33,12 +33,14 @@ fn render_durability(durability: Durability, node: u64) -> String {
 }
 
 /// Renders a headline and one row per node.
-fn render(status: &ClusterStatus) -> String {
+fn render(status: &ClusterStatus, voters_wanted: Option<u64>) -> String {
     let mut text = headline(status);
     text.push_str(&aligned(COLUMNS, status.nodes.values().map(|node| row(status, node))));
     text.push_str(&format!("failures tolerated: {}\n", status.failures_tolerated()));
     let learners: Vec<String> = status.unpromoted().iter().map(u64::to_string).collect();
-    if !learners.is_empty() {
+    if let Some(wanted) = voters_wanted.filter(|_| !learners.is_empty()) {
+        text.push_str(&format!("learners do not vote; voters-file sets the number of voters to {wanted}\n"));
+    } else if !learners.is_empty() {
         let ids = learners.join(" ");
         text.push_str(&format!(
             "learners do not vote; to make them voters, run: quorate cluster promote {ids}\n"
@@ -189,7 +191,7 @@ mod tests {
         }))
         .expect("a status");
         assert_eq!(
-            render(&status),
+            render(&status, None),
             "\
 cluster abcd: quorum, leader 1, term 2, committed 12 (seen by node 1)
 ID  NODE  ROLE      STATE        RESP            PEER             APPLIED  LAG  KEYS  MEMORY  CLIENTS  UP

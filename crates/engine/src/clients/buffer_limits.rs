@@ -5,7 +5,9 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::incidents::IncidentLog;
 use super::registry::ConnectedClient;
+use crate::metrics::IncidentKind;
 
 /// Disconnections since the start or `CONFIG RESETSTAT`.
 #[derive(Debug, Default)]
@@ -19,12 +21,15 @@ pub(crate) struct LimitDisconnections {
 }
 
 impl LimitDisconnections {
-    pub(super) fn count(&self, client: &ConnectedClient) {
-        if client.over_input_limit.load(Relaxed) {
-            self.input.fetch_add(1, Relaxed);
-        }
-        if client.over_output_limit.load(Relaxed) {
-            self.output.fetch_add(1, Relaxed);
+    pub(super) fn count(&self, client: &ConnectedClient, incidents: &IncidentLog) {
+        for (is_over, count, limit) in [
+            (&client.over_input_limit, &self.input, "client-query-buffer-limit"),
+            (&client.over_output_limit, &self.output, "client-output-buffer-limit"),
+        ] {
+            if is_over.load(Relaxed) {
+                count.fetch_add(1, Relaxed);
+                incidents.record(IncidentKind::ClientDisconnected, limit, &client.source());
+            }
         }
     }
 

@@ -115,6 +115,7 @@ impl ServerContext {
         took: Duration,
         args: &[&[u8]],
     ) {
+        self.clients.incidents.record_call(client, command, took, args);
         if !self.is_slow(took) {
             return;
         }

@@ -153,8 +153,8 @@ impl ServerContext {
         ServerContext {
             notifications: Arc::new(Notifications::new(Arc::clone(&clients))),
             replicas: Arc::new(RedisReplicas::new(Arc::clone(&clients.memory))),
+            stats: Stats::new(Arc::clone(&clients.incidents)),
             clients,
-            stats: Stats::default(),
             pause: Pause::default(),
             slowlog: Slowlog::default(),
             delays: LatencyMonitor::default(),
@@ -224,6 +224,12 @@ impl ServerContext {
     /// Caps the number of connections at the node's capacity.
     pub fn limit_clients(&self, max: usize) {
         self.client_capacity.store(max, Ordering::Relaxed);
+    }
+
+    /// Counts a connection that was rejected at a limit, which `cause` names.
+    pub fn note_connection_limit(&self, cause: &str) {
+        self.stats.connections_rejected.fetch_add(1, Ordering::Relaxed);
+        self.clients.incidents.record(crate::metrics::IncidentKind::ConnectionRejected, cause, "");
     }
 
     /// Returns the connection limit: the lower of `maxclients` and the node's capacity.

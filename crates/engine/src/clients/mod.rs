@@ -11,6 +11,7 @@ pub(crate) mod call_stats;
 mod client_line;
 pub(crate) mod context;
 pub(crate) mod host_hooks;
+pub(crate) mod incidents;
 pub(crate) mod key_access;
 pub(crate) mod latency;
 pub(crate) mod memory;

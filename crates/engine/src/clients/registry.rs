@@ -22,6 +22,7 @@ use super::memory::{ClientMemory, ClientUsage};
 use super::presence::Presence;
 use super::push_queue::PushQueue;
 use super::stats::StatsIndex;
+use crate::clients::incidents::IncidentLog;
 use crate::clients::notifications::outbox::Relay;
 use crate::clients::replicas::Replica;
 
@@ -39,6 +40,7 @@ pub struct ClientRegistry {
     clients: Mutex<BTreeMap<u64, Arc<ConnectedClient>>>,
     open: AtomicUsize,
     pub(crate) limit_disconnections: LimitDisconnections,
+    pub(crate) incidents: Arc<IncidentLog>,
     pub(crate) memory: Arc<ClientMemory>,
 }
 
@@ -188,6 +190,7 @@ impl Default for ClientRegistry {
             clients: Mutex::default(),
             open: AtomicUsize::new(0),
             limit_disconnections: LimitDisconnections::default(),
+            incidents: Arc::default(),
             memory,
         }
     }
@@ -316,7 +319,7 @@ impl std::ops::Deref for Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.registry.limit_disconnections.count(&self.client);
+        self.registry.limit_disconnections.count(&self.client, &self.registry.incidents);
         if self.registry.clients.lock().remove(&self.client.id).is_some() {
             self.registry.open.fetch_sub(1, Relaxed);
         }

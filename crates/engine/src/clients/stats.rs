@@ -5,11 +5,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_commands::{Command, Lookups};
+
+use super::incidents::IncidentLog;
 
 /// The most distinct error codes, as in Redis. Further codes count only towards the total.
 pub(crate) const ERROR_CODES_MAX: usize = 128;
@@ -48,6 +51,7 @@ pub struct Stats {
     index: Vec<(usize, u32)>,
     errors: Mutex<BTreeMap<String, u64>>,
     error_replies: AtomicU64,
+    incidents: Arc<IncidentLog>,
     /// Hash fields that active expiry has removed.
     pub(crate) expired_fields: AtomicU64,
     /// Whether latency histograms are collected.
@@ -110,6 +114,12 @@ impl StatsIndex {
 
 impl Default for Stats {
     fn default() -> Stats {
+        Stats::new(Arc::default())
+    }
+}
+
+impl Stats {
+    pub(crate) fn new(incidents: Arc<IncidentLog>) -> Stats {
         let mut commands = Vec::new();
         for command in quorate_commands::commands() {
             add_with_subcommands(&mut commands, command);
@@ -122,6 +132,7 @@ impl Default for Stats {
             index,
             errors: Mutex::default(),
             error_replies: AtomicU64::new(0),
+            incidents,
             expired_fields: AtomicU64::new(0),
             tracks_latency: AtomicBool::new(true),
             rates: Mutex::new(Rates {
@@ -142,9 +153,7 @@ impl Default for Stats {
             output_buffer_bytes_peak: AtomicU64::new(0),
         }
     }
-}
 
-impl Stats {
     /// Returns the index of a command's counters, which is stable for the life of the process.
     pub fn index(&self, command: &'static Command) -> StatsIndex {
         let found = self.index.binary_search_by_key(&address(command), |&(row, _)| row);
@@ -180,6 +189,7 @@ impl Stats {
     /// Counts an error reply, given without its `-`.
     pub fn error(&self, reply: &[u8]) {
         self.error_replies.fetch_add(1, Relaxed);
+        self.incidents.record_error(reply);
         // Like Redis, search only this far for the end of the code.
         let end = reply.iter().take(ERROR_CODE_BYTES_MAX + 1).position(|&byte| byte == b' ');
         let code = end.map_or(Cow::Borrowed("ERR"), |end| String::from_utf8_lossy(&reply[..end]));

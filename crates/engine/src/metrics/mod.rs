@@ -5,12 +5,14 @@
 
 mod events;
 mod histogram;
+mod incidents;
 mod report;
 mod slow;
 mod snapshot;
 
 pub use self::events::{ElectionCause, Event, EventKind};
 pub use self::histogram::Histogram;
+pub use self::incidents::{IncidentKind, Incidents};
 pub use self::report::{MissingReport, Reports};
 pub use self::slow::{SlowRequest, SlowRequests, Stages};
 pub use self::snapshot::{DiskMetrics, Latencies, MemoryMetrics, MemoryParts, NodeMetrics, PeerMetrics};

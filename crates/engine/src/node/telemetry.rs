@@ -7,7 +7,7 @@ mod history;
 mod peers;
 mod reports;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -22,7 +22,9 @@ use self::peers::PeerTable;
 use self::reports::Sections;
 pub(crate) use self::reports::serve_report;
 use crate::host::process;
-use crate::metrics::{DiskMetrics, EventKind, Histogram, Latencies, MemoryMetrics, NodeMetrics};
+use crate::metrics::{
+    DiskMetrics, EventKind, Histogram, IncidentKind, Incidents, Latencies, MemoryMetrics, NodeMetrics,
+};
 use crate::node::{Inner, Node, Running};
 
 /// How often the disk and the latencies are sampled.
@@ -47,6 +49,20 @@ impl Node {
     /// Returns this node's metrics, without contacting other nodes.
     pub fn metrics(&self) -> NodeMetrics {
         self.inner.metrics()
+    }
+
+    /// Returns what has recently gone wrong for this node's clients.
+    pub fn incidents(&self) -> BTreeMap<IncidentKind, Incidents> {
+        self.inner.context.clients.incidents.summary()
+    }
+
+    /// Counts this node's connections by their host and name.
+    pub fn connections_by_source(&self) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        for client in self.inner.context.clients.all() {
+            *counts.entry(client.source()).or_default() += 1;
+        }
+        counts
     }
 }
 
@@ -175,6 +191,7 @@ async fn slide_window(inner: &Inner) {
     let mut rounds = inner.peers.transport().ticker().every(SAMPLE_INTERVAL);
     loop {
         rounds.tick().await;
+        inner.context.clients.incidents.advance();
         let sample = inner.latencies();
         let mut window = inner.telemetry.window.lock();
         if window.len() == WINDOW_SAMPLES {

@@ -230,6 +230,8 @@ impl<B: Backend> Session<B> {
             if let Some(command) = quorate_commands::lookup(args.at(0)) {
                 self.record_denial(Context::Toplevel, &Bytes::copy_from_slice(name), denied, command, args);
             }
+            let incidents = &self.backend.context().clients.incidents;
+            incidents.record(crate::metrics::IncidentKind::LoginFailed, "", &self.client.source());
             return Err(Error::text(WRONG_PASSWORD));
         };
         self.authenticated = true;

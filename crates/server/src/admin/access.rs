@@ -45,6 +45,10 @@ const ADMIN_COMMANDS: [&[&[u8]]; 3] =
 const PROXY_HEADERS: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
+/// The console sends this header. A page of another origin cannot, because the API permits no CORS preflight.
+const CONSOLE_HEADER: &str = "quorate-console";
+const OTHER_ORIGIN: &str = "the Origin header does not match the Host header; behind a proxy, sign in first";
+
 /// What a route needs or a caller may do. Each level includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
@@ -119,6 +123,10 @@ impl Access {
     async fn authorize(&self, head: &Parts) -> Result<Viewer, Problem> {
         let AdminOptions { token, read_token, metrics_open, open, .. } = &self.options;
         check_site(token.is_some(), head).map_err(|detail| Problem::new(ProblemKind::Forbidden, detail))?;
+        let is_other_origin = is_other_origin(head);
+        if is_other_origin && !head.headers.contains_key(CONSOLE_HEADER) {
+            return Err(Problem::new(ProblemKind::Forbidden, OTHER_ORIGIN));
+        }
         // An unknown path reaches no handler.
         let route = head.extensions.get::<MatchedPath>();
         let needed =
@@ -163,6 +171,11 @@ impl Access {
                 Some(Err(unavailable)) => unavailable.into(),
                 _ => Problem::new(ProblemKind::Unauthorized, token_required(bearer)),
             });
+        }
+
+        // Behind a proxy that replaces `Host`, only credentials tell the console from a page that uses DNS rebinding.
+        if is_other_origin {
+            return Err(Problem::new(ProblemKind::Forbidden, OTHER_ORIGIN));
         }
 
         // Invalid credentials count as none: scripts send the same header to nodes with and without a token.
@@ -237,14 +250,16 @@ fn check_site(has_token: bool, head: &Parts) -> Result<(), &'static str> {
     if is_search && site.is_some_and(|site| site == "cross-site" || site == "same-site") {
         return Err("pages of other origins cannot request keys or clients");
     }
-    if let Some(origin) = head.headers.get(ORIGIN).filter(|_| !is_read(&head.method)) {
+    Ok(())
+}
+
+/// Whether a page sends this change, and its origin differs from `Host`.
+fn is_other_origin(head: &Parts) -> bool {
+    head.headers.get(ORIGIN).filter(|_| !is_read(&head.method)).is_some_and(|origin| {
         let authority =
             origin.to_str().ok().and_then(|o| o.split_once("://")).map(|(_, authority)| authority);
-        if authority.is_none() || authority != host {
-            return Err("the Origin header does not match the Host header");
-        }
-    }
-    Ok(())
+        authority.is_none() || authority != head.headers.get(HOST).and_then(|host| host.to_str().ok())
+    })
 }
 
 fn is_address_or_localhost(host: &str) -> bool {

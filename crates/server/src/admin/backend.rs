@@ -41,6 +41,11 @@ pub trait AdminBackend: Send + Sync + 'static {
         None
     }
 
+    /// Returns the number in `voters-file`, if the node has that setting.
+    fn voters_wanted(&self) -> Option<u64> {
+        None
+    }
+
     /// See [`quorate_engine::Node::accept_loss`].
     ///
     /// # Errors

@@ -85,6 +85,7 @@ async fn cluster(State(backend): State<SharedBackend>) -> Json<StatusResponse> {
         status,
         leader_priorities: backend.leader_priorities(),
         durability: backend.durability(),
+        voters_wanted: backend.voters_wanted(),
     })
 }
 

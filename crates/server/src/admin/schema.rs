@@ -266,6 +266,8 @@ pub(super) mod doc {
         pub(crate) leader_priorities: BTreeMap<String, u64>,
         /// The durability of acknowledged writes, as the responding node sees it.
         pub(crate) durability: Option<Durability>,
+        /// The number in the responding node's `voters-file`. Absent without that setting.
+        pub(crate) voters_wanted: Option<u64>,
     }
 
     /// The durability of acknowledged writes.

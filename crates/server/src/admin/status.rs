@@ -20,6 +20,9 @@ pub struct StatusResponse {
     /// The durability of acknowledged writes. `None` from an older version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
+    /// The number in the responding node's `voters-file`, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub voters_wanted: Option<u64>,
 }
 
 /// serde cannot read the integer keys of a flattened struct directly.
@@ -32,6 +35,7 @@ impl TryFrom<Value> for StatusResponse {
             status: ClusterStatus::deserialize(&json)?,
             leader_priorities: priorities.unwrap_or_default(),
             durability: Option::<Durability>::deserialize(&json["durability"])?,
+            voters_wanted: Option::<u64>::deserialize(&json["voters_wanted"])?,
         })
     }
 }

@@ -414,30 +414,6 @@ async fn the_token_guards_all_but_health() {
 }
 
 #[tokio::test]
-async fn cross_site_requests_are_rejected() {
-    let (fake, open) = api(Fake::default(), AdminOptions::default());
-    let cases = [
-        ("GET /v1/cluster", &["Host: 127.0.0.1:8379"][..], 200),
-        ("GET /v1/cluster", &["Host: localhost:8379"], 200),
-        ("GET /v1/cluster", &["Host: [::1]:8379"], 200),
-        ("GET /v1/cluster", &["Host: rebound.example:8379"], 403),
-        ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: http://localhost:8379"], 200),
-        ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: https://evil.example"], 403),
-        ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: null"], 403),
-    ];
-    for (line, headers, status) in cases {
-        assert_eq!(send(&open, line, headers, "").await.status, status, "{line} {headers:?}");
-    }
-    assert_eq!(fake.calls.lock().expect("calls").len(), 1);
-
-    // With a token any host name is allowed, because a foreign page does not have the token.
-    let (_, closed) =
-        api(Fake::default(), AdminOptions { token: Some(Secret::new(TOKEN).into()), ..Default::default() });
-    let bearer = format!("Authorization: Bearer {TOKEN}");
-    assert_eq!(send(&closed, "GET /v1/cluster", &["Host: admin.example", &bearer], "").await.status, 200);
-}
-
-#[tokio::test]
 async fn the_document_has_every_route_and_its_errors() {
     let routes = [
         "get /",
@@ -455,6 +431,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /v1/archive",
         "get /v1/cluster",
         "get /v1/doctor",
+        "get /v1/doctor/full",
         "post /v1/backups",
         "get /v1/backups/stream",
         "get /v1/backups/{id}",
@@ -527,7 +504,12 @@ async fn responses_match_the_openapi_schemas() {
     let document = send(&api, "GET /openapi.json", &[], "").await.json();
     let durability =
         serde_json::from_value(json!({"loss": {"after_ms": 1, "reported_ms": 2}})).expect("valid");
-    let real = super::StatusResponse { status: status(), leader_priorities: [(1, 100)].into(), durability };
+    let real = super::StatusResponse {
+        status: status(),
+        leader_priorities: [(1, 100)].into(),
+        durability,
+        voters_wanted: Some(3),
+    };
     let real = serde_json::to_value(real).expect("JSON");
     let done =
         serde_json::to_value(Done { changed: true, message: String::new(), nodes: vec![] }).expect("JSON");

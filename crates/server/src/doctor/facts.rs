@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use quorate_engine::admin::{ClusterStatus, Durability, NodeStatus, Role};
-use quorate_engine::metrics::Histogram;
+use quorate_engine::metrics::{Histogram, Incidents, NodeMetrics};
 use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
 use serde::{Deserialize, Serialize};
@@ -77,6 +77,15 @@ pub(super) struct NodeFacts {
     pub(super) round_trips: BTreeMap<u64, Latency>,
     /// Peers with which only small packets pass.
     pub(super) lossy: BTreeSet<u64>,
+    /// Peers that have replied to all recent pings, and peers that have replied to none.
+    pub(super) reached: BTreeSet<u64>,
+    pub(super) unreached: BTreeSet<u64>,
+    /// The kinds of incidents that have occurred recently, by name.
+    pub(super) incidents: BTreeMap<String, Incidents>,
+    /// The classes of commands whose recent latency is high.
+    pub(super) slow_classes: Vec<SlowClass>,
+    /// `None` unless it is close to its connection limit.
+    pub(super) connections: Option<Connections>,
     /// What is wrong with the lookup of a peer's name, by node id.
     pub(super) lookups: BTreeMap<u64, String>,
     /// Unsupported commands that clients have sent recently, with their calls since the node started.
@@ -100,6 +109,25 @@ pub(super) struct Latency {
     pub(super) count: u64,
     pub(super) mean_us: u64,
     pub(super) median_us: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct SlowClass {
+    /// Such as `write`.
+    pub(super) name: String,
+    pub(super) recent: Latency,
+    /// The median of all earlier requests, or 0 without any.
+    pub(super) normal_median_us: u64,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Connections {
+    pub(super) open: u64,
+    pub(super) limit: u64,
+    /// The hosts and names with the most connections.
+    pub(super) sources: Vec<(String, u64)>,
 }
 
 /// The data volume. All values are 0 until it has been measured.
@@ -220,6 +248,16 @@ impl Facts {
         self.members.get(&id).is_some_and(|member| member.is_reachable)
     }
 
+    /// Returns the members that cannot connect to `id`, although it reaches them.
+    pub(super) fn blocked_from(&self, id: u64) -> Vec<u64> {
+        let Some(own) = self.members.get(&id).and_then(|member| member.facts.as_ref()) else {
+            return Vec::new();
+        };
+        let blocked =
+            self.checked().filter(|(peer, node)| node.unreached.contains(&id) && own.reached.contains(peer));
+        blocked.map(|(peer, _)| peer).collect()
+    }
+
     /// The members that sent their facts.
     pub(super) fn checked(&self) -> impl Iterator<Item = (u64, &NodeFacts)> {
         self.reachable().filter_map(|(id, member)| Some((id, member.facts.as_ref()?)))
@@ -237,6 +275,19 @@ impl Latency {
             median_us: micros(histogram.quantile(0.5)),
         }
     }
+}
+
+pub(super) fn slow_classes(metrics: &NodeMetrics) -> Vec<SlowClass> {
+    let class = |(name, recent): (&String, &Histogram)| {
+        let earlier = metrics.latency.commands.get(name)?.since(recent);
+        let (recent, normal_median_us) = (Latency::of(recent), Latency::of(&earlier).median_us);
+        (recent.median_us >= super::table::LATENCY_MS_MIN * 1000).then(|| SlowClass {
+            name: name.clone(),
+            recent,
+            normal_median_us,
+        })
+    };
+    metrics.recent.commands.iter().filter_map(class).collect()
 }
 
 pub(super) fn compared_settings(options: &ServeOptions) -> BTreeMap<String, String> {

@@ -11,7 +11,7 @@
 //! Invariants:
 //! - `rules` is a pure function of the facts. It does no I/O and reads no clock.
 //! - Collecting facts needs no leader and no quorum, and writes no log entry.
-//! - Facts hold no secret, key or value.
+//! - Facts hold no secret and no value. Keys and clients appear only as sources, which need admin rights.
 
 mod facts;
 mod host;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::NotReady;
 use quorate_engine::admin::{ClusterStatus, Durability};
-use quorate_engine::metrics::{NodeMetrics, Reports};
+use quorate_engine::metrics::{IncidentKind, Incidents, NodeMetrics, Reports};
 use quorate_engine::session::Backend as _;
 
 use super::facts::NodeFacts;
@@ -20,6 +20,8 @@ interface! {
         fn durability() -> Durability;
         fn cluster_time_ms() -> i64;
         fn unknown_commands() -> BTreeMap<String, u64>;
+        fn incidents() -> BTreeMap<IncidentKind, Incidents>;
+        fn connections_by_source() -> BTreeMap<String, u64>;
         fn status() -> impl Future<Output = ClusterStatus>;
         fn drops_large_packets(peer: u64) -> impl Future<Output = bool>;
     }
@@ -36,6 +38,11 @@ impl ExaminedNode {
     pub(super) fn protection_without_password(&self) -> Option<bool> {
         let tunables = self.0.context().tunables();
         (!self.0.admission().is_unsettled() && tunables.default_is_open).then_some(tunables.protected_mode)
+    }
+
+    /// Returns how many clients the node accepts.
+    pub(super) fn connection_limit(&self) -> u64 {
+        self.0.context().clients_max(&self.0.context().tunables()) as u64
     }
 
     /// Whether the cluster has an eviction policy.

@@ -1,5 +1,6 @@
 //! A running node's part of the diagnosis: its own facts, its probes of the network, and the findings in its log.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -8,15 +9,15 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use quorate_engine::metrics::NodeMetrics;
+use quorate_engine::metrics::{NodeMetrics, PeerMetrics};
 use quorate_engine::{Net, Node, NotReady};
 use quorate_service::restart_on_panic;
 use quorate_tls::Reload;
 use tokio::time::{Instant, sleep};
 
-use super::facts::{self, Disk, Latency, Memory, NodeFacts};
+use super::facts::{self, Connections, Disk, Latency, Memory, NodeFacts};
 use super::log::{Change, FindingLog};
-use super::table::{LOOKUP_TIMEOUT, UNSUPPORTED_TIMEOUT};
+use super::table::{CONNECTIONS_PERCENT_MAX, LOOKUP_TIMEOUT, ONE_WAY_TIMEOUT, UNSUPPORTED_TIMEOUT};
 use super::{ExaminedNode, rules};
 use crate::ServeOptions;
 use crate::archiver::Archiver;
@@ -43,6 +44,8 @@ struct State {
     learners: BTreeMap<u64, Instant>,
     /// The calls of each unsupported command, and when that number last changed.
     unsupported: BTreeMap<String, (u64, Instant)>,
+    /// Since when each peer has been reachable at every observation.
+    reached: BTreeMap<u64, Instant>,
     lossy: Failures<()>,
     lookups: Failures<String>,
     log: FindingLog,
@@ -102,8 +105,14 @@ impl Observer {
         let disk = metrics.disk.unwrap_or_default();
         let certificates = self.tls.iter().flat_map(|tls| facts::certificates(tls.as_ref())).collect();
 
+        let incidents =
+            node.incidents().into_iter().filter(|(_, all)| all.recent.iter().any(|count| *count > 0));
+        let connections = crowded_connections(node, metrics.report.clients);
+        let is_silent = |peer: &PeerMetrics| Duration::from_millis(peer.last_contact_ms) >= ONE_WAY_TIMEOUT;
+
         let mut state = self.state.lock();
         state.observe(&metrics, node.unknown_commands());
+        let reached = state.reached.iter().filter(|(_, since)| since.elapsed() >= ONE_WAY_TIMEOUT);
         let unsupported = state.unsupported.iter().filter(|(_, (_, at))| at.elapsed() < UNSUPPORTED_TIMEOUT);
         NodeFacts {
             election_ms: self.options.election_ms,
@@ -139,6 +148,11 @@ impl Observer {
                 .iter()
                 .map(|(id, times)| (*id, Latency::of(times)))
                 .collect(),
+            reached: reached.map(|(peer, _)| *peer).collect(),
+            unreached: metrics.peers.iter().filter(|(_, peer)| is_silent(peer)).map(|(id, _)| *id).collect(),
+            incidents: incidents.map(|(kind, all)| (kind.name().to_owned(), all)).collect(),
+            slow_classes: facts::slow_classes(&metrics),
+            connections,
             lossy: state.lossy.repeated().map(|(peer, ())| peer).collect(),
             lookups: state.lookups.repeated().map(|(peer, problem)| (peer, problem.clone())).collect(),
             unsupported: unsupported.map(|(name, (calls, _))| (name.clone(), *calls)).collect(),
@@ -218,6 +232,9 @@ impl State {
         self.learners =
             learners.into_iter().map(|id| (id, *self.learners.get(&id).unwrap_or(&now))).collect();
 
+        let reached = metrics.peers.iter().filter(|(_, peer)| peer.reachable);
+        self.reached = reached.map(|(id, _)| (*id, *self.reached.get(id).unwrap_or(&now))).collect();
+
         let known =
             metrics.unsupported_commands.iter().map(|(name, calls)| (name.to_ascii_uppercase(), *calls));
         let last_call = |(name, calls): (String, u64)| {
@@ -229,6 +246,18 @@ impl State {
         self.lossy.0.retain(|peer, _| metrics.peers.contains_key(peer));
         self.lookups.0.retain(|peer, _| metrics.peers.contains_key(peer));
     }
+}
+
+/// Groups the connections only if there are nearly too many, because that takes a while.
+fn crowded_connections(node: &ExaminedNode, open: u64) -> Option<Connections> {
+    const SOURCES_MAX: usize = 3;
+    let limit = node.connection_limit();
+    (open * 100 >= limit.saturating_mul(CONNECTIONS_PERCENT_MAX)).then(|| {
+        let mut sources = Vec::from_iter(node.connections_by_source());
+        sources.sort_by_key(|(_, count)| Reverse(*count));
+        sources.truncate(SOURCES_MAX);
+        Connections { open, limit, sources }
+    })
 }
 
 /// Returns whether this node is the leader or, without a reachable leader, the reachable member with the lowest id.
@@ -255,7 +284,6 @@ pub(super) fn slow_lookup(address: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_engine::metrics::PeerMetrics;
     use tokio::sync::mpsc;
 
     use super::*;

@@ -52,6 +52,10 @@ pub struct Finding {
     pub remedy: String,
     /// The section of the documentation that explains it.
     pub runbook: String,
+    /// The clients and keys that are involved, each with its count. Absent if the finding has none. It is empty except
+    /// in `/v1/doctor/full`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sources: Option<Vec<String>>,
 }
 
 /// How urgent a finding is.
@@ -92,6 +96,12 @@ impl Severity {
 }
 
 impl Report {
+    /// Removes the names of keys and clients.
+    pub(crate) fn anonymized(mut self) -> Report {
+        self.findings.iter_mut().flat_map(|finding| &mut finding.sources).for_each(Vec::clear);
+        self
+    }
+
     /// Sorts the findings and derives the status.
     pub(super) fn new(mut findings: Vec<Finding>, verdict: impl FnOnce(Status) -> String) -> Report {
         findings.sort_by_key(|finding| Reverse(finding.severity));
@@ -130,6 +140,7 @@ impl Finding {
             evidence: String::new(),
             remedy: String::new(),
             runbook: kind.runbook(),
+            sources: None,
         }
     }
 
@@ -139,6 +150,10 @@ impl Finding {
 
     pub(super) fn evidence(self, evidence: impl Into<String>) -> Finding {
         Finding { evidence: sentence(evidence.into()), ..self }
+    }
+
+    pub(super) fn with_sources(self, sources: Vec<String>) -> Finding {
+        Finding { sources: (!sources.is_empty()).then_some(sources), ..self }
     }
 
     pub(super) fn remedy(self, remedy: impl Into<String>) -> Finding {

@@ -83,6 +83,48 @@ impl Kind {
 }
 
 findings! {
+    RequestsFailing("requests-failing", Cluster, Warning | Critical) {
+        /// Incidents are counted in intervals of 5 s. Those of a single interval are over before anybody can react.
+        const INTERVALS_MIN: usize = 2;
+        const LASTING_INTERVALS_MIN: usize = 4;
+        doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
+            "Requests keep getting `-OOM`, `-MISCONF`, `-CLUSTERDOWN` or `-BUSY` from a node that is ready: in \
+             {INTERVALS_MIN} of the last five intervals of 5 s, including one of the last two.";
+        alert QuorateRequestsFailing Critical [];
+    }
+    ConnectionsRejected("connections-rejected", Cluster, Warning | Critical) {
+        doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
+            "Connections keep being rejected at `maxclients` or another limit.";
+        alert QuorateConnectionsRejected Critical [];
+    }
+    ClientsDisconnected("clients-disconnected", Cluster, Warning) {
+        doc "warning": "Clients keep being disconnected at a buffer limit, such as a slow subscriber.";
+        alert QuorateClientsDisconnected Warning [];
+    }
+    HighLatency("high-latency", Cluster, Warning) {
+        const LATENCY_MS_MIN: u64 = 250;
+        const LATENCY_FACTOR: u64 = 20;
+        const LATENCY_REQUESTS_MIN: u64 = 10;
+        doc "warning":
+            "On a node, the median of at least {LATENCY_REQUESTS_MIN} reads, writes, transactions or scripts is \
+             {LATENCY_MS_MIN} ms or more, and {LATENCY_FACTOR} times the median of the earlier ones. No disk or \
+             link explains it.";
+        alert QuorateHighLatency Warning [
+            "median >= {}" = LATENCY_MS_MIN as f64 / 1000.0,
+            "median < {} *" = LATENCY_FACTOR,
+        ];
+    }
+    SlowCommands("slow-commands", Cluster, Warning) {
+        doc "warning": "Commands keep running for {} ms or more.", quorate_engine::metrics::IncidentKind::SLOW_COMMAND_MS;
+    }
+    ConnectionsHigh("connections-high", Cluster, Warning) {
+        const CONNECTIONS_PERCENT_MAX: u64 = 90;
+        doc "warning": "A node has {CONNECTIONS_PERCENT_MAX}% of the connections that it accepts.";
+    }
+    FailedLogins("failed-logins", Cluster, Warning) {
+        const FAILED_LOGINS_MIN: u64 = 10;
+        doc "warning": "Logins keep failing, at least {FAILED_LOGINS_MIN} within 25 s.";
+    }
     NoQuorum("no-quorum", Cluster, Critical) {
         doc "critical": "No majority of the voters is reachable.";
         alert QuorateNoQuorum Critical [];
@@ -174,6 +216,10 @@ findings! {
     }
     LargePacketsDropped("large-packets-dropped", Cluster, Critical) {
         doc "critical": "Pings pass between two nodes, but a message of 16 KiB failed twice in a row.";
+    }
+    OneWayLink("one-way-link", Cluster, Warning) {
+        const ONE_WAY_TIMEOUT: Duration = Duration::from_secs(5);
+        doc "warning": "For {} s, a node has reached a peer that cannot connect to it.", ONE_WAY_TIMEOUT.as_secs();
     }
     SlowDns("slow-dns", Cluster, Warning) {
         const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -145,7 +145,7 @@ impl<B: Backend> Shared<B> {
     fn acquire_permit(&self) -> Option<ConnectionPermit> {
         let permit = self.connection_limit.try_acquire();
         if permit.is_none() {
-            self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
+            self.backend.context().note_connection_limit("the limit on open files");
         }
         permit
     }
@@ -153,11 +153,17 @@ impl<B: Backend> Shared<B> {
     /// Admits a client, or returns the error to send it.
     fn admit(&self, tunables: &Tunables, local: bool, is_tls: bool) -> Result<(), &'static str> {
         let context = self.backend.context();
-        let is_full = context.clients.len() >= context.clients_max(tunables)
-            || !context.fits_connection(meter::fixed_bytes(is_tls));
-        let rejection = if is_full {
-            Some(TOO_MANY)
-        } else if self.backend.admission() == Admission::Draining {
+        let limit = if context.clients.len() >= context.clients_max(tunables) {
+            Some("maxclients")
+        } else {
+            (!context.fits_connection(meter::fixed_bytes(is_tls)))
+                .then_some("the clients' share of the memory")
+        };
+        if let Some(limit) = limit {
+            context.note_connection_limit(limit);
+            return Err(TOO_MANY);
+        }
+        let rejection = if self.backend.admission() == Admission::Draining {
             Some(DRAINING)
         } else if self.protected_mode && tunables.protected_mode && !tunables.has_password && !local {
             Some(PROTECTED)
@@ -205,7 +211,7 @@ impl<B: Backend> Shared<B> {
     fn spawn_tls(&self, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
         let Some(permit) = self.acquire_permit() else { return };
         let Some(handshake) = acceptor.permit() else {
-            self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
+            self.backend.context().note_connection_limit("the limit on TLS handshakes");
             return;
         };
         let (shared, acceptor) = (self.clone(), acceptor.clone());

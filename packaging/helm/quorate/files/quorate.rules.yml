@@ -401,6 +401,62 @@ groups:
           summary: The nodes of cluster {{ $labels.cluster_id }} have had different election timeouts for an hour.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#settings-differ
 
+      # A single burst leaves the range of one minute before these alerts fire.
+      - alert: QuorateRequestsFailing
+        expr: |
+          sum by (job, cluster_id) (
+            (increase(quorate_client_incidents_total{kind="request-failed"}[1m]) and on (job, instance) quorate_ready == 1)
+            * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) > 0
+        for: 75s
+        labels: { severity: critical, finding: requests-failing }
+        annotations:
+          summary: Requests to cluster {{ $labels.cluster_id }} are failing.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#requests-failing
+
+      - alert: QuorateConnectionsRejected
+        expr: |
+          sum by (job, cluster_id) (
+            (increase(quorate_client_incidents_total{kind="connection-rejected"}[1m]) and on (job, instance) quorate_ready == 1)
+            * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) > 0
+        for: 75s
+        labels: { severity: critical, finding: connections-rejected }
+        annotations:
+          summary: New connections to cluster {{ $labels.cluster_id }} are rejected.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#connections-rejected
+
+      - alert: QuorateClientsDisconnected
+        expr: |
+          sum by (job, cluster_id) (
+            (increase(quorate_client_incidents_total{kind="client-disconnected"}[1m]) and on (job, instance) quorate_ready == 1)
+            * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) > 0
+        for: 75s
+        labels: { severity: warning, finding: clients-disconnected }
+        annotations:
+          summary: Clients of cluster {{ $labels.cluster_id }} are disconnected at a buffer limit.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#clients-disconnected
+
+      - record: quorate:command_seconds:median
+        expr: histogram_quantile(0.5, rate(quorate_command_duration_seconds_bucket[1m]))
+
+      - alert: QuorateHighLatency
+        expr: |
+          max by (job, cluster_id) (
+            (
+              quorate:command_seconds:median >= 0.25
+              unless quorate:command_seconds:median < 20 *
+                histogram_quantile(0.5, rate(quorate_command_duration_seconds_bucket[1h] offset 2m))
+            ) * on (job, instance) group_left (cluster_id) quorate:node:info
+          )
+          unless on (job, cluster_id) ALERTS{alertname=~"Quorate(NoQuorum|NoLeader|SlowFsync|SlowLink)"}
+        for: 75s
+        labels: { severity: warning, finding: high-latency }
+        annotations:
+          summary: The median request to cluster {{ $labels.cluster_id }} takes {{ $value | humanizeDuration }}.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#high-latency
+
       - alert: QuorateUnsupportedCommands
         expr: |
           sum by (job, cluster_id) (

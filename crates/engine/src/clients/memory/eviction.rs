@@ -182,6 +182,11 @@ impl ConnectedClient {
             return;
         }
         registry.limit_disconnections.evicted.fetch_add(1, Relaxed);
+        registry.incidents.record(
+            crate::metrics::IncidentKind::ClientDisconnected,
+            exceeded.0,
+            &self.source(),
+        );
         self.push_queue.close();
         self.kill();
         if log.at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {

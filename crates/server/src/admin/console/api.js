@@ -40,6 +40,7 @@ export async function signIn(user, secret) {
   try {
     await send("GET", "/v1/clients?limit=1", { as: offered });
   } catch (error) {
+    if (error.status === 401 && !user) return signIn("default", secret);
     // A user with admin rights may still lack the permission to list clients.
     if (error.status !== 403) throw error;
     await send("GET", "/v1/settings", { as: offered });
@@ -56,13 +57,15 @@ export function signOut() {
 
 /** Sends a request and returns the successful response. A `timeout` of 0 means none. */
 export async function send(method, path, { body, timeout = READ_TIMEOUT_MS, as = credentials } = {}) {
-  const headers = {};
+  // The header shows that the request comes from this page, also behind a proxy that replaces `Host`.
+  const headers = { "Quorate-Console": "1" };
   if (as) headers.Authorization = header(as);
   if (body) headers["Content-Type"] = "application/json";
   const signal = timeout ? AbortSignal.timeout(timeout) : undefined;
   let response;
   try {
-    response = await fetch(path, { method, headers, signal, body: body && JSON.stringify(body) });
+    // Relative to the page, which a proxy may serve under a path.
+    response = await fetch(`.${path}`, { method, headers, signal, body: body && JSON.stringify(body) });
   } catch (error) {
     throw noReply(error);
   }

@@ -13,7 +13,7 @@ function show(status, verdict, summary, findings = []) {
   document.title = `${verdict.split(".")[0]} · Quorate`;
 }
 
-function finding({ id, node, severity, summary, evidence, remedy, runbook }) {
+function finding({ id, node, severity, summary, evidence, remedy, runbook, sources }) {
   return el(
     "li",
     { "data-id": id, "data-node": node },
@@ -22,7 +22,7 @@ function finding({ id, node, severity, summary, evidence, remedy, runbook }) {
       "div",
       {},
       el("p", {}, el("strong", {}, summary), " ", el("span", { class: "muted" }, evidence)),
-      el("p", {}, remedy),
+      el("p", {}, remedy, sources ? " `quorate doctor` names the clients and keys." : ""),
     ),
     el("code", { class: "muted", title: `Documentation: ${runbook}` }, id),
   );

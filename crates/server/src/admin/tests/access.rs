@@ -34,6 +34,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /v1/archive", "", Kind::Status),
     ("GET /v1/cluster", "", Kind::Status),
     ("GET /v1/doctor", "", Kind::Status),
+    ("GET /v1/doctor/full", "", Kind::Admin),
     ("GET /v1/node", "", Kind::Status),
     ("GET /v1/slow", "", Kind::Settings),
     ("GET /v1/stats", "", Kind::Status),
@@ -213,6 +214,20 @@ async fn no_route_ignores_a_part_of_a_change() {
 }
 
 #[tokio::test]
+async fn a_remark_or_a_cache_buster_is_ignored() {
+    let (_, api) = api(Fake::default(), AdminOptions::default());
+    for (line, body, is_accepted) in [
+        ("POST /v1/snapshots?_=1712345678", "", true),
+        ("POST /v1/snapshots?_=1712345678&node=2", "", false),
+        ("PUT /v1/nodes/1/drain", r#"{"reason": "kernel update"}"#, true),
+        ("PUT /v1/nodes/1/drain", "reason=kernel update", true),
+        ("POST /v1/nodes/1/demote", r#"{"reason": "old", "force": true}"#, false),
+    ] {
+        assert_eq!(send(&api, line, &[], body).await.status < 300, is_accepted, "{line} {body}");
+    }
+}
+
+#[tokio::test]
 async fn unknown_members_of_addresses_are_ignored() {
     let (fake, api) = api(Fake::default(), AdminOptions::default());
     for (line, body) in [
@@ -222,4 +237,37 @@ async fn unknown_members_of_addresses_are_ignored() {
         assert!(send(&api, line, &[], body).await.status < 300, "{line}");
         assert_eq!(fake.calls.lock().expect("calls").pop().expect("a call")["addresses"]["peer"], "h:1");
     }
+}
+
+#[tokio::test]
+async fn cross_site_requests_are_rejected() {
+    let (fake, open) = api(Fake::default(), AdminOptions::default());
+    let cases = [
+        ("GET /v1/cluster", &["Host: 127.0.0.1:8379"][..], 200),
+        ("GET /v1/cluster", &["Host: localhost:8379"], 200),
+        ("GET /v1/cluster", &["Host: [::1]:8379"], 200),
+        ("GET /v1/cluster", &["Host: rebound.example:8379"], 403),
+        ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: http://localhost:8379"], 200),
+        ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: https://evil.example"], 403),
+        ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: null"], 403),
+        (
+            "POST /v1/snapshots",
+            &["Host: localhost", "Origin: https://ops.example", "Quorate-Console: 1"],
+            403,
+        ),
+    ];
+    for (line, headers, status) in cases {
+        assert_eq!(send(&open, line, headers, "").await.status, status, "{line} {headers:?}");
+    }
+    assert_eq!(fake.calls.lock().expect("calls").len(), 1);
+
+    // With a token any host name is allowed, because a foreign page does not have the token.
+    let (_, closed) =
+        api(Fake::default(), AdminOptions { token: Some(Secret::new(TOKEN).into()), ..Default::default() });
+    let bearer = format!("Authorization: Bearer {TOKEN}");
+    assert_eq!(send(&closed, "GET /v1/cluster", &["Host: admin.example", &bearer], "").await.status, 200);
+    // A proxy has replaced the console's host name.
+    let proxied = ["Host: 127.0.0.1:8379", "Origin: https://ops.example", &bearer, "Quorate-Console: 1"];
+    assert_eq!(send(&closed, "POST /v1/snapshots", &proxied, "").await.status, 200);
+    assert_eq!(send(&closed, "POST /v1/snapshots", &proxied[..3], "").await.status, 403);
 }

@@ -17,6 +17,12 @@ async fn every_file_of_the_console_is_served_under_a_strict_policy() {
     assert_eq!(send(&api, "GET /console/..%2Fmod.rs", &[], "").await.problem().status, 404);
 }
 
+#[test]
+fn the_page_works_under_a_path() {
+    let page = include_str!("../console/index.html");
+    assert!(!page.contains("src=\"/") && !page.contains("href=\"/"));
+}
+
 #[tokio::test]
 async fn invalid_queries_are_rejected() {
     let (_, api) = api(Fake::default(), AdminOptions::default());

@@ -6,7 +6,8 @@ use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{Kind, LEARNER_MINUTES_MAX, VOTERS_MIN};
 
 /// Findings that explain why a node lags or is not ready.
-const CAUSES: [Kind; 4] = [Kind::SlowFsync, Kind::DiskFull, Kind::SlowLink, Kind::LargePacketsDropped];
+const CAUSES: [Kind; 5] =
+    [Kind::OneWayLink, Kind::SlowFsync, Kind::DiskFull, Kind::SlowLink, Kind::LargePacketsDropped];
 
 /// Why the cluster serves no client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +47,7 @@ pub(super) fn outage(facts: &Facts) -> Option<Outage> {
 }
 
 pub(super) fn failures_tolerated(facts: &Facts) -> u64 {
-    let serving = facts.voters().filter(|(_, voter)| is_serving(voter)).count();
+    let serving = facts.voters().filter(|(id, _)| is_replicating(facts, *id)).count();
     if facts.is_joint { 0 } else { serving.saturating_sub(majority(facts)) as u64 }
 }
 
@@ -89,6 +90,12 @@ fn is_serving(member: &Member) -> bool {
     member.is_reachable && has_reported && !member.is_unready
 }
 
+/// A member that the leader cannot connect to gets no entries, although it is ready while nothing is written.
+fn is_replicating(facts: &Facts, id: u64) -> bool {
+    is_serving(&facts.members[&id])
+        && facts.leader.is_none_or(|leader| !facts.blocked_from(id).contains(&leader))
+}
+
 fn unavailable(facts: &Facts, outage: Outage) -> Finding {
     let finding = |kind| Finding::new(kind, Severity::Critical, None, outage.summary());
     let reported = format!("Node {} reports: {}", facts.answered_by, facts.trouble);
@@ -125,7 +132,8 @@ fn no_fault_tolerance(facts: &Facts) -> Option<Finding> {
     if facts.is_joint || voters < 2 || failures_tolerated(facts) > 0 {
         return None;
     }
-    let failed: Vec<u64> = facts.voters().filter(|(_, voter)| !is_serving(voter)).map(|(id, _)| id).collect();
+    let failed: Vec<u64> =
+        facts.voters().filter(|(id, _)| !is_replicating(facts, *id)).map(|(id, _)| id).collect();
     let remedy = if failed.is_empty() {
         "Add a third voter: start a node with `join`, then run `quorate cluster promote`.".to_owned()
     } else {
@@ -152,10 +160,13 @@ fn unreachable(facts: &Facts, id: u64, member: &Member) -> Finding {
     }
     Finding::new(Kind::NodeUnreachable, Severity::Warning, Some(id), format!("Node {id} is unreachable."))
         .evidence(evidence)
-        .remedy(
+        .remedy(if ["secret", "TLS", "certificate"].iter().any(|word| member.trouble.contains(word)) {
+            "The node runs, but the handshake fails. Give all nodes the same `secret-file` and `peer-tls`, and \
+             certificates from a CA that they all trust."
+        } else {
             "Start the node, or check its host and the network path to its peer port. If the host is lost, replace \
-             the node.",
-        )
+             the node."
+        })
 }
 
 fn not_ready(id: u64, member: &Member) -> Finding {

@@ -5,6 +5,7 @@
 
 mod archive;
 mod availability;
+mod clients;
 mod configuration;
 mod durability;
 mod network;
@@ -26,7 +27,10 @@ const OBSERVATIONS_MIN: u64 = 2;
 pub(super) fn diagnose(facts: &Facts) -> Report {
     let mut causes = network::findings(facts);
     causes.extend(resources::findings(facts));
-    let mut findings = availability::findings(facts, &causes);
+    let mut findings = clients::findings(facts, &causes);
+    let symptom = findings.iter().find(|finding| clients::SYMPTOMS.iter().any(|kind| finding.is(*kind)));
+    let symptom = symptom.map(|finding| format!(" {}", finding.summary)).unwrap_or_default();
+    findings.extend(availability::findings(facts, &causes));
     findings.extend(causes);
     findings.extend(durability::findings(facts));
     findings.extend(archive::findings(facts));
@@ -39,11 +43,12 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
         answered_by: Some(facts.answered_by),
         unchecked: unchecked.map(|(id, _)| id).collect(),
         archive: archive::status(facts).map(|(status, _)| status.clone()),
-        ..Report::new(findings, |status| verdict(facts, status, tolerated))
+        ..Report::new(findings, |status| verdict(facts, status, &symptom, tolerated))
     }
 }
 
-fn verdict(facts: &Facts, status: Status, tolerated: u64) -> String {
+/// `symptom` is empty, or a space and a sentence about what clients get.
+fn verdict(facts: &Facts, status: Status, symptom: &str, tolerated: u64) -> String {
     if let Some(outage) = availability::outage(facts) {
         return format!("Unavailable. {}", outage.summary());
     }
@@ -53,14 +58,14 @@ fn verdict(facts: &Facts, status: Status, tolerated: u64) -> String {
         Status::Critical => "Critical",
     };
     match tolerated {
-        _ if facts.is_joint => format!("{state}. The voters are changing."),
+        _ if facts.is_joint => format!("{state}.{symptom} The voters are changing."),
         0 if facts.voters().count() == 1 => {
-            format!("{state}. The cluster has a single voter and survives no node failure.")
+            format!("{state}.{symptom} The cluster has a single voter and survives no node failure.")
         }
-        0 => format!("{state}. One more node failure stops the cluster."),
-        1 => format!("{state}. The cluster survives one node failure."),
-        2 => format!("{state}. The cluster survives two node failures."),
-        more => format!("{state}. The cluster survives {more} node failures."),
+        0 => format!("{state}.{symptom} One more node failure stops the cluster."),
+        1 => format!("{state}.{symptom} The cluster survives one node failure."),
+        2 => format!("{state}.{symptom} The cluster survives two node failures."),
+        more => format!("{state}.{symptom} The cluster survives {more} node failures."),
     }
 }
 

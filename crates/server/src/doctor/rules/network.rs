@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::text::{join, latency, subject};
+use super::text::{join, latency, nodes, subject};
 use super::{latency_limit, slowness};
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
@@ -34,11 +34,31 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         );
     }
     for (id, node) in facts.checked() {
+        findings.extend(one_way_link(facts, id));
         // Container platforms remove the name of a stopped node.
         let lookups = node.lookups.iter().filter(|(peer, _)| facts.is_reachable(**peer));
         findings.extend(slow_dns(Some(id), lookups.map(|(_, problem)| problem.as_str()).collect()));
     }
     findings
+}
+
+fn one_way_link(facts: &Facts, id: u64) -> Option<Finding> {
+    let (blocked, address) = (facts.blocked_from(id), &facts.members.get(&id)?.address);
+    (!blocked.is_empty()).then(|| {
+        Finding::new(
+            Kind::OneWayLink,
+            Severity::Warning,
+            Some(id),
+            format!("Peers cannot connect to node {id}."),
+        )
+        .evidence(format!(
+            "Node {id} reaches {}, but gets no connection at {address} in return",
+            nodes(&blocked)
+        ))
+        .remedy(
+            "Allow incoming connections to that port in the firewall, and check that the address is right.",
+        )
+    })
 }
 
 pub(in crate::doctor) fn slow_link(

@@ -1,7 +1,11 @@
 //! Each row changes the facts of a healthy cluster, and lists all findings that result.
 
+use quorate_engine::metrics::Incidents;
+
 use super::diagnose;
-use crate::doctor::facts::{Certificate, Disk, Facts, Latency, Member, Memory, NodeFacts, compared_settings};
+use crate::doctor::facts::{
+    Certificate, Disk, Facts, Latency, Member, Memory, NodeFacts, SlowClass, compared_settings,
+};
 use crate::doctor::report::Status;
 use crate::{ArchiveGap, ArchiveStatus, ServeOptions};
 
@@ -102,6 +106,89 @@ fn check(voters: u64, rows: &[(Change, &str)]) {
         }
         assert_eq!(found.join(", "), *expected, "row {row}: {findings:#?}");
     }
+}
+
+fn suffer(facts: &mut Facts, kind: &str, recent: &[u64]) {
+    let incidents = Incidents {
+        recent: recent.to_vec(),
+        causes: vec![("OOM".into(), 9)],
+        sources: vec![("10.0.0.9 (billing)".into(), 9)],
+        ..Incidents::default()
+    };
+    node(facts, 2).incidents.insert(kind.into(), incidents);
+}
+
+fn slow_down(facts: &mut Facts, median_ms: u64, normal_ms: u64) {
+    let (recent, normal_median_us) = (millis(median_ms, median_ms), normal_ms * 1000);
+    node(facts, 2).slow_classes = vec![SlowClass { name: "write".into(), recent, normal_median_us }];
+}
+
+#[test]
+fn clients() {
+    check(
+        3,
+        &[
+            (|f| suffer(f, "request-failed", &[0, 0, 0, 0, 900]), ""),
+            (|f| suffer(f, "request-failed", &[9, 9, 9, 0, 0]), ""),
+            (|f| suffer(f, "request-failed", &[0, 0, 1, 1, 0]), "warning requests-failing"),
+            (|f| suffer(f, "request-failed", &[1, 1, 1, 1, 0]), "critical requests-failing"),
+            (|f| suffer(f, "connection-rejected", &[1; 5]), "critical connections-rejected"),
+            (|f| suffer(f, "client-disconnected", &[1; 5]), "warning clients-disconnected"),
+            (|f| suffer(f, "slow-command", &[1; 5]), "warning slow-commands"),
+            (|f| suffer(f, "login-failed", &[1; 5]), ""),
+            (|f| suffer(f, "login-failed", &[2; 5]), "warning failed-logins"),
+            (|f| suffer(f, "of-a-later-version", &[2; 5]), ""),
+            (|f| slow_down(f, 300, 2), "warning high-latency"),
+            (|f| slow_down(f, 300, 100), ""),
+            (
+                |f| {
+                    slow_down(f, 300, 2);
+                    node(f, 2).fsync = millis(200, 200);
+                },
+                "warning slow-fsync 2",
+            ),
+            (
+                |f| {
+                    suffer(f, "request-failed", &[1; 5]);
+                    lag(f, 2);
+                },
+                "warning no-fault-tolerance, warning node-lagging 2",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn the_verdict_starts_with_the_symptom_and_only_the_sources_name_clients() {
+    let mut facts = cluster(3);
+    suffer(&mut facts, "request-failed", &[1; 5]);
+    let report = diagnose(&facts);
+    assert_eq!(report.verdict, "Critical. Requests are failing. The cluster survives one node failure.");
+    assert_eq!(report.findings[0].sources, Some(vec!["10.0.0.9 (billing): 9".into()]));
+    assert!(!format!("{:?}", report.anonymized()).contains("billing"));
+}
+
+#[test]
+fn a_link_that_works_in_one_direction() {
+    fn block(facts: &mut Facts, from: u64) {
+        node(facts, from).unreached.insert(3);
+        node(facts, 3).reached.insert(from);
+    }
+    check(
+        3,
+        &[
+            (|f| node(f, 1).unreached = [3].into(), ""),
+            (|f| block(f, 2), "warning one-way-link 3"),
+            (|f| block(f, 1), "warning no-fault-tolerance, warning one-way-link 3"),
+            (
+                |f| {
+                    block(f, 1);
+                    lag(f, 3);
+                },
+                "warning no-fault-tolerance, warning one-way-link 3",
+            ),
+        ],
+    );
 }
 
 #[test]

@@ -1,0 +1,184 @@
+//! Findings about what clients get, and about the clients and commands that cause it.
+//!
+//! Invariant: only [`Finding::sources`] names a key or a client.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use quorate_engine::metrics::{IncidentKind, Incidents};
+
+use super::text::{join, latency, nodes, percent};
+use crate::doctor::facts::Facts;
+use crate::doctor::report::{Finding, Severity};
+use crate::doctor::table::{self, Kind};
+
+/// The findings that describe what clients get, whatever the cause.
+pub(super) const SYMPTOMS: [Kind; 4] =
+    [Kind::RequestsFailing, Kind::ConnectionsRejected, Kind::ClientsDisconnected, Kind::HighLatency];
+/// Findings that explain a high latency.
+const LATENCY_CAUSES: [Kind; 3] = [Kind::SlowFsync, Kind::SlowLink, Kind::LargePacketsDropped];
+const LISTED_MAX: usize = 3;
+
+/// `causes` are the findings about disks and links.
+pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
+    let is_explained = causes.iter().any(|cause| LATENCY_CAUSES.iter().any(|kind| cause.is(*kind)));
+    let findings = [
+        requests_failing(facts),
+        connections_rejected(facts),
+        clients_disconnected(facts),
+        high_latency(facts).filter(|_| !is_explained),
+        slow_commands(facts),
+        connections_high(facts),
+        failed_logins(facts),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+/// The incidents of one kind, summed over the nodes on which they continue.
+#[derive(Default)]
+struct Ongoing {
+    nodes: Vec<u64>,
+    count: u64,
+    /// Whether some node had one in every interval that has ended.
+    is_lasting: bool,
+    causes: BTreeMap<String, u64>,
+    sources: BTreeMap<String, u64>,
+}
+
+impl Ongoing {
+    /// A node that is not ready has a finding of its own.
+    fn find(facts: &Facts, kind: IncidentKind) -> Option<Ongoing> {
+        let mut sum = Ongoing::default();
+        for (id, node) in facts.checked().filter(|(id, _)| !facts.members[id].is_unready) {
+            let Some(Incidents { recent, causes, sources, .. }) = node.incidents.get(kind.name()) else {
+                continue;
+            };
+            let intervals = recent.iter().filter(|count| **count > 0).count();
+            if intervals < table::INTERVALS_MIN || recent.iter().rev().take(2).all(|count| *count == 0) {
+                continue;
+            }
+            sum.nodes.push(id);
+            sum.count = recent.iter().fold(sum.count, |sum, count| sum.saturating_add(*count));
+            sum.is_lasting |= intervals >= table::LASTING_INTERVALS_MIN;
+            add(&mut sum.causes, causes);
+            add(&mut sum.sources, sources);
+        }
+        (!sum.nodes.is_empty()).then_some(sum)
+    }
+
+    fn severity(&self) -> Severity {
+        if self.is_lasting { Severity::Critical } else { Severity::Warning }
+    }
+
+    /// `what` is the plural of the incident's name.
+    fn finding(&self, kind: Kind, severity: Severity, summary: &str, what: &str) -> Finding {
+        let mut evidence = format!("{} {what} on {} within 25 s", self.count, nodes(&self.nodes));
+        if !self.causes.is_empty() {
+            evidence = format!("{evidence}: {}", join(most_frequent(&self.causes), ", "));
+        }
+        Finding::new(kind, severity, None, summary)
+            .evidence(evidence)
+            .with_sources(most_frequent(&self.sources))
+    }
+}
+
+fn add(sums: &mut BTreeMap<String, u64>, counts: &[(String, u64)]) {
+    for (text, count) in counts {
+        let sum = sums.entry(text.clone()).or_default();
+        *sum = sum.saturating_add(*count);
+    }
+}
+
+fn most_frequent(counts: &BTreeMap<String, u64>) -> Vec<String> {
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| Reverse(**count));
+    counts.into_iter().take(LISTED_MAX).map(|(text, count)| format!("{text}: {count}")).collect()
+}
+
+fn requests_failing(facts: &Facts) -> Option<Finding> {
+    let failed = Ongoing::find(facts, IncidentKind::RequestFailed)?;
+    let code = failed.causes.iter().max_by_key(|(_, count)| **count).map(|(code, _)| code.as_str());
+    let remedy = match code {
+        Some("OOM") if facts.checked().any(|(_, node)| node.memory.evicts) => {
+            "The eviction policy frees too little memory; a `volatile-` policy evicts only keys with a TTL. Delete \
+             data, give keys a TTL, or raise the limit that the error names."
+        }
+        Some("OOM") => "Delete data, or raise the memory limit that the error names.",
+        Some("MISCONF") => "Free space on the data volume, or send smaller requests.",
+        Some("BUSY") => "Find the long command with `SLOWLOG GET`, and split its work.",
+        _ => "Read the error in a client's log, and look it up in messages.md.",
+    };
+    let finding =
+        failed.finding(Kind::RequestsFailing, failed.severity(), "Requests are failing.", "error replies");
+    Some(finding.remedy(remedy))
+}
+
+fn connections_rejected(facts: &Facts) -> Option<Finding> {
+    let rejected = Ongoing::find(facts, IncidentKind::ConnectionRejected)?;
+    let summary = "New connections are rejected.";
+    Some(
+        rejected
+            .finding(Kind::ConnectionsRejected, rejected.severity(), summary, "rejected connections")
+            .remedy("Find the clients that hold connections with `CLIENT LIST`, or raise the limit."),
+    )
+}
+
+fn clients_disconnected(facts: &Facts) -> Option<Finding> {
+    let dropped = Ongoing::find(facts, IncidentKind::ClientDisconnected)?;
+    let summary = "Clients are disconnected at a buffer limit.";
+    Some(
+        dropped
+            .finding(Kind::ClientsDisconnected, Severity::Warning, summary, "disconnections")
+            .remedy("Make the client read faster or send less at a time, or raise the limit."),
+    )
+}
+
+fn slow_commands(facts: &Facts) -> Option<Finding> {
+    let slow = Ongoing::find(facts, IncidentKind::SlowCommand)?;
+    let what = format!("calls of at least {} ms", IncidentKind::SLOW_COMMAND_MS);
+    Some(slow.finding(Kind::SlowCommands, Severity::Warning, "Slow commands delay other clients.", &what).remedy(
+        "Read and change large keys in parts, and shorten long scripts. `SLOWLOG GET` shows the arguments.",
+    ))
+}
+
+fn failed_logins(facts: &Facts) -> Option<Finding> {
+    let failed = Ongoing::find(facts, IncidentKind::LoginFailed);
+    let failed = failed.filter(|failed| failed.count >= table::FAILED_LOGINS_MIN)?;
+    Some(
+        failed
+            .finding(Kind::FailedLogins, Severity::Warning, "Logins fail repeatedly.", "failed logins")
+            .remedy("Correct the client's password, or block its host. `ACL LOG` shows the user."),
+    )
+}
+
+fn connections_high(facts: &Facts) -> Option<Finding> {
+    let crowded = facts.checked().filter_map(|(id, node)| Some((id, node.connections.as_ref()?)));
+    let (id, connections) = crowded.max_by_key(|(_, node)| percent(node.open, node.limit))?;
+    let summary = format!("Node {id} is close to its connection limit.");
+    Some(
+        Finding::new(Kind::ConnectionsHigh, Severity::Warning, Some(id), summary)
+            .evidence(format!("{} of {} connections are open", connections.open, connections.limit))
+            .with_sources(most_frequent(&connections.sources.iter().cloned().collect()))
+            .remedy("Close the connections that a client has leaked, or raise `maxclients`."),
+    )
+}
+
+fn high_latency(facts: &Facts) -> Option<Finding> {
+    let slow = facts.checked().filter(|(id, _)| !facts.members[id].is_unready);
+    let slow = slow.flat_map(|(id, node)| node.slow_classes.iter().map(move |class| (id, class)));
+    let slow = slow.filter(|(_, class)| {
+        class.recent.count >= table::LATENCY_REQUESTS_MIN
+            && class.recent.median_us >= class.normal_median_us.saturating_mul(table::LATENCY_FACTOR)
+    });
+    let (id, class) = slow.max_by_key(|(_, class)| class.recent.median_us)?;
+    let mut evidence =
+        format!("The median {} on node {id} takes {}", class.name, latency(class.recent.median_us));
+    if class.normal_median_us > 0 {
+        evidence = format!("{evidence}, against {} before", latency(class.normal_median_us));
+    }
+    Some(
+        Finding::new(Kind::HighLatency, Severity::Warning, None, "Requests are much slower than usual.")
+            .evidence(evidence)
+            .remedy("Run `quorate cluster slow` to see the slow stage. Check the hosts for CPU throttling and swapping."),
+    )
+}
