@@ -6,7 +6,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_engine::Value;
 
-use super::spare_hosts::COPY_HOST;
 use super::store::Health;
 use super::{SETTING, SETTINGS_FILE, Site, VOTERS_FILE, settings};
 use crate::plan::{Death, Fault, Planned, Victim};
@@ -122,7 +121,7 @@ impl Run {
                 self.start_copy(number);
                 self.then(length, Fault::Act(Action::CopyStops));
             }
-            Action::CopyStops => self.sim.kill(COPY_HOST),
+            Action::CopyStops => self.stop_copy(),
             Action::Store { health, length } => {
                 *site.store.health.lock() = health;
                 self.then(length, Fault::Act(Action::StoreRecovers));

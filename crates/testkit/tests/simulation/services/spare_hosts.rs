@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_server::ServeOptions;
@@ -10,11 +11,12 @@ use quorate_storage::disk::sim::SimDisk;
 
 use super::{SETTINGS_FILE, SimFiles, VOTERS_FILE, settings};
 use crate::disk_latency::DiskLatency;
+use crate::plan::{Death, Fault, Victim};
 use crate::resolver::{DRILL_HOST, DRILL_NAME};
 use crate::run::{FORMATION_TIMEOUT, Run};
 use crate::world::{self, PEER_PORT, Quotas, SimNet, SkewedClock};
 
-pub(super) const COPY_HOST: u32 = 6;
+const COPY_HOST: u32 = 6;
 /// The errors of the drill's wall clock.
 const CLOCK_ERRORS_MS: [i64; 3] = [0, -3_600_000, 3_600_000];
 
@@ -23,6 +25,21 @@ impl Run {
     pub(super) fn start_copy(&mut self, number: u32) {
         let (options, files) = (super::serve_options(number), self.site().files[&number].clone());
         self.start_spare(COPY_HOST, options, files, 0);
+    }
+
+    /// Stops that host. If it has formed the cluster in place of node 1, that node has an empty cluster of its own and
+    /// does not serve. The operator then empties its data directory, as its message says.
+    pub(super) fn stop_copy(&mut self) {
+        self.sim.kill(COPY_HOST);
+        let [own, other] =
+            [1, 2].map(|number| self.host_mut(number).identity().and_then(|found| found.cluster_id));
+        let host = self.host_mut(1);
+        if own.zip(other).is_some_and(|(own, other)| own != other)
+            && host.node.lock().as_ref().is_some_and(|node| node.applied() == 0)
+        {
+            host.image = Some(Default::default());
+            self.begin(Fault::Crash { victim: Victim::Node(1), death: Death::Kill, down: Duration::ZERO });
+        }
     }
 
     /// Restores a cluster of one node from the archive. It writes a key, and archives to the same location.
