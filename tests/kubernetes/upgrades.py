@@ -63,7 +63,7 @@ class Upgrades(unittest.TestCase):
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
     def test_credentials_survive(self):
-        self.helm("install", "quorate", CHART)
+        self.helm("install", "quorate", CHART, "--set=auth.secretsAsHooks=true")
         first = self.credentials()
         password, token = {"password": "new", "alternate-password": "old"}, {"admin-token": "new-token"}
         self.call("PATCH", "secrets/quorate", {"stringData": password})
@@ -93,6 +93,10 @@ class Upgrades(unittest.TestCase):
         ):
             step()
             self.assertEqual(self.credentials(), first)
+
+    def test_an_installation_needs_no_hooks(self):
+        self.helm("install", "quorate", CHART, "--no-hooks")
+        self.assertEqual(set(self.credentials()), {"password", "peer-secret", "admin-token"})
 
     def test_pinning_in_the_first_upgrade_keeps_the_secrets(self):
         self.helm("install", "quorate", self.previous)

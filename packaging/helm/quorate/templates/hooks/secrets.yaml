@@ -1,12 +1,10 @@
 {{- /*
-The generated Secrets are hooks, so that they are in no revision's manifest: a rollback would write that revision's
-values back. Helm replaces a hook's object, so a Secret is rendered only if it must change, and with all that it holds.
+The generated Secrets. A rollback writes the values in a revision's manifest back, so auth.secretsAsHooks installs them
+as hooks instead. Helm replaces a hook's object, so a hook is rendered only if it must change, and with all that it holds.
 
-Two kinds of release keep them in the manifest. Helm 3 could not roll one from chart 0.3.0 back otherwise, and tools that
-use `helm template` may skip hooks.
+A running Secret stays what it is: Helm 3 cannot roll back across such a change.
 */ -}}
 {{- $name := include "quorate.name" . }}
-{{- $hasCluster := lookup "v1" "Secret" .Release.Namespace "" }}
 {{- $wanted := dict $name dict (printf "%s-nodes" $name) dict }}
 {{- if not .Values.auth.existingSecret }}
 {{- $_ := set $wanted $name (dict .Values.auth.passwordKey (.Values.auth.password | default "")) }}
@@ -30,7 +28,7 @@ use `helm template` may skip hooks.
 {{- /* Chart 0.3.0 has the Secrets in its manifest. Without the policy, Helm would now delete them. */}}
 {{- $isGenerated := and $isOwn (or $keys (regexMatch (printf "^%s-[0-9]" $.Chart.Name) (get $labels "helm.sh/chart"))) }}
 {{- $lacksPolicy := and $isGenerated (not (hasKey $annotations "helm.sh/resource-policy")) }}
-{{- $isInManifest := and $keys (or (not $hasCluster) (and $running (not (hasKey $annotations "helm.sh/hook")))) }}
+{{- $isInManifest := and $keys (not (ternary $.Values.auth.secretsAsHooks (hasKey $annotations "helm.sh/hook") (empty $running))) }}
 {{- if or $isInManifest $lacksPolicy (not (deepEqual $data ($running.data | default dict))) }}
 {{- $own := dict "helm.sh/resource-policy" "keep" }}
 {{- if $isInManifest }}
