@@ -65,9 +65,11 @@ pub fn messages(bytes: &[u8]) -> bool {
         1 => round_trips(body, message::decode_append_response, |(result, full)| {
             message::encode_append_response(&result, full)
         }),
-        2 => round_trips(body, message::decode_vote, |(vote, is_forced)| {
-            message::encode_vote(&vote, is_forced)
-        }),
+        2 => round_trips(
+            body,
+            |body| message::decode_vote(body, Default::default()),
+            |(vote, is_forced)| message::encode_vote(&vote, is_forced),
+        ),
         3 => round_trips(body, message::decode_vote_response, |(answer, state)| {
             message::encode_vote_response(&answer, state)
         }),

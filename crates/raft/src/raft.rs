@@ -167,11 +167,13 @@ impl Raft {
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
         let (members_sender, members) = watch::channel(Arc::default());
         let (metrics_sender, metrics) = watch::channel(raft.current_metrics());
+        let (standings_sender, standings) = watch::channel(());
         let publish = observe::publish_leadership(
             raft.clone(),
             transport.clone(),
             leadership_sender,
             members_sender,
+            standings_sender,
             stop(),
         );
         tasks.spawn("leadership", publish);
@@ -179,7 +181,10 @@ impl Raft {
         let watchdog =
             Watchdog { raft: raft.clone(), transport: transport.clone(), members: members.clone() };
         tasks.spawn("watchdog", until_stopped(watchdog.run(leadership.clone()).boxed()));
-        tasks.spawn("metrics", observe::publish_metrics(raft.clone(), ticker, metrics_sender, stop()));
+        tasks.spawn(
+            "metrics",
+            observe::publish_metrics(raft.clone(), ticker, metrics_sender, standings, stop()),
+        );
         tasks.spawn("snapshots", policy::run(raft.clone(), ticker, stop()));
         let (closing, marker_done) = (CancellationToken::new(), CancellationToken::new());
         let (keep, done) =
@@ -219,6 +224,9 @@ impl Raft {
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(Error::AlreadyFormed),
                 Err(RaftError::APIError(InitializeError::NotInMembers(_))) => {
                     Err(Error::Unsafe(format!("node {} is not among the initial members", self.raft.node)))
+                }
+                Err(RaftError::APIError(InitializeError::InvalidMembership(error))) => {
+                    Err(Error::Unsafe(error.to_string()))
                 }
                 Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
             }
@@ -446,8 +454,9 @@ impl Raft {
             // On a hung or full disk the marker stays, and the next start is in doubt.
             let _is_removed = timeout(MARKER_TIMEOUT, self.marker_done.cancelled()).await;
             self.stopped.cancel();
+            self.raft.close_streams();
             // This fails only if the core panicked, which the metrics report.
-            if let Err(error) = self.raft.shutdown().await {
+            if let Err(error) = self.raft.try_shutdown().await {
                 tracing::error!(%error, "Raft did not stop cleanly");
             }
         })
@@ -508,6 +517,8 @@ fn config(options: &RaftOptions) -> Result<Config, Error> {
         heartbeat_interval: millis(options.heartbeat),
         election_timeout_min: millis(options.election_min),
         election_timeout_max: millis(options.election_max),
+        // `tasks::heartbeat` triggers the heartbeats, and enables elections.
+        enable_tick: false,
         enable_pre_vote: Some(true),
         install_snapshot_timeout: millis(options.snapshot_install_timeout),
         max_payload_entries: options.append_entries_max,
@@ -518,9 +529,7 @@ fn config(options: &RaftOptions) -> Result<Config, Error> {
         purge_batch_size: PURGE_ENTRIES_MIN,
         api_channel_size: Some(CORE_QUEUE_MAX),
         state_machine_channel_size: Some(APPLY_QUEUE_MAX),
-        // A leader that resumed its old term after a restart would serve reads from its stored commit index, which may
-        // be below what it has acknowledged. Only committing an entry of a new term reveals the true one (Raft thesis,
-        // section 6.4).
+        // A leader that restarts must not campaign during its vote embargo, or against a successor that is being elected.
         enable_leader_restore: Some(false),
         // A follower whose disk was rolled back may lack entries that it has acknowledged. With this option they are
         // resent; without it the bounds of the leader's log search cross.

@@ -24,11 +24,11 @@ pub(crate) type ONode = Arc<NodeInfo>;
 pub(crate) type OLeaderId = openraft::vote::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type OLogId = openraft::LogId<OLeaderId>;
 pub(crate) type OVote = openraft::Vote<OLeaderId>;
-pub(crate) type OPayload = EntryPayload<Data, u64, ONode>;
+pub(crate) type OPayload = EntryPayload<Data, OMembership>;
 pub(crate) type OEntry = openraft::Entry<OLeaderId, OPayload>;
 pub(crate) type OMembership = openraft::Membership<u64, ONode>;
-pub(crate) type OStoredMembership = openraft::StoredMembership<OLeaderId, u64, ONode>;
-pub(crate) type OSnapshotMeta = openraft::SnapshotMeta<OLeaderId, u64, ONode>;
+pub(crate) type OStoredMembership = openraft::StoredMembership<OLeaderId, OMembership>;
+pub(crate) type OSnapshotMeta = openraft::SnapshotMeta<OLeaderId, OMembership>;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Data;
@@ -38,6 +38,8 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = OLeaderId;
     type Vote = OVote;
+    type Membership = OMembership;
+    type MembershipEdit = openraft::ChangeMembers<u64, ONode>;
     type Payload = OPayload;
     type Entry = OEntry;
     type AsyncRuntime = Runtime;
@@ -138,7 +140,7 @@ pub(crate) fn members(membership: &OMembership) -> Members {
     let set = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
     Members {
         voters: membership.get_joint_config().iter().map(set).collect(),
-        learners: membership.learner_ids().map(NodeId).collect(),
+        learners: membership.non_write_voter_ids().map(NodeId).collect(),
         nodes: membership.nodes().map(|(id, info)| (NodeId(*id), NodeInfo::clone(info))).collect(),
     }
 }

@@ -13,7 +13,7 @@ use std::{collections::VecDeque, future::Future, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use quorate_storage::{LogId, Vote};
 use tokio::time::Instant;
 
@@ -39,7 +39,7 @@ use crate::{
 const CORE_MESSAGES_PER_RESPONSE: u8 = 2;
 
 type Request = AppendEntriesRequest<TypeConfig>;
-type StreamItem = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type StreamItem = Result<AppendResult<TypeConfig>, RpcError>;
 
 pub(super) struct AppendStream<'s, S> {
     client: &'s mut Client,

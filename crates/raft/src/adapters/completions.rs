@@ -28,7 +28,7 @@ use std::{
     },
 };
 
-use openraft::{raft::StreamAppendResult, storage::IOFlushed};
+use openraft::{raft::AppendResult, storage::IOFlushed};
 use parking_lot::Mutex;
 use quorate_storage::{LogId, NodeId, Vote};
 
@@ -215,7 +215,7 @@ impl PendingAppends {
     }
 
     /// Takes openraft's response to the next message, and sends it unless that message already has one.
-    pub(crate) fn responded(&self, result: &StreamAppendResult<TypeConfig>, disk_full: bool) {
+    pub(crate) fn responded(&self, result: &AppendResult<TypeConfig>, disk_full: bool) {
         let mut queue = self.queue.lock();
         if queue.ahead > 0 {
             queue.ahead -= 1;
@@ -224,7 +224,7 @@ impl PendingAppends {
         }
     }
 
-    fn respond(&self, queue: &mut Queue, id: u64, result: &StreamAppendResult<TypeConfig>, disk_full: bool) {
+    fn respond(&self, queue: &mut Queue, id: u64, result: &AppendResult<TypeConfig>, disk_full: bool) {
         let answer = message::encode_append_response(result, disk_full);
         match result {
             Ok(Some(has)) if queue.acknowledged.replace(*has) == Some(*has) && !disk_full => {

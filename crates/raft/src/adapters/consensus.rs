@@ -7,8 +7,8 @@ use openraft::{
     async_runtime::WatchReceiver as _,
     errors::{Fatal, RaftError},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use quorate_storage::NodeId;
@@ -62,7 +62,10 @@ impl Consensus {
             replication: Arc::clone(&replication),
         };
         let raft = ORaft::new(node.0, Arc::new(config), network, log, machine).await;
-        let raft = raft.map_err(|fatal| Error::Stopped(storage.cause_of(&fatal)))?;
+        let raft = raft.map_err(|error| match error {
+            RaftError::Fatal(fatal) => Error::Stopped(storage.cause_of(&fatal)),
+            RaftError::APIError(error) => Error::Option { name: "times", reason: error.to_string() },
+        })?;
         elections.observe(raft.server_metrics());
         Ok(Self { raft, node, options, storage, elections, replication })
     }
@@ -97,7 +100,7 @@ impl Consensus {
     pub(super) async fn append_entries(
         &self,
         request: AppendEntriesRequest<C>,
-    ) -> Result<AppendEntriesResponse<C>, RaftError<C>> {
+    ) -> Result<AppendResult<C>, RaftError<C>> {
         self.replication.completions.deliver_eagerly();
         self.raft.append_entries(request).await
     }
@@ -116,6 +119,11 @@ impl Consensus {
         self.storage.fail(fault);
         let raft = self.raft.clone();
         tokio::spawn(async move { raft.shutdown().await });
+    }
+
+    /// Ends all replication streams.
+    pub(crate) fn close_streams(&self) {
+        self.replication.outflow.close_streams(|_| true);
     }
 
     /// Returns the membership in effect.

@@ -48,7 +48,7 @@ const MANIFEST_BYTES: u64 = 4096;
 /// A complete snapshot, open for reading. `None` is a placeholder for a snapshot that openraft will ignore.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
 
-pub(crate) type OSnapshot = Snapshot<types::OLeaderId, u64, types::ONode, SnapshotFile>;
+pub(crate) type OSnapshot = Snapshot<types::OLeaderId, types::OMembership, SnapshotFile>;
 
 /// The replicated state, type-erased.
 pub(crate) type Machine = Arc<Mutex<dyn StateMachine>>;

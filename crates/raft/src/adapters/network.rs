@@ -12,8 +12,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use quorate_mutations::Mutation;
@@ -28,7 +28,7 @@ use super::{
     heartbeat,
     machine::{OSnapshot, SnapshotFile},
     outflow::Activity,
-    runtime, snapshot_transfer,
+    snapshot_transfer,
     tasks::marker,
 };
 use crate::{
@@ -42,8 +42,10 @@ use crate::{
 /// Bounds of the backoff after a peer was unreachable.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A pre-vote times out after this many election timeouts. A vote needs an fsync, and gets [`runtime::RPC_TIMEOUT`].
+/// A pre-vote times out after this many election timeouts.
 const PRE_VOTE_TIMEOUT_FACTOR: u32 = 2;
+/// The shortest timeout of a vote, which needs an fsync.
+pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type RpcError = RPCError<TypeConfig>;
 
@@ -131,7 +133,7 @@ impl Client {
             self.appending = Some(made);
         }
         if let Some((link, _)) = &self.appending {
-            self.network.storage.space.stream_opened(self.target, link.closer());
+            self.network.replication.outflow.stream_opened(self.target, link.closer());
         }
         self.streams = self.streams.wrapping_add(1);
         Ok(self.streams)
@@ -153,7 +155,7 @@ impl Client {
         let timeout = match kind {
             _ if Mutation::NoElectionBackoff.is_on() => options.election_min,
             message::PRE_VOTE => options.election_max * PRE_VOTE_TIMEOUT_FACTOR,
-            _ => runtime::RPC_TIMEOUT.max(options.election_max),
+            _ => VOTE_TIMEOUT.max(options.election_max),
         };
         let Network { storage, elections, replication, .. } = &self.network;
         let (candidate, is_pre_vote) = (types::vote(&request.vote).leader, kind == message::PRE_VOTE);
@@ -190,7 +192,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         mut request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let (replication, leader) = (&self.network.replication, types::vote(&request.vote).leader);
         let mut additions = replication.prepare(&self.network.storage.log, self.target, &mut request);
         // openraft does not resend what it has counted, so only a heartbeat can replace a lost response.
@@ -208,14 +210,14 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let (result, disk_full) = message::decode_append_response(answer).map_err(format_error)?;
         self.network.replication.completions.acknowledged(0);
         self.network.replication.record_peer_disk(self.target, disk_full);
-        Ok(result.into())
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -223,12 +225,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            // openraft applies its backoff while it builds a request. Connecting first would redial a dead peer without
-            // a pause.
             let mut input = input;
             // A stream holds back purges from here on, also while it waits to connect.
             let closed = CancellationToken::new();
-            self.network.storage.space.stream_opened(self.target, closed.clone());
+            if self.appending.is_none() {
+                self.network.replication.outflow.close_streams(|peer| peer == self.target);
+            }
+            self.network.replication.outflow.stream_opened(self.target, closed.clone());
             let opened = closed.run_until_cancelled(async {
                 let first = input.next().await?;
                 self.network.replication.outflow.open(&self.activity).await;

@@ -1,4 +1,4 @@
-//! Tracks the leader's replication traffic to each peer, and can suspend it.
+//! Tracks the leader's replication traffic to each peer, and can suspend or end it.
 //!
 //! The replication streams record here whether a request is in flight and when a connection broke. The watchdog
 //! (`tasks/watchdog.rs`) uses that to tell slow replication from failing replication, and suspends heartbeats and entries
@@ -18,11 +18,14 @@ use std::{
 use parking_lot::Mutex;
 use quorate_storage::NodeId;
 use tokio::{sync::Notify, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Default)]
 pub(crate) struct Outflow {
     peers: Mutex<BTreeMap<NodeId, Arc<Activity>>>,
     resumed: Notify,
+    /// Ends the append stream to each peer.
+    streams: Mutex<BTreeMap<NodeId, CancellationToken>>,
 }
 
 /// Replication to one peer.
@@ -85,6 +88,17 @@ impl Outflow {
 
     pub(super) fn is_any_suspended(&self) -> bool {
         self.peers.lock().values().any(|activity| activity.is_suspended.load(Ordering::Relaxed))
+    }
+
+    /// Notes how to end the append stream to a peer.
+    pub(super) fn stream_opened(&self, peer: NodeId, close: CancellationToken) {
+        self.streams.lock().insert(peer, close);
+    }
+
+    /// Ends the append streams to the peers that `matches`. openraft postpones a purge for as long as a stream needs the
+    /// entries, and lets a stream that it has closed wait for its responses, which a hung peer never sends.
+    pub(super) fn close_streams(&self, matches: impl Fn(NodeId) -> bool) {
+        self.streams.lock().extract_if(.., |peer, _| matches(*peer)).for_each(|(_, close)| close.cancel());
     }
 
     /// Waits until entries may be sent to this peer.

@@ -13,10 +13,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use openraft::{
-    OptionalSend,
-    rt::{AsyncRuntime, Select2, Select3, Select4},
-};
+use openraft::{OptionalSend, rt::AsyncRuntime};
 use rand_core::SeedableRng;
 use rand_xoshiro::{SplitMix64, Xoshiro256PlusPlus, rand_core::Rng};
 
@@ -47,18 +44,9 @@ pub(crate) fn draw_seed() -> u64 {
     }
 }
 
-/// The shortest timeout that openraft can put on an RPC.
-///
-/// openraft drops the reply to a heartbeat after one heartbeat interval, and the reply to a vote request after the shortest
-/// election timeout. Neither has a setting of its own, so a longer round trip or fsync would stop the cluster. The network
-/// adapter has its own timeout for each RPC (`adapters/network.rs`), and this one only backs it up. The pinned version of
-/// openraft calls `timeout` for one other purpose: to wait for its core after a reply was dropped.
-pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(10);
-
 type Inner = openraft_rt_tokio::TokioRuntime;
 
-/// tokio with replayable randomness, a fixed select order, supervised tasks ([`CriticalTasks`]), our own channels and
-/// [`RPC_TIMEOUT`].
+/// tokio with replayable randomness, supervised tasks ([`CriticalTasks`]) and our own channels.
 #[derive(Debug)]
 pub(crate) struct Runtime(Inner);
 
@@ -101,7 +89,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Inner::timeout(duration.max(RPC_TIMEOUT), future)
+        Inner::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
@@ -109,56 +97,6 @@ impl AsyncRuntime for Runtime {
         future: F,
     ) -> Self::Timeout<R, F> {
         Inner::timeout_at(deadline, future)
-    }
-
-    fn select2<A, B>(a: A, b: B) -> impl Future<Output = Select2<A::Output, B::Output>> + OptionalSend
-    where
-        A: Future + OptionalSend,
-        B: Future + OptionalSend,
-    {
-        Inner::select2(a, b)
-    }
-
-    fn select3<A, B, C>(
-        a: A,
-        b: B,
-        c: C,
-    ) -> impl Future<Output = Select3<A::Output, B::Output, C::Output>> + OptionalSend
-    where
-        A: Future + OptionalSend,
-        B: Future + OptionalSend,
-        C: Future + OptionalSend,
-    {
-        Inner::select3(a, b, c)
-    }
-
-    async fn select4<A, B, C, D>(
-        a: A,
-        b: B,
-        c: C,
-        d: D,
-    ) -> Select4<A::Output, B::Output, C::Output, D::Output>
-    where
-        A: Future + OptionalSend,
-        B: Future + OptionalSend,
-        C: Future + OptionalSend,
-        D: Future + OptionalSend,
-    {
-        // In the last two arms openraft waits for new entries and for a new commit index. If both are ready, the
-        // entries must win: they carry the index, which would otherwise need a message of its own.
-        let last_two = async {
-            tokio::select! {
-                biased;
-                value = c => Select2::First(value),
-                value = d => Select2::Second(value),
-            }
-        };
-        match Inner::select2(Inner::select2(a, b), last_two).await {
-            Select2::First(Select2::First(value)) => Select4::First(value),
-            Select2::First(Select2::Second(value)) => Select4::Second(value),
-            Select2::Second(Select2::First(value)) => Select4::Third(value),
-            Select2::Second(Select2::Second(value)) => Select4::Fourth(value),
-        }
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

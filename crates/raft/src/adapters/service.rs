@@ -1,7 +1,8 @@
 //! The server side of Raft's RPCs.
 //!
-//! openraft responds to a heartbeat only when all earlier entries are durable, so a slow or full disk would cost the
-//! leader its quorum, and with it all reads. But the response only tells the leader that this node has not voted for
+//! openraft responds to a heartbeat only when its core is free and knows that `prev_log_id` is durable. At level `memory`
+//! that entry may not be written yet, and at any level its [completion](super::completions) may be deferred. A slow or
+//! full disk must not cost the leader its quorum, and the response only tells the leader that this node has not voted for
 //! another. So a heartbeat is answered early if the leader's vote is durable here, no other vote is pending, and the
 //! log has `prev_log_id`; openraft receives it in the background. This is safe because a vote is submitted to the log
 //! before it is granted: a candidate that wins with this node's vote wins after the response.
@@ -12,10 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
     async_runtime::WatchReceiver as _,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderError, VoteResponse,
-    },
+    raft::{AppendEntriesRequest, AppendResult, TransferLeaderError, VoteResponse},
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
@@ -184,7 +182,8 @@ impl Service {
     /// Handles a vote or pre-vote request.
     async fn vote(&self, kind: u8, body: Bytes) -> Result<VoteResponse<TypeConfig>, ServiceError> {
         let Consensus { storage, elections, replication, .. } = &*self.raft;
-        let (request, is_forced) = message::decode_vote(body)?;
+        let (request, is_forced) =
+            message::decode_vote(body, elections.votes.lock().submitted().unwrap_or_default())?;
         let candidate = types::vote(&request.vote).leader;
         let may_vote = !is_forced || marker::record_forced(storage, &replication.durability, candidate).await;
         let delivered = replication.completions.deliver_eagerly();
@@ -205,10 +204,9 @@ impl Service {
         }
     }
 
-    async fn heartbeat(&self, request: Heartbeat) -> Result<StreamAppendResult<TypeConfig>, ServiceError> {
+    async fn heartbeat(&self, request: Heartbeat) -> Result<AppendResult<TypeConfig>, ServiceError> {
         let Consensus { options, storage, elections, replication, .. } = &*self.raft;
-        let (leader, previous) = (types::vote(&request.vote), request.prev_log_id);
-        let matching = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let (leader, matching) = (types::vote(&request.vote), request.prev_log_id);
         replication.completions.flush_responses();
         if let Some(permit) = self.early_permit(&request) {
             replication.completions.acknowledged(0);
@@ -223,15 +221,7 @@ impl Service {
             // The response may wait for a hung disk, but the leader is alive.
             elections.detector.lock().message(now());
         }
-        let result = match self.raft.append_entries(request).await? {
-            AppendEntriesResponse::Success => Ok(matching),
-            AppendEntriesResponse::PartialSuccess(matching) => Ok(matching),
-            AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
-            // Nothing conflicts with the empty log.
-            AppendEntriesResponse::Conflict => {
-                previous.map_or(Ok(None), |id| Err(StreamAppendError::Conflict(id)))
-            }
-        };
+        let result = self.raft.append_entries(request).await?;
         if result.is_ok() {
             elections.record_heartbeat(leader);
         }

@@ -3,15 +3,10 @@
 //! The adapters report appends, purges and incoming snapshots. The policy task (`tasks::policy`) measures the volume and
 //! publishes whether it is full.
 
-use std::{
-    collections::BTreeMap,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use quorate_storage::NodeId;
 use tokio::sync::{Notify, watch};
-use tokio_util::sync::CancellationToken;
 
 use super::{lending::Lending, snapshot_transfer::Inbound};
 
@@ -30,8 +25,6 @@ pub(crate) struct Space {
     pub(crate) pending_purges: AtomicU64,
     /// Wakes the policy task.
     pub(crate) wake: Notify,
-    /// On the leader: ends the append stream to each follower.
-    streams: Mutex<BTreeMap<NodeId, CancellationToken>>,
     pub(crate) inbound: Inbound,
     pub(crate) lending: Lending,
 }
@@ -72,18 +65,6 @@ impl Space {
         self.unmeasured_bytes_max.store(left, Relaxed);
         if left == 0 {
             self.wake.notify_one();
-        }
-    }
-
-    /// Notes how to end the append stream to a follower.
-    pub(crate) fn stream_opened(&self, follower: NodeId, close: CancellationToken) {
-        self.streams.lock().insert(follower, close);
-    }
-
-    /// Ends the append stream to a follower. openraft postpones a purge for as long as a stream needs the entries.
-    pub(crate) fn close_stream(&self, follower: NodeId) {
-        if let Some(close) = self.streams.lock().remove(&follower) {
-            close.cancel();
         }
     }
 }

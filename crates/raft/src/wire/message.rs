@@ -49,8 +49,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use quorate_storage::{Entry, LeaderId, LogId, Vote};
 
@@ -261,12 +260,12 @@ pub(crate) fn durable_entry(response: &Bytes) -> Option<LogId> {
 }
 
 /// Encodes a follower's AppendEntries response, and whether its disk is full.
-pub(crate) fn encode_append_response(result: &StreamAppendResult<TypeConfig>, disk_full: bool) -> Bytes {
+pub(crate) fn encode_append_response(result: &AppendResult<TypeConfig>, disk_full: bool) -> Bytes {
     let mut body = BytesMut::with_capacity(APPEND_RESPONSE_BYTES);
     let (tag, id, vote) = match result {
         Ok(matching) => (0, matching.as_ref(), None),
-        Err(StreamAppendError::Conflict(id)) => (1, Some(id), None),
-        Err(StreamAppendError::HigherVote(vote)) => (2, None, Some(*vote)),
+        Err(AppendError::Conflict { log_id, .. }) => (1, Some(log_id), None),
+        Err(AppendError::HigherVote(vote)) => (2, None, Some(*vote)),
     };
     body.put_u8(tag);
     body.put_u8(u8::from(disk_full));
@@ -275,15 +274,15 @@ pub(crate) fn encode_append_response(result: &StreamAppendResult<TypeConfig>, di
     body.freeze()
 }
 
-pub(crate) fn decode_append_response(mut body: Bytes) -> Result<(StreamAppendResult<TypeConfig>, bool)> {
+pub(crate) fn decode_append_response(mut body: Bytes) -> Result<(AppendResult<TypeConfig>, bool)> {
     let tag = u8_of(&mut body)?;
     let disk_full = u8_of(&mut body)? != 0;
     let id = log_id_of(&mut body)?;
     let vote = vote_of(&mut body)?;
     let result = match (tag, id) {
         (0, id) => Ok(id),
-        (1, Some(id)) => Err(StreamAppendError::Conflict(id)),
-        (2, _) => Err(StreamAppendError::HigherVote(vote)),
+        (1, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+        (2, _) => Err(AppendError::HigherVote(vote)),
         _ => return Err(malformed(format!("invalid AppendEntries response with tag {tag}"))),
     };
     Ok((result, disk_full))
@@ -293,19 +292,20 @@ pub(crate) fn encode_vote(request: &VoteRequest<TypeConfig>, is_forced: bool) ->
     let mut body = BytesMut::with_capacity(44);
     put_vote(&mut body, &request.vote);
     put_log_id(&mut body, request.last_log_id.as_ref());
-    body.put_u8(u8::from(request.leadership_transfer));
+    body.put_u8(u8::from(request.leadership_transfer_from.is_some()));
     if is_forced {
         body.put_u8(1);
     }
     body.freeze()
 }
 
-/// Returns the request, and whether the election is forced.
-pub(crate) fn decode_vote(mut body: Bytes) -> Result<(VoteRequest<TypeConfig>, bool)> {
+/// Returns the request, and whether the election is forced. The message does not say which leader a transfer comes from,
+/// so it counts as one from `followed`, the receiver's own vote.
+pub(crate) fn decode_vote(mut body: Bytes, followed: Vote) -> Result<(VoteRequest<TypeConfig>, bool)> {
     let vote = vote_of(&mut body)?;
     let last_log_id = log_id_of(&mut body)?;
-    let request = VoteRequest { vote, last_log_id, leadership_transfer: u8_of(&mut body)? != 0 };
-    Ok((request, body.first() == Some(&1)))
+    let leadership_transfer_from = (u8_of(&mut body)? != 0).then(|| types::o_vote(followed));
+    Ok((VoteRequest { vote, last_log_id, leadership_transfer_from }, body.first() == Some(&1)))
 }
 
 pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>, state: VoterState) -> Bytes {
@@ -473,7 +473,8 @@ mod tests {
 
     #[test]
     fn messages_are_those_of_the_released_version() {
-        let vote_request = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
+        let vote_request =
+            VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer_from: Some(vote()) };
         let granted = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };
         let begin = SnapshotBegin { vote: vote(), last: Some(id(8)), total_bytes: 77, name: "s-1".into() };
         let answer = |result| encode_append_response(&result, true);
@@ -482,8 +483,8 @@ mod tests {
             ("append", encode_append(request(), AppendOptions::default()).concat().into()),
             ("append-matching", answer(Ok(Some(id(9))))),
             ("append-nothing", encode_append_response(&Ok(None), false)),
-            ("append-conflict", answer(Err(StreamAppendError::Conflict(id(1))))),
-            ("append-higher-vote", answer(Err(StreamAppendError::HigherVote(vote())))),
+            ("append-conflict", answer(Err(AppendError::Conflict { log_id: id(1), hint: None }))),
+            ("append-higher-vote", answer(Err(AppendError::HigherVote(vote())))),
             ("vote", encode_vote(&vote_request, false)),
             ("vote-answer", encode_vote_response(&granted, VoterState::default())),
             ("transfer", encode_transfer(&TransferLeaderRequest::new(vote(), 3, Some(id(8))))),
@@ -551,20 +552,21 @@ mod tests {
 
     #[test]
     fn messages_survive_the_round_trip() {
-        for result in [Ok(None), Ok(Some(id(9))), Err(StreamAppendError::Conflict(id(1)))] {
+        for result in [Ok(None), Ok(Some(id(9))), Err(AppendError::Conflict { log_id: id(1), hint: None })] {
             let (decoded, full) =
                 decode_append_response(encode_append_response(&result, true)).expect("just encoded");
             assert_eq!((decoded, full), (result, true));
         }
-        let higher = Err(StreamAppendError::HigherVote(vote()));
+        let higher = Err(AppendError::HigherVote(vote()));
         assert_eq!(
             decode_append_response(encode_append_response(&higher, false)).expect("just encoded").0,
             higher
         );
-        let ask = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
+        let ask =
+            VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer_from: Some(vote()) };
         for is_forced in [false, true] {
             assert_eq!(
-                decode_vote(encode_vote(&ask, is_forced)).expect("just encoded"),
+                decode_vote(encode_vote(&ask, is_forced), types::vote(&vote())).expect("just encoded"),
                 (ask.clone(), is_forced)
             );
         }

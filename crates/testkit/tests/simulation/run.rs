@@ -423,7 +423,15 @@ impl Run {
             {
                 continue;
             }
-            self.invariants.check(*number, node, host.quotas, now.as_millis(), &mut record.trace)?;
+            let is_archived = self.site.is_some();
+            self.invariants.check(
+                *number,
+                node,
+                host.quotas,
+                is_archived,
+                now.as_millis(),
+                &mut record.trace,
+            )?;
             if record.redelivery_from.is_none() && deliveries::redelivers(node) {
                 record.redelivery_from = u64::try_from(now.as_micros()).ok();
             }

@@ -1,11 +1,9 @@
 //! The task that triggers the leader's heartbeats and gates a follower's election timer.
 //!
-//! openraft has one timer for both, which ticks five times per heartbeat on every node and would cause most wake-ups of
-//! an idle one. So it runs only while no leader has been heard recently. This task triggers each heartbeat itself, less
-//! often while nothing is written and a quorum responds.
+//! Heartbeats are less frequent while nothing is written and a quorum responds, which openraft's own timer cannot do.
 //!
-//! Invariant: openraft's timer is running when its leader lease expires on a follower. The election timeout starts only
-//! then, so elections begin as early as with that timer alone, except during an election backoff.
+//! Invariant: elections are enabled when openraft's leader lease expires on a follower. The election timeout starts only
+//! then, so the gate delays no election, except during an election backoff or after a pause of this thread.
 
 use std::sync::Arc;
 
@@ -29,12 +27,19 @@ pub(crate) async fn run(
     let mut last = (replication.commit_notices.last_entry(), next);
     let _standby = storage.executor.has_threads().then(|| replication.standby.start(options));
     let (mut wake, mut is_timer_running) = (next, false);
+    // Setting the switch wakes openraft's core.
+    let enable_elections = |is_enabled| {
+        if raft.runtime_config().is_elect_enabled() != is_enabled {
+            raft.runtime_config().elect(is_enabled);
+        }
+    };
     loop {
         let now = Instant::now();
         let leads = leadership.borrow_and_update().leader_is_me;
         wake = if leads {
             is_timer_running = false;
-            raft.runtime_config().tick(false);
+            // A leader campaigns only if its leadership transfer has timed out.
+            enable_elections(true);
             elections.backoff.lock().reset();
             replication.standby.alive();
             if next <= now {
@@ -53,8 +58,8 @@ pub(crate) async fn run(
             // After a pause of this thread, the leader's heartbeats may be waiting in the socket: read them first.
             let was_paused = !is_timer_running && now > wake + options.heartbeat;
             is_timer_running = lease_end.is_none();
-            raft.runtime_config().elect(!was_paused && !elections.backoff.lock().is_waiting(now.into_std()));
-            raft.runtime_config().tick(is_timer_running);
+            let is_waiting = was_paused || elections.backoff.lock().is_waiting(now.into_std());
+            enable_elections(is_timer_running && !is_waiting);
             replication.standby.retire();
             lease_end.unwrap_or(now + options.heartbeat)
         };

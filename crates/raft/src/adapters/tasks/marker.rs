@@ -9,7 +9,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::adapters::{Consensus, Durability, Storage, blocking, now, runtime::RPC_TIMEOUT};
+use crate::adapters::{Consensus, Durability, Storage, blocking, network::VOTE_TIMEOUT, now};
 
 /// The pause after the marker could not be written.
 const RETRY_BACKOFF: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ pub(crate) async fn record_forced(storage: &Storage, durability: &Durability, ca
             changed.await;
         }
     };
-    matches!(storage.stopped.run_until_cancelled(timeout(RPC_TIMEOUT, recorded)).await, Some(Ok(())))
+    matches!(storage.stopped.run_until_cancelled(timeout(VOTE_TIMEOUT, recorded)).await, Some(Ok(())))
 }
 
 /// Creates the marker, or updates the one that is present. Returns false after an error.

@@ -27,23 +27,32 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The same while the log is idle.
 const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Publishes leadership and membership without delay.
+/// Returns what must be published at once. The report also has the time of the leader's last message, so on a follower it
+/// changes with every append.
+fn standing(report: &RaftServerMetrics<TypeConfig>) -> impl PartialEq + Send + Sync + use<> {
+    let memberships = [&report.membership_config, &report.committed_membership_config];
+    (report.vote, report.state, report.current_leader, memberships.map(|membership| *membership.log_id()))
+}
+
+/// Publishes leadership and membership without delay, and signals each change of the [`standing`] in `standings`.
 pub(crate) async fn publish_leadership(
     raft: Arc<Consensus>,
     transport: Transport,
     leadership: watch::Sender<Leadership>,
     members: watch::Sender<Arc<Members>>,
+    standings: watch::Sender<()>,
     stopped: CancellationToken,
 ) {
     let mut reports = raft.server_metrics();
     loop {
-        let (now, seen) = {
+        let (published, now, seen) = {
             let report = reports.borrow_and_update();
             let term = RaftVote::leader_id(&report.vote).term;
             let leader_is_me = report.state.is_leader();
             let leader = report.current_leader.map(NodeId);
             tell_memory_rule(&raft, &report);
-            (Leadership { term, leader, leader_is_me }, types::members(report.membership_config.membership()))
+            let members = types::members(report.membership_config.membership());
+            (standing(&report), Leadership { term, leader, leader_is_me }, members)
         };
         members.send_if_modified(|known| {
             let is_new = **known != seen;
@@ -51,6 +60,8 @@ pub(crate) async fn publish_leadership(
                 for (node, info) in seen.nodes.iter().filter(|(_, info)| !info.peer.is_empty()) {
                     transport.set_member(*node, info);
                 }
+                let has_left = |peer| known.nodes.contains_key(&peer) && !seen.nodes.contains_key(&peer);
+                raft.replication.outflow.close_streams(has_left);
                 *known = Arc::new(seen);
             }
             is_new
@@ -58,9 +69,10 @@ pub(crate) async fn publish_leadership(
         let is_alone = |voters: &BTreeSet<NodeId>| voters.iter().all(|voter| *voter == raft.node);
         raft.replication.completions.set_needs_others(!members.borrow().voters.iter().all(is_alone));
         leadership.send_if_modified(|known| std::mem::replace(known, now) != now);
+        standings.send_replace(());
         tokio::select! {
             () = stopped.cancelled() => return,
-            changed = reports.changed() => if changed.is_err() { return },
+            changed = reports.wait_until(|report| standing(report) != published) => if changed.is_err() { return },
         }
     }
 }
@@ -80,14 +92,14 @@ pub(crate) async fn publish_metrics(
     raft: Arc<Consensus>,
     ticker: AlignedTicker,
     metrics: watch::Sender<Metrics>,
+    mut standings: watch::Receiver<()>,
     stopped: CancellationToken,
 ) {
-    let mut reports = raft.server_metrics();
     let mut data_metrics = raft.data_metrics();
     let positions = |of: &RaftDataMetrics<TypeConfig>| [of.last_log, of.last_applied, of.snapshot, of.purged];
     let mut last = None;
     loop {
-        drop(reports.borrow_and_update());
+        standings.mark_unchanged();
         let now = positions(&data_metrics.borrow_and_update());
         let is_idle = last.replace(now) == Some(now);
         let pause = async {
@@ -105,7 +117,7 @@ pub(crate) async fn publish_metrics(
         tokio::select! {
             () = stopped.cancelled() => return,
             () = pause => {}
-            changed = reports.changed() => if changed.is_err() {
+            changed = standings.changed() => if changed.is_err() {
                 // The last report says why Raft stopped.
                 metrics.send_replace(raft.current_metrics());
                 return;

@@ -224,7 +224,7 @@ impl Policy {
         }
         // openraft has postponed the purge.
         for follower in abandoned {
-            storage.space.close_stream(follower);
+            self.raft.replication.outflow.close_streams(|peer| peer == follower);
         }
         Ok(())
     }

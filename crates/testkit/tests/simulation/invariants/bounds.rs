@@ -6,6 +6,7 @@ use quorate_engine::NodeOptions;
 use quorate_engine::admin::NodeReport;
 
 use super::Sample;
+use crate::services::HOLD_BYTES_MAX;
 use crate::world::{self, Quotas};
 
 /// Slack in the log's size: a snapshot starts at most once a second, and takes a while on a slow disk.
@@ -24,11 +25,12 @@ pub(super) fn check_memory(number: u32, report: &NodeReport, quotas: Quotas) -> 
     }
 }
 
-pub(super) fn check(sample: &Sample, quotas: Quotas) -> Result<(), String> {
+pub(super) fn check(sample: &Sample, quotas: Quotas, is_archived: bool) -> Result<(), String> {
     let limits = &OPTIONS.limits;
     // The log's size includes entries that wait in memory for free space.
     let kept = quotas.disk_bytes.unwrap_or(OPTIONS.snapshot_log_bytes + OPTIONS.log_kept_bytes_max);
-    let log_max = kept + LOG_BYTES_SLACK;
+    let held = if is_archived && quotas.disk_bytes.is_none() { HOLD_BYTES_MAX } else { 0 };
+    let log_max = kept + held + LOG_BYTES_SLACK;
     let usage = [
         ("bytes that wait", sample.gauges.waiting_bytes as u64, limits.waiting_bytes_max as u64),
         ("batches in flight", sample.gauges.open as u64, limits.batches_in_flight_max as u64 + 1),

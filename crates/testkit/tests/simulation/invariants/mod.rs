@@ -163,6 +163,7 @@ impl Invariants {
         number: u32,
         node: &Node,
         quotas: Quotas,
+        is_archived: bool,
         now: u128,
         trace: &mut Trace,
     ) -> Result<(), String> {
@@ -207,6 +208,6 @@ impl Invariants {
         self.states.check(&sample)?;
         self.time.check(&sample)?;
         self.clock_rate.check(&sample)?;
-        bounds::check(&sample, quotas)
+        bounds::check(&sample, quotas, is_archived)
     }
 }

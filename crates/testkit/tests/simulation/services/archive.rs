@@ -101,9 +101,9 @@ impl Run {
         };
         // Uploads back off while the store is down.
         self.until("the archive has all entries", 4 * RECOVERY_TIMEOUT, |run| {
-            run.leader_archive_status().is_some_and(|(_, status)| is_current(status))
+            run.leader_archive_status().is_some_and(|(_, _, status)| is_current(status))
         })?;
-        let (cluster, status) = self.leader_archive_status().expect("it was just seen");
+        let (cluster, now_ms, status) = self.leader_archive_status().expect("it was just seen");
         *self.site().production.lock() = Some(cluster);
         let (digests, store) = (self.invariants.digests(), &self.site().store);
         let compare = |state: &Replay| {
@@ -117,8 +117,7 @@ impl Run {
             let timeline = archive.timeline(cluster.into()).await?;
             // Retention may be deleting the oldest files, of which the status learns afterwards.
             let oldest = timeline.ranges().first().map_or(u64::MAX, |range| range.first.index);
-            let is_expired =
-                |time_ms: i64| Some(time_ms + super::RETENTION_MS) < status.archived.map(|at| at.time_ms);
+            let is_expired = |time_ms: i64| time_ms + super::RETENTION_MS <= now_ms;
             let ends = status.restorable.iter().flat_map(|range| [range.first, range.last]);
             let ends =
                 ends.filter(|end| end.index >= oldest || !is_expired(end.time_ms)).map(|end| end.index);
@@ -139,13 +138,13 @@ impl Run {
         checked.map_err(|error| format!("the archive does not hold what its status says: {error}"))
     }
 
-    /// Returns the cluster's id, and the archive's status on the leader.
-    fn leader_archive_status(&self) -> Option<(u128, ArchiveStatus)> {
+    /// Returns the cluster's id, and the time and the archive's status on the leader.
+    fn leader_archive_status(&self) -> Option<(u128, i64, ArchiveStatus)> {
         self.hosts.values().find_map(|host| {
             let services = host.services.lock().clone()?;
             let node = services.node();
             node.leadership()?.borrow().leader_is_me.then_some(())?;
-            Some((node.retained().ok()?.cluster, services.archive_status()?))
+            Some((node.retained().ok()?.cluster, node.cluster_time_ms(), services.archive_status()?))
         })
     }
 }

@@ -35,6 +35,8 @@ const FIRST_SEED: u64 = 3_200;
 const SEED_STRIDE: u64 = 5;
 
 const RETENTION_MS: i64 = 6_000;
+/// How much of its log a node keeps for the archive.
+pub(crate) const HOLD_BYTES_MAX: u64 = 1 << 20;
 const VOTERS_FILE: &str = "voters";
 const SETTINGS_FILE: &str = "settings";
 /// The setting that the operator declares.
@@ -149,6 +151,7 @@ fn serve_options(number: u32) -> ServeOptions {
         archive_interval_ms: 200,
         archive_snapshot_interval_ms: 2_000,
         archive_retention_ms: RETENTION_MS as u64,
+        log_hold_bytes_max: HOLD_BYTES_MAX,
         flush_hold_ms: 0,
         drain_ms_max: 1_000,
         ..ServeOptions::default()
