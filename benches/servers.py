@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import signal
+import statistics
 import subprocess
 import sys
 from collections.abc import Iterable
@@ -19,6 +20,17 @@ THREADS = {"tokio-rt-worker": "connections", "quorate-raft": "consensus", "quora
 
 def table(head: list[str], rows: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
+
+
+def rounded(value: float) -> str:
+    """With two significant digits."""
+    short = float(f"{value:.2g}")
+    return f"{short:,.0f}" if short >= 10 else f"{short:#.2g}"
+
+
+def spread(values: list[float], unit: str = "") -> str:
+    """The median and the range."""
+    return f"{rounded(statistics.median(values))}{unit} ({rounded(min(values))}–{rounded(max(values))})"
 
 
 def bench(program: str, port: int, *options: str) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares Quorate with Redis, Valkey and etcd, in one interleaved run on one machine.
 
-    benches/compare/compare.py [--quorate target/dist/quorate] [--rounds 5] [--seconds 1] [--only NAME] [--svg FILE]
+    benches/compare/compare.py [--quorate target/dist/quorate] [--rounds 5] [--seconds 2] [--only REGEX] [--svg FILE]
                                [--before BINARY] [--valkey BINARY] [--port 27001]
 
 Starts all servers on loopback, on 100 ports from `--port`, and benchmarks them in turn with `quorate bench` (128-byte
@@ -37,7 +37,7 @@ from dataclasses import dataclass, field
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from harness import Process, http, until
 from picture import draw
-from servers import START_TIMEOUT, Figure, Testbed, cpu_seconds, load, table
+from servers import START_TIMEOUT, Figure, Testbed, cpu_seconds, load, spread, table
 
 KEYS = 100_000
 # The table that each field of a `Figure` is printed in.
@@ -163,7 +163,7 @@ def cell(figures: list[Figure], quantity: str) -> str:
 
 
 def ratio(figures: list[Figure], others: list[Figure]) -> str:
-    return f"{statistics.median(a.rate / b.rate for a, b in zip(figures, others, strict=True)):.2f}"
+    return spread([a.rate / b.rate for a, b in zip(figures, others, strict=True)])
 
 
 def main() -> None:
@@ -172,13 +172,13 @@ def main() -> None:
     parser.add_argument("--before")
     parser.add_argument("--valkey")
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=1.0)
+    parser.add_argument("--seconds", type=float, default=2.0)
     parser.add_argument("--only", default="")
     parser.add_argument("--port", type=int, default=27001)
     parser.add_argument("--svg", type=pathlib.Path, help="write the chart to this file")
     options = parser.parse_args()
     quorate = str(pathlib.Path(options.quorate).resolve())
-    all_works = [work for work in WORK if options.only in work.name]
+    all_works = [work for work in WORK if re.search(options.only, work.name)]
     # By the name of the work and of the contender.
     figures: dict[str, dict[str, list[Figure]]] = {work.name: {} for work in all_works}
     with Testbed() as servers:

@@ -6,16 +6,17 @@
     data-centre  0.2 ms round trip, 1 ms fsync
     three-zones  1 ms round trip, 2 ms fsync
 
-In each environment, these servers run side by side and are measured in turn with `quorate bench`:
+In each environment, these servers run side by side and are measured in turn, with `quorate bench` and with applications:
 
     redis   a primary and two asynchronous replicas, appendfsync everysec
     disk    three nodes of Quorate with the default settings
     memory  the same with `acknowledge = memory` and lease reads
     before  like disk, with the binary given by --before; skips the NodeAPI profiles
 
-Prints a table per environment, and the performance targets. The default run takes about five minutes. It fails if a
+Prints a table per environment. The default run takes about 20 minutes. It fails if a
 server bypasses the emulated latency, or if level `memory` commits nothing from memory. Needs redis-server, a C
-compiler, 250 ports from --port, and a temporary directory (TMPDIR) on a real disk.
+compiler, 250 ports from --port, and a temporary directory (TMPDIR) on a real disk. Installs Celery, and BullMQ with
+npm, into QUORATE_CACHE or `target`.
 """
 
 import argparse
@@ -23,14 +24,16 @@ import concurrent.futures
 import contextlib
 import json
 import pathlib
+import statistics
 import sys
 from dataclasses import dataclass
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from applications import Application
 from awake import cpus_awake
 from conditions import ENVIRONMENTS, Conditions
 from harness import Cluster, call
-from report import Results, Sample, render, total
+from report import QUANTITIES, Results, Sample, render, total
 from servers import Testbed, bench
 from workloads import BACKGROUND_RATE, KEYS, SERVERS, WORKLOADS, Workload
 
@@ -46,6 +49,8 @@ class Contender:
     # Client ports: of the leader or primary, and of a follower or replica.
     leader: int = 0
     follower: int = 0
+    # Of the other follower. With Redis, of the primary.
+    other: int = 0
     # None for Redis.
     cluster: Cluster | None = None
 
@@ -53,7 +58,7 @@ class Contender:
         """Updates the ports, and returns whether the leader has changed."""
         previous = self.leader
         if self.cluster:
-            self.leader, self.follower, _ = (node.port for node in self.cluster.roles())
+            self.leader, self.follower, self.other = (node.port for node in self.cluster.roles())
         return self.leader != previous
 
     def port(self, client: str, relay_offset: int) -> int:
@@ -79,7 +84,7 @@ def start(name: str, conditions: Conditions, options: argparse.Namespace) -> Con
     if name == "redis":
         conditions.servers.replicated(port, "everysec", conditions.offset)
         conditions.check_relayed([port])
-        contender = Contender(name, port, port + 1)
+        contender = Contender(name, port, port + 1, port)
     else:
         binary = options.before if name == "before" else options.quorate
         level, flags = ("memory", ["--read-mode", "lease"]) if name == "memory" else ("disk", [])
@@ -103,13 +108,24 @@ def check_fsync_delay(contender: Contender, conditions: Conditions, quorate: str
         sys.exit(f"{contender.name}: a durable write took {fastest:.0f} µs: expected at least {floor} µs")
 
 
+def measure_application(contender: Contender, workload: Workload, relay_offset: int, seconds: float) -> Sample:
+    before = contender.counters()
+    application = Application(contender.port(workload.client, relay_offset), contender.other, seconds)
+    latencies = sorted(application.run(workload.options))
+    p50, p99 = statistics.median(latencies), latencies[len(latencies) * 99 // 100]
+    sample = {"rate": len(latencies) / seconds, "p50": p50 * 1e6, "p99": p99 * 1e6}
+    return sample | {name: count - before[name] for name, count in contender.counters().items()}
+
+
 def measure(
     contender: Contender, workload: Workload, number: int, conditions: Conditions, options: argparse.Namespace
 ) -> tuple[Sample, list[str]]:
     """One run in the round of this number, and its warnings."""
+    if workload.is_application():
+        return measure_application(contender, workload, conditions.offset, options.seconds), []
     # A profile has a fixed rate, opens up to 300 connections, and starts from empty keys in each round.
     factor = 2 if workload.is_profile() else 1
-    duration = round(options.seconds * 1000 * factor)
+    duration = round(options.seconds * 1000)
     keys = f"--key-prefix {workload.options.split()[1]}.{number}:" if workload.is_profile() else f"--keys {KEYS}"
     load = f"{workload.options} {keys} --seed {number + 1} --warm-up {WARM_UP_MS * factor}ms -d {duration}ms"
     writes = f"--mix set -c {BACKGROUND_CONNECTIONS} --rate {BACKGROUND_RATE} --key-prefix other: --keys {KEYS}"
@@ -169,7 +185,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="workloads whose name contains one")
     parser.add_argument("--full", action="store_true", help="run every workload in every environment")
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=0.25, help="per run, and twice that for a NodeAPI profile")
+    parser.add_argument("--seconds", type=float, default=2, help="per run")
+    parser.add_argument("--quantities", nargs="+", choices=QUANTITIES, default=[], help="default: one per workload")
     parser.add_argument("--let-idle", action="store_true", help="let the CPUs go idle (see benches/awake.py)")
     parser.add_argument("--port", type=int, default=28001)
     parser.add_argument("--save", type=pathlib.Path, metavar="FILE", help="write the raw results as JSON")
@@ -189,7 +206,7 @@ def main() -> None:
     if options.render:
         for file in options.render:
             run |= json.loads(file.read_text())
-        print(render(run))
+        print(render(run, options.quantities))
         return
     selected = [each for each in WORKLOADS if any(text in each.name for text in options.only)]
     with contextlib.nullcontext() if options.let_idle else cpus_awake():
@@ -200,7 +217,7 @@ def main() -> None:
                     options.save.write_text(json.dumps(run, indent=1))
     if not run:
         sys.exit("no workload matches --only in these environments; --full adds the remaining combinations")
-    print(render(run))
+    print(render(run, options.quantities))
     for name, results in run.items():
         # An idle cluster also appends an entry now and then.
         if total(results, "entries") > 100 and not total(results, "memory_commits"):

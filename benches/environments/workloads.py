@@ -8,14 +8,13 @@ KEYS = 10_000
 BACKGROUND_RATE = 1000
 
 NETWORKS = ("data-centre", "three-zones")
-MAIN = ("local", *NETWORKS)
-EVERYWHERE = ("slow-disk", *MAIN)
+EVERYWHERE = ("local", "slow-disk", *NETWORKS)
 
 
 @dataclass(frozen=True)
 class Workload:
     name: str
-    # Of `quorate bench`.
+    # Of `quorate bench`, or the name of an application.
     options: str
     environments: tuple[str, ...]
     # Where the client runs and connects:
@@ -26,32 +25,48 @@ class Workload:
     #   replica   like `follower`; with Redis, on a replica's host, connected to that replica
     client: str = "leader"
     has_background_writes: bool = False
+    # What the report shows: `p50` or `rate`.
+    quantity: str = "p50"
+
+    def is_application(self) -> bool:
+        return not self.options.startswith("--")
 
     def is_profile(self) -> bool:
         return self.options.startswith("--profile")
 
 
-def sets(connections: int) -> str:
-    return f"SET, {connections} connection{'s' if connections > 1 else ''}"
+def concurrent(command: str, connections: int, environments: tuple[str, ...]) -> Workload:
+    name = f"{command} with {connections} connection{'s' if connections > 1 else ''}"
+    quantity = "rate" if connections >= 50 else "p50"
+    return Workload(name, f"--mix {command.lower()} -c {connections}", environments, quantity=quantity)
 
 
-REMOTE_SET = "SET, 1 remote connection to the leader"
-FOLLOWER_SET = "SET, 1 remote connection to its local follower"
-FOLLOWER_GET = "GET on a follower, during writes"
+def application(name: str, program: str, quantity: str = "p50") -> Workload:
+    return Workload(name, program, ("local",), "reader", quantity=quantity)
+
+
 WORKLOADS = [
-    Workload(sets(1), "--mix set -c 1", EVERYWHERE),
-    Workload(sets(2), "--mix set -c 2", NETWORKS),
-    Workload(sets(4), "--mix set -c 4", MAIN),
-    Workload(sets(8), "--mix set -c 8", NETWORKS),
-    Workload(sets(50), "--mix set -c 50", EVERYWHERE),
-    Workload(sets(200), "--mix set -c 200", EVERYWHERE),
-    Workload(REMOTE_SET, "--mix set -c 1", NETWORKS, "remote"),
-    Workload(FOLLOWER_SET, "--mix set -c 1", ("three-zones",), "follower"),
-    Workload("GET, 1 connection", "--mix get -c 1", MAIN),
-    Workload("GET, 50 connections", "--mix get -c 50", ("local",)),
-    Workload(FOLLOWER_GET, "--mix get -c 1", EVERYWHERE, "reader", has_background_writes=True),
-    Workload("the same, with Redis on a replica", "--mix get -c 1", ("three-zones",), "replica", True),
-    Workload("NodeAPI P1, at 10 times its rate", "--profile P1 --scale 10", NETWORKS),
+    concurrent("SET", 1, EVERYWHERE),
+    concurrent("SET", 4, ()),
+    concurrent("SET", 50, ()),
+    concurrent("SET", 200, EVERYWHERE),
+    Workload("SET from another host to the leader", "--mix set -c 1", (), "remote"),
+    Workload("SET from another host to its follower", "--mix set -c 1", ("three-zones",), "follower"),
+    concurrent("GET", 1, ()),
+    concurrent("GET", 200, ("local",)),
+    Workload("GET on a follower during writes", "--mix get -c 1", EVERYWHERE, "reader", has_background_writes=True),
+    Workload("the same with Redis on a replica", "--mix get -c 1", (), "replica", has_background_writes=True),
+    Workload("NodeAPI P1 at 10 times its rate", "--profile P1 --scale 10", ()),
     Workload("NodeAPI P2", "--profile P2", NETWORKS),
-    Workload("NodeAPI P3", "--profile P3", MAIN),
+    Workload("NodeAPI P3", "--profile P3", ()),
+    application("read-only EVALSHA", "reading_script"),
+    application("RPOP of an empty queue", "empty_pop"),
+    application("PUBLISH until delivery", "publish"),
+    application("LPUSH until delivery", "push"),
+    application("rate limiter", "rate_limiter"),
+    application("session store", "session_store"),
+    application("lock with 8 contenders", "lock", "rate"),
+    application("Celery task", "celery"),
+    application("BullMQ job", "bullmq 1"),
+    application("50 BullMQ jobs at a time", "bullmq 50", "rate"),
 ]

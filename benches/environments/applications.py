@@ -1,0 +1,141 @@
+"""The application workloads of `run.py`. Each repeats one operation for some time, and returns its latencies in seconds.
+
+Clients connect to `port`. Subscribers and workers connect to `other`, which for Quorate is another node.
+"""
+
+import concurrent.futures
+import itertools
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from harness import Client
+
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+PACKAGES = pathlib.Path(os.environ.get("QUORATE_CACHE", ROOT / "target")) / "bench-applications"
+WARM_UP = 0.1
+CONTENDERS = 8
+SESSIONS, SESSION_BYTES, REQUESTS_PER_CHANGE = 1000, 512, 10
+
+RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
+COUNT = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 1000) end return n"
+
+
+@dataclass
+class Application:
+    port: int
+    other: int
+    seconds: float
+
+    def run(self, name: str) -> list[float]:
+        method, *arguments = name.split()
+        workload: Callable[..., list[float]] = getattr(self, method)
+        return workload(*arguments)
+
+    def repeat(self, operation: Callable[[], object]) -> list[float]:
+        latencies, start = [], time.perf_counter() + WARM_UP
+        while (began := time.perf_counter()) < start + self.seconds:
+            operation()
+            if began >= start:
+                latencies.append(time.perf_counter() - began)
+        return latencies
+
+    def script(self, source: str) -> list[float]:
+        with Client(self.port) as client:
+            sha = client("SCRIPT", "LOAD", source)
+            return self.repeat(lambda: client("EVALSHA", sha, 1, "app:counter"))
+
+    def reading_script(self) -> list[float]:
+        return self.script("return redis.call('GET', KEYS[1])")
+
+    def rate_limiter(self) -> list[float]:
+        return self.script(COUNT)
+
+    def empty_pop(self) -> list[float]:
+        with Client(self.port) as client:
+            return self.repeat(lambda: client("RPOP", "app:empty"))
+
+    def publish(self) -> list[float]:
+        with Client(self.port) as client, Client(self.other) as subscriber:
+            subscriber("SUBSCRIBE", "app:events")
+            return self.deliveries(client, subscriber, lambda: None, "PUBLISH", "app:events", "event")
+
+    def push(self) -> list[float]:
+        with Client(self.port) as client, Client(self.other) as worker, Client(self.other) as observer:
+
+            def block() -> None:
+                worker.send("BRPOP", "app:jobs", 0)
+                while b"blocked_clients:0" in observer("INFO", "clients"):
+                    pass
+                # A write that follows the pop in the log.
+                observer("SET", "app:blocked", 1)
+
+            return self.deliveries(client, worker, block, "LPUSH", "app:jobs", "job")
+
+    def deliveries(self, sender: Client, receiver: Client, prepare: Callable[[], None], *command: str) -> list[float]:
+        """The time from sending a command until the receiver has read its result."""
+        latencies = []
+
+        def deliver() -> None:
+            prepare()
+            began = time.perf_counter()
+            sender.send(*command)
+            receiver.reply()
+            latencies.append(time.perf_counter() - began)
+            sender.reply()
+
+        count = len(self.repeat(deliver))
+        return latencies[-count:]
+
+    def session_store(self) -> list[float]:
+        """Each request reads a session and renews it. Some change it."""
+        numbers = itertools.count()
+        with Client(self.port) as client:
+
+            def request() -> None:
+                number = next(numbers)
+                key = f"app:session:{number % SESSIONS}"
+                if client("GET", key) is None or number % REQUESTS_PER_CHANGE == 0:
+                    client("SET", key, bytes(SESSION_BYTES), "EX", 3600)
+                else:
+                    client("EXPIRE", key, 3600)
+
+            return self.repeat(request)
+
+    def lock(self) -> list[float]:
+        """Each contender polls until it has the lock, and releases it."""
+
+        def contend(token: int) -> list[float]:
+            with Client(self.port) as client:
+                release = client("SCRIPT", "LOAD", RELEASE)
+
+                def cycle() -> None:
+                    while client("SET", "app:lock", token, "NX", "PX", 10_000) is None:
+                        pass
+                    client("EVALSHA", release, 1, "app:lock", token)
+
+                return self.repeat(cycle)
+
+        with concurrent.futures.ThreadPoolExecutor(CONTENDERS) as threads:
+            return list(itertools.chain.from_iterable(threads.map(contend, range(CONTENDERS))))
+
+    def celery(self) -> list[float]:
+        subprocess.run([ROOT / "tests/python-packages", PACKAGES / "venv", "celery>=5.4", "packaging", "redis>=5"], check=True)
+        return self.program(PACKAGES / "venv/bin/python", "-B", HERE / "celery_tasks.py")
+
+    def bullmq(self, concurrency: str) -> list[float]:
+        if not (PACKAGES / "node_modules/bullmq").is_dir():
+            subprocess.run(["npm", "install", "--prefix", PACKAGES, "--silent", "--no-audit", "bullmq@5"], check=True)
+        # Node looks for modules beside the file that imports them.
+        return self.program("node", shutil.copy(HERE / "bullmq_jobs.mjs", PACKAGES), concurrency)
+
+    def program(self, *command: object) -> list[float]:
+        line = [str(part) for part in (*command, self.port, self.other, self.seconds)]
+        latencies: list[float] = json.loads(subprocess.check_output(line))
+        return latencies
