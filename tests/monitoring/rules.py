@@ -41,7 +41,7 @@ def check_unit_tests(alerts):
 
 def check_runbook(alerts):
     """Each alert links to the section for its finding, and that section names the alert."""
-    parts = re.split(r"^## (.*)\n", (ROOT / "docs/runbook.md").read_text(), flags=re.MULTILINE)
+    parts = re.split(r"^#+ (.*)\n", (ROOT / "docs/runbook.md").read_text(), flags=re.MULTILINE)
     sections = dict(zip(parts[1::2], parts[2::2], strict=True))
     for alert in alerts:
         name, finding = alert["alert"], alert["labels"]["finding"]

@@ -36,10 +36,10 @@ fn join_continuations(source: &str) -> String {
     parts.fold(first, |text, part| text + part.trim_start())
 }
 
-/// The first cell of each row, where it is a message.
+/// The headings that are messages.
 fn messages(page: &str) -> Vec<String> {
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split("` |").next());
-    rows.map(str::to_owned).collect()
+    let headings = page.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+    headings.map(str::to_owned).collect()
 }
 
 /// Whether the parts of `message` occur in order in `source`. Each `…` matches any text.
@@ -61,7 +61,7 @@ fn is_in(source: &str, message: &str) -> bool {
 fn explained_messages_are_in_the_source() {
     let page = fs::read_to_string(root().join("docs/messages.md")).expect("the page");
     let (messages, sources) = (messages(&page), sources());
-    assert!(messages.len() > 50, "the page has rows: {}", messages.len());
+    assert!(messages.len() > 50, "the page has messages: {}", messages.len());
     let gone: Vec<_> =
         messages.iter().filter(|message| !sources.iter().any(|source| is_in(source, message))).collect();
     assert!(gone.is_empty(), "docs/messages.md explains what no source says: {gone:#?}");

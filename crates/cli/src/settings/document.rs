@@ -24,7 +24,7 @@ pub(super) fn page() -> String {
 }
 
 const INTRODUCTION: &str = "\
-# Node configuration
+# Node settings
 
 Configure a node with a TOML file (`quorate serve --config FILE`), environment variables or flags.
 Flags override environment variables, which override the file.

@@ -1,9 +1,9 @@
-//! The table of findings. The rules take ids and thresholds from it, and its tests generate the tables of
-//! `docs/doctor.md` and check the runbook and the alerts.
+//! The table of findings. The rules take ids and thresholds from it, and its tests generate the conditions in
+//! `docs/runbook.md` and `docs/doctor.md`, and check the alerts.
 //!
 //! A row has the finding's id, scope and severities, and then:
 //! - `const`: a threshold.
-//! - `doc`: a row in `docs/doctor.md`, as format strings for the severity and the condition.
+//! - `doc`: a condition in the manual, as format strings for the severity and the condition.
 //! - `alert`: a Prometheus rule and its severity. Each pattern is text of that rule, or else of the recording rules,
 //!   with the number that must stand in place of `{}`.
 
@@ -178,7 +178,7 @@ findings! {
     }
     VoterChangeBlocked("voter-change-blocked", Cluster, Warning) {
         doc "warning":
-            "The voters differ from [`voters-file`](managed-membership.md), and the change has had to wait for \
+            "The voters differ from [`voters-file`](scaling.md#managed-membership), and the change has had to wait for \
              2 s or is rejected.";
     }
     SlowFsync("slow-fsync", Cluster, Warning | Critical) {

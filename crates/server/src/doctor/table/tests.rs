@@ -1,5 +1,5 @@
-//! Checks the documentation and the alerts against the table. `QUORATE_BLESS=1` regenerates the tables of
-//! `docs/doctor.md`.
+//! Checks the documentation and the alerts against the table. `QUORATE_BLESS=1` regenerates the conditions in
+//! `docs/runbook.md` and `docs/doctor.md`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -55,28 +55,50 @@ fn numbers(text: &str, pattern: &str) -> Vec<f64> {
     starts.filter_map(number).collect()
 }
 
+/// Compares a page with what it should be, or writes it.
+fn check(file: &str, generate: impl FnOnce(&str) -> String) {
+    let page = read(file);
+    let fresh = generate(&page);
+    if std::env::var_os("QUORATE_BLESS").is_some() {
+        fs::write(path(file), &fresh).unwrap();
+        return;
+    }
+    let stale = page.lines().zip(fresh.lines()).find(|(old, new)| old != new);
+    assert!(page == fresh, "{file} is stale, run with QUORATE_BLESS=1; first difference: {stale:?}");
+}
+
+/// Puts the conditions and alerts of a finding at the start of its section.
+fn with_conditions(page: &str, row: &Row) -> String {
+    let id = row.kind.id();
+    let heading = format!("\n### {id}\n\n");
+    let (before, section) = page.split_once(&heading).unwrap_or_else(|| panic!("no section {id}"));
+    let (begin, end) = (format!("<!-- generated: {id} -->\n"), format!("<!-- end: {id} -->\n\n"));
+    let remedy = section.split_once(&end).map_or(section, |(_, remedy)| remedy);
+    let conditions = row.docs.iter().map(|(severity, condition)| format!("> {condition} *({severity})*"));
+    let mut text = Vec::from_iter(conditions).join("\n>\n");
+    let alerts = BTreeSet::from_iter(row.alerts.iter().map(|alert| alert.name));
+    text.extend(alerts.iter().flat_map(|name| [" Alert: `", name, "`."]));
+    format!("{before}{heading}{begin}{text}\n{end}{remedy}")
+}
+
 #[test]
 fn the_documented_findings_are_those_of_the_table() {
-    let page = read("docs/doctor.md");
-    let [start, cluster, host] = Vec::from_iter(page.split(TABLE_HEADER))[..] else {
-        panic!("not two tables")
-    };
-    let mut fresh = start.to_owned();
-    for (scope, old) in [(Scope::Cluster, cluster), (Scope::Host, host)] {
-        fresh += TABLE_HEADER;
-        for row in rows().iter().filter(|row| row.kind.scope() == scope) {
+    let (cluster, host): (Vec<_>, Vec<_>) =
+        rows().into_iter().partition(|row| row.kind.scope() == Scope::Cluster);
+    check("docs/runbook.md", |page| {
+        cluster.iter().fold(page.to_owned(), |page, row| with_conditions(&page, row))
+    });
+    check("docs/doctor.md", |page| {
+        let (start, old) = page.split_once(TABLE_HEADER).expect("a table");
+        let mut fresh = format!("{start}{TABLE_HEADER}");
+        for row in &host {
             for (severity, condition) in &row.docs {
                 fresh += &format!("| `{}` | {severity} | {condition} |\n", row.kind.id());
             }
         }
         fresh.extend(old.split_inclusive('\n').skip_while(|line| line.starts_with('|')));
-    }
-    if std::env::var_os("QUORATE_BLESS").is_some() {
-        fs::write(path("docs/doctor.md"), &fresh).unwrap();
-        return;
-    }
-    let stale = page.lines().zip(fresh.lines()).find(|(old, new)| old != new);
-    assert!(page == fresh, "docs/doctor.md is stale, run with QUORATE_BLESS=1; first difference: {stale:?}");
+        fresh
+    });
 }
 
 #[test]
@@ -93,7 +115,9 @@ fn the_documentation_and_the_alerts_use_the_severities_of_the_finding() {
 #[test]
 fn the_runbook_has_one_section_for_each_finding_of_a_cluster() {
     let runbook = read("docs/runbook.md");
-    let mut sections = Vec::from_iter(runbook.lines().filter_map(|line| line.strip_prefix("## ")));
+    let mut sections = Vec::from_iter(runbook.lines().filter_map(|line| line.strip_prefix("### ")));
+    // The other sections are about symptoms.
+    sections.retain(|heading| !heading.starts_with(char::is_uppercase));
     let kinds = rows().into_iter().map(|row| row.kind).filter(|kind| kind.scope() == Scope::Cluster);
     let mut expected = Vec::from_iter(kinds.map(Kind::id).chain(ONLY_ALERTS));
     sections.sort_unstable();
