@@ -27,10 +27,7 @@ install -D -m 644 -t %{buildroot}/usr/share/quorate/hsts %{source}/packaging/hst
 install -D -m 755 -t %{buildroot}/usr/share/quorate %{source}/packaging/quorate-break
 install -D -m 644 -t %{buildroot}/usr/share/quorate/prometheus %{source}/packaging/prometheus/quorate.rules.yml
 install -D -m 644 -t %{buildroot}/usr/share/quorate/grafana %{source}/packaging/grafana/quorate.json
-# Install all documentation pages, because they link to each other.
-install -d %{buildroot}/usr/share/doc/quorate
-cp -R %{source}/docs/. %{buildroot}/usr/share/doc/quorate
-chmod -R u=rwX,go=rX %{buildroot}/usr/share/doc/quorate
+%{source}/packaging/install-manual %{buildroot}/usr/share/doc/quorate
 %{program} man %{buildroot}/usr/share/man/man1
 gzip -9n %{buildroot}/usr/share/man/man1/*
 install -d %{buildroot}/usr/share/bash-completion/completions %{buildroot}/usr/share/zsh/site-functions %{buildroot}/usr/share/fish/vendor_completions.d

@@ -9,6 +9,12 @@ from hosts import ADDRESSES, Failed
 from pages import Block, Wrong
 from stories import THREE, Reader
 
+# The sections of other pages that continue in the directory of `quorate init`, in the order of this story.
+LATER_TASKS = (
+    ("docs/scaling.md", "Replace a dead host"),
+    ("docs/scaling.md", "Add a node"),
+    ("docs/security.md", "Rotate a certificate"),
+)
 PASSWORD = "the-old-password"
 REDIS = """
 bind 0.0.0.0
@@ -39,6 +45,14 @@ for number in itertools.count():
 """
 # Lists all files that the commands may change, with their checksums.
 FILES = "find /root /etc/quorate -type f -exec cksum {} + | sort"
+
+
+def adopt_later_tasks(found: dict[str, list[Block]], page: str):
+    """Moves their blocks into this story, behind those that deploy the cluster."""
+    at = sum(block.section == "Deploy a cluster" for block in found[page])
+    found[page][at:at] = [block for other, section in LATER_TASKS for block in found[other] if block.section == section]
+    for other, section in LATER_TASKS:
+        found[other] = [block for block in found[other] if block.section != section]
 
 
 def task(reader: Reader, blocks: list[Block], commands_max: int):
@@ -85,13 +99,13 @@ def new_cluster(reader: Reader):
 
     site["c"].end()
     task(reader, reader.take("Replace a dead host"), 3)
-    task(reader, reader.take("Add hosts"), 4)
+    task(reader, reader.take("Add a node"), 4)
     a.sh("[ $(quorate cluster status | grep -cE ' (leader|follower) +ready ') = 5 ]")
     here.sh('redis-cli -h d.example -a "$(cat quorate-cluster/password)" GET greeting | grep -x hello')
 
     serial = "openssl s_client -connect a.example:6380 </dev/null 2>/dev/null | openssl x509 -noout -serial"
     old = here.sh(serial)
-    task(reader, reader.take("Renew the certificates"), 2)
+    task(reader, reader.take("Rotate a certificate"), 2)
     here.sh(f'until [ "$({serial})" != "{old}" ]; do sleep 0.5; done')
     a.sh(f'[ "$(cat /var/lib/quorate/lock)" = "{pid}" ]; quorate doctor')
 

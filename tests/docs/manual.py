@@ -124,7 +124,7 @@ def with_package(reader: Reader, cluster: Cluster):
 
 def security(reader: Reader, cluster: Cluster):
     site, a = reader.site, reader.site["a"]
-    run(reader, reader.take("Security") + reader.take("Passwords"))
+    run(reader, reader.take("Users"))
     generate, settings, connect = reader.take("TLS")
     reader.type(generate, a)
     per_host = generate.text[generate.text.index("# For each host") :]
@@ -162,17 +162,11 @@ def backup(reader: Reader, cluster: Cluster):
         cluster.restart(reader, archive.text)
         a.sh(f"redis-cli SET greeting backed-up; redis-cli FLUSHALL; {ARCHIVED}")
 
+        (take_file,) = reader.take("Backup files")
         (restore,) = reader.take("Restore")
         reader.at = str(restore)
         reader.everywhere(THREE, LOSE_DISKS)
         reader.everywhere(THREE, restore.text)
-        reader.everywhere(THREE, has_data)
-        a.sh(ARCHIVED)
-
-        (restore_from,) = reader.take("Restore at startup")
-        reader.at = str(restore_from)
-        reader.everywhere(THREE, LOSE_DISKS)
-        cluster.restart(reader, f"{archive.text}\n{restore_from.text}")
         reader.everywhere(THREE, has_data)
 
         a.sh("redis-cli FLUSHALL")
@@ -182,14 +176,22 @@ def backup(reader: Reader, cluster: Cluster):
         a.sh(ARCHIVED)
         reader.run("History of a key", a)
         reader.run("Verify an archive", a)
-        reader.run("Backup files", a)
+
+        (restore_from,) = reader.take("Restore at startup")
+        reader.at = str(restore_from)
+        reader.everywhere(THREE, LOSE_DISKS)
+        cluster.restart(reader, f"{archive.text}\n{restore_from.text}")
+        reader.everywhere(THREE, has_data)
+
+        reader.type(take_file, a)
         reader.everywhere(THREE, LOSE_DISKS)
     cluster.configure()
     for name in "bc":
         shutil.copy(a.path("/backup/monday"), site[name].path("/backup/monday"))
-    (restore,) = reader.take("Restore a backup file")
+    # "Restore a backup file" uses the same commands.
     reader.at = str(restore)
-    reader.everywhere(THREE, restore.text)
+    from_file = restore.text.replace(f"{ARCHIVE} --to before-flush", "/backup/monday --stage")
+    reader.everywhere(THREE, f"chown quorate /backup/monday\n{from_file}")
     reader.everywhere(THREE, has_data)
     as_written(reader, cluster)
     cluster.is_deployed = True
@@ -215,7 +217,7 @@ def disaster_recovery(reader: Reader, cluster: Cluster):
 
 def scaling(reader: Reader, cluster: Cluster):
     cluster.discard()
-    settings, start, promote = reader.take("Add nodes")
+    settings, start, promote = reader.take("Without `quorate init`")
 
     def join(name: str):
         host = reader.site[name]
@@ -236,7 +238,7 @@ STORIES = {
     "docs/administration.md": administration,
     "docs/monitoring.md": as_written,
     "docs/doctor.md": with_password,
-    "docs/troubleshooting.md": with_password,
+    "docs/runbook.md": with_password,
     "docs/durability.md": as_written,
     "docs/sentinel.md": as_written,
     "docs/faq.md": as_written,

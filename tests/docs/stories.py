@@ -80,7 +80,6 @@ def compare(block: Block, host: Host):
 def readme(reader: Reader):
     here = reader.site["here"]
     reader.run("Quorate", here)
-    reader.run("Try it", here)
     # It finds the cluster of `dev` by itself.
     here.sh("quorate cluster status")
 
@@ -124,19 +123,17 @@ def migration(reader: Reader):
         "redis-server --daemonize yes --protected-mode no --bind 0.0.0.0 --requirepass password --dir /var/lib/redis"
     )
     old.sh(f"{server}\n{DATA}\ncp /var/lib/redis/dump.rdb .", PORT="6379", REDISCLI_AUTH="password")
-    reader.run("From files", old)
-    # "An import into a cluster that was empty".
-    site["a"].sh("redis-cli FLUSHALL")
     reader.run("From a running Redis", old)
-    site["a"].sh("redis-cli FLUSHALL")
-    reader.run("From a managed Redis", old)
-    site["a"].sh("redis-cli FLUSHALL")
-    reader.run("Users and settings", old)
     # The rest of the page assumes a cluster without a password.
     site["a"].sh('redis-cli CONFIG SET requirepass ""', REDISCLI_AUTH="password")
+    reader.everywhere(THREE, "until redis-cli PING | grep -x PONG; do sleep 0.1; done")
+    for section in ("From a managed Redis", "From files"):
+        site["a"].sh("redis-cli FLUSHALL")
+        reader.run(section, old)
     old.sh("rm dump.rdb")
     old.environment["REDISCLI_AUTH"] = "password"
-    reader.run("Back to Redis", old)
+    for section in ("Back to Redis", "Through a file", "As a replica"):
+        reader.run(section, old)
     site["a"].sh("redis-cli SET greeting changed")
     old.sh('until [ "$(redis-cli GET greeting)" = changed ]; do sleep 0.1; done')
     old.sh("redis-cli REPLICAOF NO ONE; redis-cli CONFIG SET min-replicas-to-write 0")

@@ -35,6 +35,7 @@ def main() -> int:
     if stale := left_out.stale():
         raise pages.Wrong("not-run.toml names what the documentation does not have:\n  " + "\n  ".join(stale))
 
+    bundles.adopt_later_tasks(found, manual.DEPLOY)
     site = Site(args.package, args.work)
     cluster = manual.Cluster(site, [block for block in found[manual.DEPLOY] if block.section == "Manual set-up"])
     passed = failed = 0
