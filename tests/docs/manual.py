@@ -217,7 +217,7 @@ def disaster_recovery(reader: Reader, cluster: Cluster):
 
 def scaling(reader: Reader, cluster: Cluster):
     cluster.discard()
-    settings, start, promote = reader.take("Without `quorate init`")
+    settings, start, promote = reader.take("Add a node by hand")
 
     def join(name: str):
         host = reader.site[name]
