@@ -20,10 +20,14 @@ def connect(port: str) -> Celery:
     return app
 
 
+def double(number: int) -> int:
+    return 2 * number
+
+
 def work(port: str) -> None:
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     app = connect(port)
-    app.task(name="double")(lambda number: 2 * number)
+    app.task(name="double")(double)
     app.worker_main(["--quiet", "worker", "--pool=solo", "--without-mingle", "--without-gossip", "--loglevel=error"])
 
 
