@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use openraft::{
-    ChangeMembers,
+    ChangeMembers, EntryPayload,
+    async_runtime::WatchReceiver as _,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    raft::Precondition,
 };
 use quorate_storage::NodeId;
 use tokio::time::timeout;
@@ -106,10 +108,35 @@ impl Raft {
         let change = async {
             let _suspension =
                 if changes_quorum { Some(self.raft.replication.suspend_leases().await) } else { None };
+            if let ChangeMembers::ReplaceAllVoters(voters) = &change {
+                self.enter_joint_configuration(voters).await?;
+            }
             self.raft.change_membership(change, retain).await.map_err(|error| self.write_error(error))
         };
         let limit = self.raft.options.operation_timeout;
         timeout(limit, change).await.map_err(|_| Error::Timeout(limit))?.map(drop)
+    }
+
+    /// openraft would add or remove a single voter in one step. The safety arguments of [`crate::protocol`] assume that
+    /// every change of voters passes through a joint configuration, in which their fast paths are off.
+    async fn enter_joint_configuration(&self, voters: &BTreeSet<u64>) -> Result<(), Error> {
+        let current = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let mut joint = types::members(current.membership());
+        let target: BTreeSet<NodeId> = voters.iter().copied().map(NodeId).collect();
+        if joint.voters.last().is_none_or(|last| *last == target) {
+            return Ok(());
+        }
+        if let Some(node) = target.iter().find(|node| !joint.nodes.contains_key(node)) {
+            return Err(Error::Unsafe(format!("node {node} is not a member")));
+        }
+        if joint.voters.len() > 1 {
+            return Err(Error::InProgress);
+        }
+        joint.voters.push(target);
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
+        let appended =
+            self.raft.append_membership(types::o_membership(&joint)?, EntryPayload::Blank, [unchanged]);
+        appended.await.map(drop).map_err(|error| self.write_error(error))
     }
 
     fn write_error(&self, error: WriteError) -> Error {

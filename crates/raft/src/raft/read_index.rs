@@ -1,7 +1,6 @@
 //! Linearizable reads: the RPCs behind the [read index](crate::protocol::read_index) and [leases](crate::protocol::lease).
 
 use std::{
-    collections::BTreeSet,
     ops::Range,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
@@ -16,7 +15,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::{LeaderId, LogId, NodeId, Vote};
+use quorate_storage::{LogId, NodeId, Vote};
 use tokio::time::{Instant, sleep};
 
 use super::{Raft, with_leader_hint};
@@ -241,36 +240,14 @@ impl Raft {
     }
 
     async fn openraft_read_index(&self) -> Result<u64, LeaderRejection> {
-        let before = self.raft.elections.votes.lock().submitted().unwrap_or_default().leader;
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(linearizer) => {
-                let is_confirmed = Mutation::LateAnswer.is_on() || self.is_confirmed_by_quorum(before).await;
-                is_confirmed.then(|| linearizer.read_log_id().index()).ok_or(NO_QUORUM)
-            }
+            Ok(linearizer) => Ok(linearizer.read_log_id().index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(with_leader_hint(types::rejection(&forward), &self.leadership, self.raft.node))
             }
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(NO_QUORUM),
             Err(RaftError::Fatal(_)) => Err(LeaderRejection::Stopped),
         }
-    }
-
-    /// Asks all voters, and returns whether a quorum confirms this node as `leader`.
-    async fn is_confirmed_by_quorum(&self, leader: LeaderId) -> bool {
-        let (me, vote) = (self.raft.node, Vote { leader, committed: true });
-        let submitted = self.raft.elections.votes.lock().submitted();
-        if leader.node != me.0 || submitted.map(|vote| vote.leader) != Some(leader) {
-            return false;
-        }
-        let members = self.raft.members();
-        let request = |voter| self.request_ack(voter, message::CONFIRM_LEADER, vote);
-        let mut requests: FuturesUnordered<_> = members.other_voters(me).map(request).collect();
-        let mut confirmed = BTreeSet::from([me]);
-        while !members.is_quorum(&confirmed) {
-            let Some(voter) = requests.next().await else { return false };
-            confirmed.extend(voter);
-        }
-        true
     }
 
     /// Returns the read index once a quorum has acknowledged a request of `kind`, or `None` if openraft must supply it.
