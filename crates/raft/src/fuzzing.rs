@@ -84,7 +84,7 @@ pub fn messages(bytes: &[u8]) -> bool {
         }),
         9 => message::decode_offset(body).is_ok(),
         10 => round_trips(body, message::decode_receipt, |(last, what)| message::encode_receipt(last, what)),
-        11 => message::durable_entry(&body).is_some(),
+        11 => message::durable_entry(&body).is_some() | message::has_waiting_clients(&body),
         _ => false,
     }
 }
@@ -190,7 +190,7 @@ mod tests {
             message::encode_append_response(&Ok(None), false),
         );
         valid.push([&[10][..], &receipt].concat());
-        valid.push([&[11][..], &message::with_durable_entry(response, last)].concat());
+        valid.push([&[11][..], &message::with_heartbeat_extras(response, Some(last), true)].concat());
         Parser::new("raft-messages", messages, valid).fuzz(5000);
     }
 

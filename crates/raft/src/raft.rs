@@ -296,6 +296,12 @@ impl Raft {
         self.raft.replication.commit_notices.notify_eagerly(follower);
     }
 
+    /// Tells Raft how to find out whether this node's clients wait for the writes of others, as subscribers do. The leader
+    /// then sends it each commit index immediately. Called for every heartbeat.
+    pub fn observe_clients(&self, are_waiting: impl Fn() -> bool + Send + Sync + 'static) {
+        self.raft.replication.commit_notices.observe_clients(Box::new(are_waiting));
+    }
+
     /// Subscribes to leadership changes.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {

@@ -28,6 +28,8 @@ pub struct Presence(Mutex<State>);
 struct State {
     /// The start of a stall during which requests may have arrived, and when they were read.
     stall: Option<(Instant, Instant)>,
+    /// The arrival of the requests that are submitted next, if they have waited for something else.
+    dated_back: Option<Instant>,
     /// When the client closed its side, or the connection ended.
     left: Option<Instant>,
     /// It has given up on a request, and so on all that follow it.
@@ -50,7 +52,15 @@ impl Presence {
 
     /// Returns the earliest time at which a request that is submitted `now` may have arrived.
     pub(crate) fn arrival(&self, now: Instant) -> Instant {
-        self.0.lock().stall.filter(|(_, read)| now - *read < BACKLOG_DURATION).map_or(now, |(start, _)| start)
+        let mut state = self.0.lock();
+        let stalled =
+            state.stall.filter(|(_, read)| now - *read < BACKLOG_DURATION).map_or(now, |(start, _)| start);
+        state.dated_back.take().map_or(stalled, |arrival| arrival.min(stalled))
+    }
+
+    /// Makes the next [`Presence::arrival`] no later than this one.
+    pub(crate) fn date_back(&self, arrival: Instant) {
+        self.0.lock().dated_back = Some(arrival);
     }
 
     /// Returns whether the client has given up on a request. That is final, also for its later requests.

@@ -324,6 +324,11 @@ impl Startup {
         // No `.await` until `running` is set: a stop would cancel this task, and nothing would shut Raft down.
         let raft = started.map_err(raft_error)?;
         inner.context.requests.raft.get_or_init(|| raft.instruments().clone());
+        let (notifications, blocked) = (inner.context.notifications.clone(), inner.blocked_clients.clone());
+        raft.observe_clients(move || {
+            let has_blocked = blocked.has_blocked() || !blocked.readers().is_empty();
+            has_blocked || notifications.has_listeners() || notifications.tracking.is_on()
+        });
         let probed_disk = self.disk.is_none().then(|| disk.clone());
         let time = ClusterClock::new(inner.clock.clone(), shared.clock());
         let (leader, proposals) = Leader::new(time, inner.peers.clone());

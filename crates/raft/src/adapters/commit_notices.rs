@@ -3,13 +3,14 @@
 //! openraft sends the commit index in a message of its own whenever it advances and no entries are pending. Under load
 //! the next entries follow a moment later, so half of all messages would carry nothing else. A replication stream
 //! therefore polls openraft for its next message only when there is an entry to send, when the follower waits for
-//! commits (it recently forwarded writes or requested a read index), or after [`COMMIT_DELAY`]. Heartbeats are never
-//! delayed.
+//! commits (it recently forwarded writes or requested a read index, or its response to a heartbeat reported subscribers,
+//! blocked or tracking clients), or after [`COMMIT_DELAY`]. Heartbeats are never delayed.
 
 use std::{
     collections::BTreeMap,
     future::poll_fn,
     pin::Pin,
+    sync::OnceLock,
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
@@ -24,8 +25,11 @@ pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(2);
 const EAGER_DURATION: Duration = Duration::from_millis(100);
 
 /// Decides when each replication stream polls openraft for its next message.
-#[derive(Debug, Default)]
-pub(crate) struct CommitNotices(Mutex<State>);
+#[derive(Default)]
+pub(crate) struct CommitNotices(Mutex<State>, OnceLock<WaitingClients>);
+
+/// Returns whether this node has clients that wait for the commits of others.
+pub(crate) type WaitingClients = Box<dyn Fn() -> bool + Send + Sync>;
 
 #[derive(Debug, Default)]
 struct State {
@@ -40,7 +44,15 @@ struct State {
 impl CommitNotices {
     /// Takes the index of the last entry in the log.
     pub(crate) fn new(last: u64) -> CommitNotices {
-        CommitNotices(Mutex::new(State { last, ..State::default() }))
+        CommitNotices(Mutex::new(State { last, ..State::default() }), OnceLock::new())
+    }
+
+    pub(crate) fn observe_clients(&self, are_waiting: WaitingClients) {
+        self.1.get_or_init(|| are_waiting);
+    }
+
+    pub(crate) fn has_waiting_clients(&self) -> bool {
+        self.1.get().is_some_and(|are_waiting| are_waiting())
     }
 
     /// Records the log's last index after an append or a truncation.
@@ -57,9 +69,14 @@ impl CommitNotices {
 
     /// Notifies this follower of commits without delay, for [`EAGER_DURATION`].
     pub(crate) fn notify_eagerly(&self, follower: NodeId) {
+        self.notify_eagerly_for(follower, EAGER_DURATION);
+    }
+
+    pub(crate) fn notify_eagerly_for(&self, follower: NodeId, duration: Duration) {
         let now = Instant::now();
         let mut state = self.0.lock();
-        if state.eager_until.insert(follower, now + EAGER_DURATION).is_none_or(|until| until <= now) {
+        let until = state.eager_until.entry(follower).or_insert(now);
+        if std::mem::replace(until, (*until).max(now + duration)) <= now {
             wake(state);
         }
     }

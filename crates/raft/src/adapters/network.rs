@@ -207,6 +207,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         if let Some(durable) = message::durable_entry(&answer) {
             replication.durability.confirm(leader, self.target, durable, Confirmation::Durable);
         }
+        if message::has_waiting_clients(&answer) {
+            // Until well after the next heartbeat.
+            replication.commit_notices.notify_eagerly_for(self.target, options.election_max);
+        }
         let (result, disk_full) = message::decode_append_response(answer).map_err(format_error)?;
         self.network.replication.completions.acknowledged(0);
         self.network.replication.record_peer_disk(self.target, disk_full);

@@ -68,10 +68,9 @@ impl RaftService for Service {
                             && id.leader == leader.leader
                             && elections.settled_vote() == Some(leader)
                     };
-                    match storage.log.state().durable.filter(is_reported) {
-                        Some(durable) => message::with_durable_entry(response, durable),
-                        None => response,
-                    }
+                    let durable = storage.log.state().durable.filter(is_reported);
+                    let has_waiting_clients = self.raft.replication.commit_notices.has_waiting_clients();
+                    message::with_heartbeat_extras(response, durable, has_waiting_clients)
                 }
                 message::VOTE | message::PRE_VOTE => {
                     // Before the vote: doubt that ends later says nothing about the log that was compared.

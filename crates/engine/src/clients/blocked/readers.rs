@@ -113,6 +113,10 @@ impl Readers {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.inner.lock().waiting.is_empty()
+    }
+
     pub(crate) fn wake_all(&self) {
         self.inner.lock().waiting.values().for_each(|changed| changed.notify_one());
     }
