@@ -140,6 +140,9 @@ fn overdraft(limit: usize) -> usize {
 }
 
 impl State {
+    /// The most memory that a stored argument takes beyond its bytes.
+    pub const ARGUMENT_BYTES: usize = 64;
+
     /// Whether a request or a transaction may begin that stores about `bytes` of its own arguments.
     pub fn fits_ceiling(&self, bytes: usize) -> bool {
         let Some(limits) = self.memory.limits else { return true };

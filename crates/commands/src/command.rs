@@ -20,6 +20,9 @@ pub type ReadFn = fn(&Read<'_>, Args<'_>, &mut Reply) -> Result<(), Error>;
 /// Runs a command that may change the state. Called at apply, identically on every node.
 pub type WriteFn = fn(&mut Write<'_>, Args<'_>, &mut Reply) -> Result<(), Error>;
 
+/// Writes the reply to a write and returns true, if it would change nothing: see [`crate::try_no_op`].
+pub type NoOpFn = fn(&Read<'_>, &Command, Args<'_>, &mut Reply) -> bool;
+
 /// One row of the command table: all metadata of a command, and its implementation.
 #[derive(Debug, Clone, Copy)]
 pub struct Command {
@@ -88,6 +91,8 @@ pub struct Command {
     pub route: Route,
     /// Overrides `route` depending on the arguments.
     pub own_route: Option<fn(Args<'_>) -> Option<Route>>,
+    /// Recognises the calls of a write that need not go through the log.
+    pub no_op: Option<NoOpFn>,
 }
 
 /// Where a command is run.
@@ -226,6 +231,7 @@ impl Command {
         level: 0,
         route: Route::Unsupported,
         own_route: None,
+        no_op: None,
     };
 
     /// Name as in errors and ACLs: `get`, `config|get`.

@@ -44,6 +44,7 @@ mod lists;
 mod local_node;
 mod long_double;
 mod memory;
+mod no_op;
 mod operands;
 mod pubsub;
 pub mod rdb;
@@ -72,7 +73,7 @@ pub use ceiling::{MemoryCeiling, MemoryReport};
 pub use command::{
     Argument, ArgumentKind, BeginSearch, BlockMode, Categories, Category, Command, Cost, FindKeys, Flag,
     Flags, Group, Growth, ImmediateCommand, InMulti, InScriptFn, IsShortFn, KeyFlag, KeyFlags, KeySpec,
-    ReadFn, Redaction, Route, SessionCommand, Work, WriteFn,
+    NoOpFn, ReadFn, Redaction, Route, SessionCommand, Work, WriteFn,
 };
 pub use context::{Lookups, Read, Write, WriteContext, read, read_within, write, write_or_block};
 pub use error::Error;
@@ -82,6 +83,7 @@ pub use introspection::syntax;
 pub use key_search::{KeyPosition, KeyPositions, keys};
 pub use levels::{FEATURE_LEVEL_MAX, FEATURES, Feature};
 pub use local_node::{CallOutcome, LocalNode};
+pub use no_op::try_no_op;
 pub use quorate_script::{Interpreter, LogLevel};
 pub use reply_time::ReplyTime;
 pub use scripting::declares_no_writes;

@@ -47,11 +47,11 @@ mutations! {
     JoinedReadIndex "joined-read-index" "a read uses a read index that was requested before it began"
     EarlierTerm "earlier-term" "a new leader serves reads from a commit index of an earlier term"
     ConfirmedAnybody "confirmed-anybody" "a follower confirms any node that claims to be the leader"
-    LateAnswer "late-answer" "a leader takes a delayed response as proof that it still leads"
 
     PromiseBroken "promise-broken" "a node votes for a candidate during the vote embargo"
     ReaderOverlooked "reader-overlooked" "a write is acknowledged before a lease holder has received it"
     PendingWriteIgnored "pending-write-ignored" "a lease read does not wait for a received write to its key"
+    NoOpUnconfirmed "no-op-unconfirmed" "a write that changes nothing in the local state is answered without a read index"
 
     // Votes and the log.
     VoteUnsaved "vote-unsaved" "a vote is granted without being written to disk"

@@ -139,6 +139,7 @@ impl Drop for WriteHost<'_, '_> {
 /// The host of a read-only script.
 pub(super) struct ReadHost<'a> {
     read: Read<'a>,
+    rules: Permissions,
     stats: ScriptStats<'a>,
     replies: Replies,
     /// The work of the last command.
@@ -146,9 +147,16 @@ pub(super) struct ReadHost<'a> {
 }
 
 impl<'a> ReadHost<'a> {
+    /// With `may_write`, the script may call the writes that change nothing. Its commands see no node, as in the log.
+    pub(super) fn for_trial(read: Read<'a>, may_write: bool) -> ReadHost<'a> {
+        let rules = Permissions { writes: may_write, ..Permissions::READ_ONLY };
+        ReadHost { read: Read { node: None, ..read }, rules, ..ReadHost::new(read) }
+    }
+
     pub(super) fn new(read: Read<'a>) -> ReadHost<'a> {
         ReadHost {
             read,
+            rules: Permissions::READ_ONLY,
             stats: ScriptStats::new(read.node),
             replies: Replies::new(read.state),
             steps_done: 0,
@@ -258,8 +266,8 @@ impl Host for ReadHost<'_> {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let meter = Meter::default();
         let args = Args::new(&slices).with_meter(&meter);
-        let ReadHost { read, stats, replies, .. } = self;
-        let command = match callable(args, Permissions::READ_ONLY, read.state.feature_level) {
+        let ReadHost { read, rules, stats, replies, .. } = self;
+        let command = match callable(args, *rules, read.state.feature_level) {
             Ok(command) => command,
             Err((command, error)) => return stats.rejected(command, &error),
         };
@@ -281,6 +289,7 @@ impl Host for ReadHost<'_> {
                     read.seed = read.rng().next_u64();
                     run(read, args, reply)
                 }
+                Route::Write(_) if crate::try_no_op(read, command, args, reply) => Ok(()),
                 Route::Write(_) | Route::Container | Route::Unsupported => Err(Error::text(READ_ONLY)),
             });
             answer.unwrap_or_else(|error| error_value(&error))

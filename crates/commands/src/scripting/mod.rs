@@ -15,6 +15,7 @@ mod replies;
 mod runtime;
 pub(crate) mod session;
 mod stats;
+pub(crate) mod trial;
 
 pub(crate) use self::cache::{debug, exists, flush, kill, load, show};
 pub(crate) use self::cost::{SORT_COST_FACTOR, value_steps};

@@ -7,7 +7,7 @@ use super::comparison::Comparison;
 use super::write_old_string;
 use crate::context::check_option_level;
 use crate::expiry::{self, Unit};
-use crate::{Args, Error, EventClass, KeyFlag, KeyFlags, Write};
+use crate::{Args, Command, Error, EventClass, KeyFlag, KeyFlags, Read, State, Write};
 
 /// When a value is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,8 +54,8 @@ impl<'a> Expiry<'a> {
     }
 }
 
-/// `SET key value [NX|XX|IFEQ value|IFNE value|IFDEQ digest|IFDNE digest] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
-pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+/// Returns the options of a `SET`: its condition, its expiry, and whether it has `GET`.
+fn parse_options<'a>(state: &State, args: Args<'a>) -> Result<(Condition<'a>, Expiry<'a>, bool), Error> {
     let mut condition = Condition::Always;
     let mut expiry = Expiry::Clear;
     let mut get = false;
@@ -73,7 +73,7 @@ pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
             if condition != Condition::Always {
                 return Err(Error::Syntax);
             }
-            check_option_level(write.state, "set", comparison.option)?;
+            check_option_level(state, "set", comparison.option)?;
             condition = Condition::Value(comparison);
             i += 1;
         } else {
@@ -81,6 +81,30 @@ pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
         }
         i += 1;
     }
+    Ok((condition, expiry, get))
+}
+
+/// A plain `SET … NX` or `SET … XX` whose condition fails.
+pub(crate) fn set_no_op(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    let Ok((condition, expiry, false)) = parse_options(read.state, args) else { return false };
+    let fails = match condition {
+        Condition::Missing => read.get(&args[1]).is_some(),
+        Condition::Present => read.get(&args[1]).is_none(),
+        Condition::Always | Condition::Value(_) => false,
+    };
+    reply.null();
+    fails && expiry.time(read.now, "set").is_ok()
+}
+
+/// A `SETNX` of a key that exists.
+pub(crate) fn setnx_no_op(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    reply.integer(0);
+    read.get(&args[1]).is_some()
+}
+
+/// `SET key value [NX|XX|IFEQ value|IFNE value|IFDEQ digest|IFDNE digest] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]`
+pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+    let (condition, expiry, get) = parse_options(write.state, args)?;
     let expires = expiry.time(write.now, "set")?;
     let key = &args[1];
     let old = if get { write.string(key)? } else { None };

@@ -5,6 +5,7 @@ use crate::Growth::{Found, Given};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, Pattern, String};
 use crate::hashes::{arithmetic, random, reading, scan, writing};
+use crate::no_op::if_missing;
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -21,6 +22,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Removes fields of a hash.",
         arguments: &[Argument::key("key"), Argument::new("field", String).multiple()],
         route: Route::Write(writing::hdel),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {

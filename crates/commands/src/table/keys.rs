@@ -8,6 +8,7 @@ use crate::SessionCommand::{Migrate, Wait, Waitaof};
 use crate::command::ArgumentKind::{Integer, Pattern, String, UnixTime};
 use crate::key_search::{destination_of_sort, keys_of_migrate};
 use crate::keys::{dump, existence, expire, object, rename, scan, ttl};
+use crate::no_op::if_missing;
 use crate::work_estimate::{has_few_expiries, has_no_blocked_clients};
 use crate::{
     Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Redaction, Route, Work,
@@ -80,6 +81,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Sets a key's TTL in seconds.",
         arguments: &[Argument::key("key"), Argument::new("seconds", Integer), EXPIRY_CONDITION],
         route: Route::Write(expire::expire),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -203,6 +205,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Sets a key's TTL in milliseconds.",
         arguments: &[Argument::key("key"), Argument::new("milliseconds", Integer), EXPIRY_CONDITION],
         route: Route::Write(expire::pexpire),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {

@@ -5,6 +5,7 @@ use crate::Growth::{Few, Found, Given, Log, Sum};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, String};
 use crate::lists::{blocking, changing, moving, popping, pushing, reading};
+use crate::no_op::if_missing;
 use crate::{Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -152,6 +153,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::one_of("whereto", &[Argument::word("left", "LEFT"), Argument::word("right", "RIGHT")]),
         ],
         route: Route::Write(moving::lmove),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -169,6 +171,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("count", Integer).token("COUNT").optional(),
         ],
         route: Route::Write(popping::lmpop),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -180,6 +183,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Pops elements from the head of a list.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::lpop),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -243,6 +247,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Removes elements that equal a value.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer), Argument::new("element", String)],
         route: Route::Write(changing::lrem),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -276,6 +281,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Pops elements from the tail of a list.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::rpop),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -288,6 +294,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Moves the last element of a list to the head of another.",
         arguments: &[Argument::key("source"), Argument::key("destination").spec(1)],
         route: Route::Write(moving::rpoplpush),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {

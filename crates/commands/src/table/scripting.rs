@@ -29,6 +29,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Runs a Lua script.",
         route: Route::Write(scripting::eval),
+        no_op: Some(scripting::trial::eval),
         ..ROW
     },
     Command {
@@ -55,6 +56,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Runs a cached Lua script.",
         route: Route::Write(scripting::evalsha),
+        no_op: Some(scripting::trial::evalsha),
         ..ROW
     },
     Command {
@@ -81,6 +83,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Runs a function.",
         route: Route::Write(scripting::fcall),
+        no_op: Some(scripting::trial::fcall),
         ..ROW
     },
     Command {

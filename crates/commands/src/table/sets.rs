@@ -4,6 +4,7 @@ use crate::Flag::{DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Product};
 use crate::KeyFlag::{Access, Delete, Insert, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, Pattern, String};
+use crate::no_op::if_missing;
 use crate::sets::{algebra, random, reading, scan, writing};
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
@@ -155,6 +156,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Removes and returns members chosen at random.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(random::spop),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -178,6 +180,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Removes members from a set.",
         arguments: &[Argument::key("key"), Argument::new("member", String).multiple()],
         route: Route::Write(writing::srem),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {

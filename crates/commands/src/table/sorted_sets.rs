@@ -4,6 +4,7 @@ use crate::Flag::{Blocking, DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, Pattern, String};
+use crate::no_op::if_missing;
 use crate::sorted_sets::{blocking, combining, popping, random, range, reading, removing, scan, writing};
 use crate::{
     Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, Growth, KeySpec, Route, Work,
@@ -262,6 +263,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("count", Integer).token("COUNT").optional(),
         ],
         route: Route::Write(popping::zmpop),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -286,6 +288,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Pops the members with the highest scores.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::zpopmax),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -298,6 +301,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Pops the members with the lowest scores.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::zpopmin),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -418,6 +422,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Removes members.",
         arguments: &[Argument::key("key"), Argument::new("member", String).multiple()],
         route: Route::Write(writing::zrem),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {
@@ -454,6 +459,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Removes the members within a range of scores.",
         arguments: &[Argument::key("key"), Argument::new("min", Double), Argument::new("max", Double)],
         route: Route::Write(removing::zremrangebyscore),
+        no_op: Some(if_missing),
         ..ROW
     },
     Command {

@@ -300,6 +300,7 @@ pub(super) const COMMANDS: &[Command] = &[
         ],
         narrow_key_flags: Some(set::key_flags),
         route: Route::Write(set::set),
+        no_op: Some(set::set_no_op),
         ..ROW
     },
     Command {
@@ -321,6 +322,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Stores a string if the key does not exist.",
         arguments: &[Argument::key("key"), Argument::new("value", String)],
         route: Route::Write(set::setnx),
+        no_op: Some(set::setnx_no_op),
         ..ROW
     },
     Command {

@@ -10,6 +10,7 @@ mod deliveries;
 mod events;
 mod history;
 mod levels;
+mod no_ops;
 mod node;
 mod operands;
 mod rollback;

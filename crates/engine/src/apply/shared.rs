@@ -34,6 +34,7 @@ const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node is busy once it has been applying entries for this long without a break.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
+const TRY_READ_TIMEOUT: Duration = Duration::from_micros(200);
 pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
 
 /// The leaders whose entries were applied last.
@@ -175,6 +176,11 @@ impl SharedState {
     /// Whether a script or another long command keeps all later entries waiting.
     pub(crate) fn is_busy(&self) -> bool {
         self.applying_since.lock().is_some_and(|since| since.elapsed() >= BUSY_TIMEOUT)
+    }
+
+    /// Reads the state, unless that would take longer than applying an ordinary batch.
+    pub(crate) fn try_read<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> Option<R> {
+        self.replicated.try_read_for(TRY_READ_TIMEOUT).map(|replicated| reader(&replicated))
     }
 
     /// Reads the state without blocking the thread, for tasks on the consensus thread.

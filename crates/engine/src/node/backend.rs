@@ -226,6 +226,10 @@ impl Backend for Node {
         self.inner.shared.read(|replicated| f(&replicated.state))
     }
 
+    fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R> {
+        self.inner.shared.try_read(|replicated| f(&replicated.state))
+    }
+
     fn context(&self) -> &ServerContext {
         &self.inner.context
     }

@@ -77,7 +77,9 @@ fn keys_of(reads: &[Slot]) -> Option<Keys<'_>> {
     let mut keys = Keys::new();
     for slot in reads {
         match slot {
-            Slot::Read { db, command, request, .. } => add_keys(*db, command, request, &mut keys)?,
+            Slot::Read { db, command, request, .. } | Slot::Write { db, command, request, .. } => {
+                add_keys(*db, command, request, &mut keys)?
+            }
             Slot::Transaction(transaction) => {
                 keys.extend(transaction.watched().map(|(db, _, key)| (db, key)));
                 for queued in &transaction.commands {
@@ -85,7 +87,7 @@ fn keys_of(reads: &[Slot]) -> Option<Keys<'_>> {
                 }
             }
             Slot::Ready(_) | Slot::Act(_) => {}
-            Slot::Write { .. } | Slot::Wait { .. } | Slot::Unblock { .. } | Slot::Internal(_) => return None,
+            Slot::Wait { .. } | Slot::Unblock { .. } | Slot::Internal(_) => return None,
         }
         if keys.len() > KEYS_MAX {
             return None;

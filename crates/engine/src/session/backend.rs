@@ -94,6 +94,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Runs a function on the state under the read lock. This delays apply, so keep it short.
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
 
+    /// Like [`Backend::with_state`], unless apply holds the lock for long. Only writes that change nothing need it.
+    fn try_with_state<R>(&self, _f: impl FnOnce(&State) -> R) -> Option<R> {
+        None
+    }
+
     /// Returns the state that all sessions of the node share.
     fn context(&self) -> &ServerContext;
 

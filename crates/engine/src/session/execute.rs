@@ -14,7 +14,6 @@
 //! Invariant: `pending` holds only reads and ready replies, or at least one write (`pending_writes`).
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -33,6 +32,7 @@ use super::call_stats::CallContext;
 use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
 use super::subscribe::is_answered_by_push;
+use super::waits::timing_waits;
 use super::{COUNTED_CHUNK_BYTES_MIN, Flow, ReplyMode, Session};
 use crate::apply::reading::ReadContext;
 use crate::requests::group::{Failure, RequestGroup, Slot, count_classes, summarize};
@@ -446,13 +446,14 @@ impl<B: Backend> Session<B> {
                 }
                 tokio::task::yield_now().await;
             },
-            Err(Failure::Refused(text)) => {
-                let fallbacks = self.fallback_replies();
-                self.reject_pending(fallbacks, &text);
-                Flow::Continue
-            }
-            Err(Failure::Unknown) => Flow::Close,
+            Err(failure) => self.fail_pending(failure),
         }
+    }
+
+    fn fail_pending(&mut self, failure: Failure) -> Flow {
+        let Failure::Refused(text) = failure else { return Flow::Close };
+        self.reject_pending(self.fallback_replies(), &text);
+        Flow::Continue
     }
 
     /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
@@ -488,6 +489,14 @@ impl<B: Backend> Session<B> {
     }
 
     async fn flush_group(&mut self) -> Flow {
+        let mut arrival = None;
+        if self.predicts_no_ops() {
+            match self.answer_no_ops().await {
+                Ok(_) if self.pending.is_empty() => return Flow::Continue,
+                Ok(arrived) => arrival = Some(arrived),
+                Err(failure) => return self.fail_pending(failure),
+            }
+        }
         let fallbacks = self.fallback_replies();
         if !self.backend.context().memory.fits_log(self.pending_bytes) {
             self.pending_settings = false;
@@ -501,6 +510,10 @@ impl<B: Backend> Session<B> {
             self.pending_reads.saturating_mul(self.read_reply_bytes).min(self.reply_allowance_bytes);
         let _expected =
             (expected >= COUNTED_CHUNK_BYTES_MIN).then(|| self.client.memory.node.expect_replies(expected));
+        if let Some(arrival) = arrival {
+            // The bound on late writes includes the wait for the read index.
+            self.client.presence.date_back(arrival);
+        }
         let flow = match self.backend.write(group).await {
             Ok(bytes) => {
                 self.read_reply_bytes =
@@ -574,18 +587,6 @@ impl<B: Backend> Session<B> {
             }
         }
     }
-}
-
-/// Runs a future, and adds the time for which it was suspended to `waited`.
-async fn timing_waits<F: Future + Unpin>(mut future: F, waited: &mut Duration) -> F::Output {
-    let mut suspended: Option<Instant> = None;
-    poll_fn(|context| {
-        *waited += suspended.map_or(Duration::ZERO, |since| since.elapsed());
-        let poll = std::pin::Pin::new(&mut future).poll(context);
-        suspended = poll.is_pending().then(Instant::now);
-        poll
-    })
-    .await
 }
 
 /// Returns whether a slot needs a read index. Stateless commands do not.

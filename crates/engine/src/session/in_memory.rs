@@ -290,6 +290,10 @@ impl Backend for InMemoryBackend {
         self.shared.read(|replicated| f(&replicated.state))
     }
 
+    fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R> {
+        Some(self.with_state(f))
+    }
+
     fn context(&self) -> &ServerContext {
         &self.context
     }

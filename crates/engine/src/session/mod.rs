@@ -32,6 +32,7 @@ mod info;
 mod log_level;
 mod migrate;
 mod monitor;
+mod no_ops;
 mod psync;
 mod pushes;
 pub(crate) mod remote_clients;
@@ -44,6 +45,7 @@ mod subscribe;
 mod tests;
 mod tracking;
 mod transaction;
+mod waits;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -152,6 +154,7 @@ pub struct Session<B: Backend> {
     /// Seeds reads with random results.
     seed: u64,
     last_command: Option<(&'static Command, StatsIndex)>,
+    backoffs: no_ops::Backoffs,
     now: Instant,
     /// How long the running session command has waited for the state lock.
     lock_wait: Duration,
@@ -211,6 +214,7 @@ impl<B: Backend> Session<B> {
             output: Vec::new(),
             seed,
             last_command: None,
+            backoffs: no_ops::Backoffs::default(),
             lock_wait: Duration::ZERO,
             now: Instant::now(),
             backend,

@@ -26,9 +26,6 @@ use super::voter_memory::Report;
 use super::{expiry, internal};
 use crate::log::batch::{BatchItem, BatchRequest, DecodeError, Origin, POSITION_BITS, Requests, WatchedKey};
 
-/// The most memory that a stored argument takes beyond its bytes.
-const ARGUMENT_BYTES: usize = 64;
-
 /// The identity of an admitted batch.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchId {
@@ -231,7 +228,7 @@ impl<'a> Batch<'a> {
             request.command.is_some_and(|command| command.flags.has(Flag::DenyOom))
         };
         let added = requests.iter().filter(adds).flat_map(|request| &request.args);
-        let bytes: usize = added.map(|arg| arg.len() + ARGUMENT_BYTES).sum();
+        let bytes: usize = added.map(|arg| arg.len() + State::ARGUMENT_BYTES).sum();
         let lacks_room = |state: &State| state.is_over_limit() || !state.fits_ceiling(bytes);
         let (has_room, has_trackers) = (!lacks_room(self.state), frontend.audience().trackers);
         // The previous request's events must precede this one's changes.

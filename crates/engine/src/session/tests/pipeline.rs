@@ -19,6 +19,20 @@ async fn check_rounds(pipeline: &str, rounds: (u64, u64), expected: &str) {
 }
 
 #[tokio::test]
+async fn writes_that_change_nothing_share_a_read_index() {
+    check_rounds("RPOP q\nSET k v XX", (1, 0), "$-1|$-1|").await;
+    check_rounds("RPUSH q a\nRPOP q", (0, 1), ":1|$1|a|").await;
+    check_rounds("RPOP q\nSET k v NX", (0, 1), "$-1|+OK|").await;
+
+    let mut talk = TestClient::new();
+    check(&mut talk, &[("CLIENT READMODE local", "+OK|"), ("RPOP q", "$-1|")]).await;
+    assert_eq!(talk.backend().rounds(), (1, 0), "it is linearizable in every read mode");
+    assert!(talk.text("INFO commandstats").await.contains("cmdstat_rpop:calls=1,"));
+    talk.backend().fail_next(Failure::Refused("CLUSTERDOWN no leader".into()));
+    check(&mut talk, &[("RPOP q", "-CLUSTERDOWN no leader|")]).await;
+}
+
+#[tokio::test]
 async fn requests_go_together() {
     check_rounds("GET a\nGET b\nPING\nGET c", (1, 0), "$-1|$-1|+PONG|$-1|").await;
     check_rounds("SET a 1\nGET a\nPING\nINCR a\nGET a", (0, 1), "+OK|$1|1|+PONG|:2|$1|2|").await;

@@ -1,0 +1,134 @@
+//! Trial runs of scripts that may write, to find the calls that [change nothing](crate::no_op).
+//!
+//! A trial runs on a state that is only read. It is abandoned at anything that a run through the log could do differently:
+//! a real write, an error, a log line, a command that shows the time or the node, and much work.
+
+use quorate_resp::{Reply, Value};
+use quorate_script::{Call, Flag, Flags, Host, Limits, LogLevel};
+
+use super::host::ReadHost;
+use super::{digest, function, function_arguments, keys_and_arguments, limits, run, value_steps};
+use crate::key_search::all_keys;
+use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, resolve, work_bytes};
+
+/// A longer script goes through the log, so that a wasted trial is short.
+const STEPS_MAX: u64 = 10_000;
+
+/// `EVAL`. A script that is not cached yet changes the cache.
+pub(crate) fn eval(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    cached(read, &quorate_script::sha1_hex(&args[1]), args, reply)
+}
+
+/// `EVALSHA`
+pub(crate) fn evalsha(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    digest(&args[1]).is_ok_and(|sha| cached(read, &sha, args, reply))
+}
+
+/// `FCALL`
+pub(crate) fn fcall(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    let (Ok((library, name, flags)), Ok((keys, args))) =
+        (function(&read.state.scripts, args), function_arguments(args))
+    else {
+        return false;
+    };
+    let call =
+        Call { sha: &library.sha, code: &library.library.code, keys, args, limits: limits(read.state) };
+    trial(read, call, Some(&name), Some(flags), reply)
+}
+
+fn cached(read: &Read<'_>, sha: &str, args: Args<'_>, reply: &mut Reply) -> bool {
+    let (Some(script), Ok((keys, args))) = (read.state.scripts.script(sha), keys_and_arguments(args)) else {
+        return false;
+    };
+    let call = Call { sha, code: &script.code, keys, args, limits: limits(read.state) };
+    trial(read, call, None, script.flags, reply)
+}
+
+fn trial(
+    read: &Read<'_>,
+    call: Call<'_>,
+    function: Option<&str>,
+    flags: Option<Flags>,
+    reply: &mut Reply,
+) -> bool {
+    let limits = Limits { steps_max: call.limits.steps_max.min(STEPS_MAX), ..call.limits };
+    let may_write = !flags.is_some_and(|flags| flags.has(Flag::NoWrites));
+    let mut host =
+        TrialHost { read: *read, host: ReadHost::for_trial(*read, may_write), is_abandoned: false };
+    run(read.state.feature_level, Call { limits, ..call }, function, &mut host, reply).is_ok()
+        && !host.is_abandoned
+}
+
+/// Once abandoned, it fails every command, which ends most scripts. An abort would cost the thread its interpreter.
+struct TrialHost<'a> {
+    read: Read<'a>,
+    host: ReadHost<'a>,
+    is_abandoned: bool,
+}
+
+impl TrialHost<'_> {
+    fn may_try(&self, args: &[Vec<u8>]) -> bool {
+        let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        let args = Args::new(&slices);
+        resolve(args).is_ok_and(|command| match command.route {
+            Route::Read(_) => !command.stateless && !command.keys.is_empty() && self.is_short(command, args),
+            _ => command.no_op.is_some(),
+        })
+    }
+
+    /// A command is charged after it has run, which is too late for one that reads a large value.
+    fn is_short(&self, command: &Command, args: Args<'_>) -> bool {
+        if command.is_bounded() {
+            return work_bytes(self.read.state, self.read.db, command, args) <= SHORT_WORK_BYTES_MAX;
+        }
+        let keys = all_keys(command, args);
+        let values = keys.iter().filter_map(|key| self.read.db().stored(&args[key.index]));
+        values.map(|entry| value_steps(entry.value()) as u64).sum::<u64>() <= STEPS_MAX
+    }
+}
+
+impl Host for TrialHost<'_> {
+    fn steps(&mut self, args: &[Vec<u8>]) -> usize {
+        self.host.steps(args)
+    }
+
+    fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
+        self.is_abandoned |= !self.may_try(args);
+        if self.is_abandoned {
+            return Value::Error("ERR the trial is abandoned".into());
+        }
+        let value = self.host.call(args, resp3);
+        self.is_abandoned = matches!(value, Value::Error(_));
+        value
+    }
+
+    fn steps_done(&mut self) -> usize {
+        self.host.steps_done()
+    }
+
+    fn stored_bytes(&self) -> usize {
+        self.host.stored_bytes()
+    }
+
+    fn set_heap_bytes(&mut self, bytes: usize) {
+        self.host.set_heap_bytes(bytes);
+    }
+
+    fn retained_bytes(&self) -> usize {
+        self.host.retained_bytes()
+    }
+
+    fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
+        self.host.may_call(args)
+    }
+
+    fn log(&mut self, _: LogLevel, _: &[u8]) {
+        self.is_abandoned = true;
+    }
+
+    fn error_propagated(&mut self) {}
+
+    fn seed(&mut self) -> u64 {
+        self.host.seed()
+    }
+}

@@ -1,0 +1,146 @@
+//! Writes that change nothing, such as the pop of an empty queue, are served like reads.
+//!
+//! If the local state predicts no change, the session confirms the state as for a linearizable read, and checks again.
+//! Whatever fails either check goes through the log, so a real write pays no extra round trip unless the prediction was
+//! stale.
+
+use std::time::Instant;
+
+use quorate_commands::{Args, Command, LocalNode, Read, ReplyTime, try_no_op};
+use quorate_keyspace::Millis;
+use quorate_mutations::Mutation;
+use quorate_resp::Request;
+
+use super::Session;
+use super::backend::{Backend, ReadMode};
+use super::call_stats::CallContext;
+use super::execute::ArgList;
+use super::expiry_check::reads_due_key;
+use crate::requests::group::{Failure, Slot, count_classes};
+
+/// A longer pipeline goes through the log, where its requests share one entry.
+const REQUESTS_MAX: usize = 16;
+const BYTES_MAX: usize = 64 * 1024;
+/// After this many failed predictions in a row, the pause between two attempts no longer doubles.
+const MISSES_MAX: u8 = 6;
+
+/// Spares the commands and scripts of a connection that keep writing most of the predictions.
+#[derive(Debug, Default)]
+pub(super) struct Backoffs([Backoff; 16]);
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Backoff {
+    misses: u8,
+    skips: u8,
+}
+
+impl Backoffs {
+    fn of(&mut self, command: &Command, request: &Request) -> &mut Backoff {
+        let script = request.args().nth(1).filter(|_| command.runs_script).unwrap_or_default();
+        // `SET` with options is not `SET` without.
+        let first = script.len() + if command.runs_script { 0 } else { request.args().count() };
+        let bytes = command.name.as_bytes().iter().chain(script.iter().rev().take(8));
+        let hash = bytes.fold(first, |hash, byte| hash.wrapping_mul(31).wrapping_add(usize::from(*byte)));
+        &mut self.0[hash % self.0.len()]
+    }
+}
+
+impl Backoff {
+    fn is_due(&mut self) -> bool {
+        let is_due = self.skips == 0;
+        self.skips = self.skips.saturating_sub(1);
+        is_due
+    }
+
+    fn record(&mut self, is_hit: bool) {
+        self.misses = if is_hit { 0 } else { (self.misses + 1).min(MISSES_MAX) };
+        self.skips = (1 << self.misses.saturating_sub(1)) - 1;
+    }
+}
+
+impl<B: Backend> Session<B> {
+    /// Returns whether all pending requests would change nothing in the local state.
+    pub(super) fn predicts_no_ops(&mut self) -> bool {
+        let is_candidate = |slot: &Slot| match slot {
+            Slot::Write { command, .. } => command.no_op.is_some(),
+            _ => false,
+        };
+        let is_possible = self.pending.len() <= REQUESTS_MAX
+            && self.pending_bytes <= BYTES_MAX
+            && self.pending.iter().all(is_candidate);
+        let Some(Slot::Write { command, request, .. }) = self.pending.first().filter(|_| is_possible) else {
+            return false;
+        };
+        let (command, mut backoff) = (*command, *self.backoffs.of(command, request));
+        let is_due = backoff.is_due();
+        let is_hit = is_due && self.run_no_ops(None) == self.pending.len();
+        if is_due {
+            backoff.record(is_hit);
+        }
+        if let Some(Slot::Write { request, .. }) = self.pending.first() {
+            *self.backoffs.of(command, request) = backoff;
+        }
+        is_hit
+    }
+
+    /// Confirms the local state, and answers the pending requests up to the first that changes something. Returns
+    /// when they arrived.
+    pub(super) async fn answer_no_ops(&mut self) -> Result<tokio::time::Instant, Failure> {
+        let (started, arrival) = (Instant::now(), self.client.presence.arrival(tokio::time::Instant::now()));
+        // A write is linearizable in every read mode.
+        let mode = if self.read_mode == ReadMode::Lease { ReadMode::Lease } else { ReadMode::Index };
+        let now = match Mutation::NoOpUnconfirmed.is_on() {
+            true => Millis(0),
+            false => self.backend.confirm_reads(mode, &self.pending).await?,
+        };
+        let done = self.run_no_ops(Some(now));
+        self.backend.context().requests.record(&count_classes(&self.pending[..done]), started.elapsed());
+        self.pending.drain(..done);
+        Ok(arrival)
+    }
+
+    /// Returns how many of the first pending requests change nothing. With the time of a confirmation, also answers them.
+    fn run_no_ops(&mut self, confirmed: Option<Millis>) -> usize {
+        let Session { backend, pending, reply, seed, client, .. } = self;
+        let (context, shown, due_by) = (backend.context(), backend.time(), backend.due_by());
+        // A script that is abandoned would show its commands twice.
+        let is_monitored = !context.notifications.monitors.is_empty();
+        let done = backend.try_with_state(|state| {
+            let call = confirmed.map(|_| CallContext::new(context, Some(client.handle())));
+            let now = confirmed.map_or(state.clock, |now| now.max(state.clock));
+            let is_no_op = |slot: &&Slot| {
+                let Slot::Write { db, command, request, style, caller } = slot else { return false };
+                let user = caller.as_ref().map(|user| state.users.get(&user.name()[..]));
+                // The log would bring a timestamp that expires the key.
+                let is_due = due_by.is_some_and(|by| reads_due_key(*db, command, request, state, by));
+                if is_due || matches!(user, Some(None)) || is_monitored && command.runs_script {
+                    return false;
+                }
+                *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+                let read = Read {
+                    state,
+                    db: *db,
+                    now,
+                    reply_time: ReplyTime::new(shown, now),
+                    seed: *seed,
+                    node: call.as_ref().map(|call| call as &dyn LocalNode),
+                    lookups: None,
+                    user: user.flatten().map(|user| &**user),
+                    memory_limit: None,
+                };
+                let (args, start): (ArgList<'_>, _) = (request.args().collect(), reply.len());
+                reply.set_protocol(style.protocol);
+                let is_no_op = try_no_op(&read, command, Args::new(&args), reply);
+                if let Some(call) = call.as_ref().filter(|_| is_no_op) {
+                    call.record_call(command, &args, &reply.as_bytes()[start..]);
+                }
+                if call.is_none() || style.silent {
+                    reply.truncate(start);
+                }
+                is_no_op
+            };
+            pending.iter().take_while(is_no_op).count()
+        });
+        done.unwrap_or(0)
+    }
+}
