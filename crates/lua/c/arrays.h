@@ -11,9 +11,14 @@
 /* Moves `n' elements from index `from' to index `to'. Returns 0 if it cannot. */
 static int moveelements (lua_State *L, ptrdiff_t from, ptrdiff_t to, ptrdiff_t n) {
   Table *t = hvalue(L->base);
+  ptrdiff_t i;
   if (!isv2(L) || t->readonly || n <= 0 || from < 1 || to < 1) return 0;
   if (from + n - 1 > t->sizearray || to + n - 1 > t->sizearray) return 0;
   spend(L, n / 16);
+  for (i = 0; i < n && t->ordered; i++) {
+    if (ttisnil(&t->array[from - 1 + i]) != ttisnil(&t->array[to - 1 + i]))
+      noteindexchange(L, t, to + i, &t->array[from - 1 + i]);
+  }
   memmove(&t->array[to - 1], &t->array[from - 1], n * sizeof(TValue));
   return 1;
 }
@@ -37,7 +42,7 @@ static void siftdown (lua_State *L, TValue *a, size_t root, size_t n, TValue val
     hole = (hole - 1) / 2;
   }
   a[hole] = value;
-  spend(L, levels);
+  surcharge(L, levels);
 }
 
 
@@ -50,7 +55,7 @@ static int sortelements (lua_State *L, int n) {
   TValue *a = t->array;
   int i;
   if (!isv2(L) || t->readonly || !lua_isnil(L, 2) || n < 2 || n > t->sizearray) return 0;
-  spend(L, n / 4);
+  surcharge(L, n / 4);
   for (i = 0; i < n; i++) {
     int isordered = ttisstring(&a[i]) || (ttisnumber(&a[i]) && nvalue(&a[i]) == nvalue(&a[i]));
     if (!isordered || ttype(&a[i]) != ttype(&a[0])) return 0;

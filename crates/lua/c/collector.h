@@ -20,6 +20,19 @@ static void clearweakkeys (GCObject *list) {
 }
 
 
+/* The traversal of `next' survives a collection, but keeps neither its table nor the keys of a weak table alive. */
+static ptrdiff_t markwalk (global_State *g) {
+  TValue *walk = g->run.walk;
+  if (ttisnil(&walk[WALK_CHAIN])) return 0;
+  if (iswhite(gcvalue(&walk[WALK_TABLE])) || (hvalue(&walk[WALK_TABLE])->marked & (KEYWEAK | VALUEWEAK))) {
+    setnilvalue(&walk[WALK_CHAIN]);
+    return 0;
+  }
+  markvalue(g, &walk[WALK_CHAIN]);
+  return propagateall(g);
+}
+
+
 /*
 ** Returns the bytes that the libraries and the running script reach; `traversed' gets the part that is not strings.
 ** The cache of compiled scripts differs between nodes, so it is marked after the measurement. It reaches no object that
@@ -32,6 +45,7 @@ ptrdiff_t luaC_measuredgc (lua_State *L, ptrdiff_t *traversed) {
   markroot(L);
   markobject(g, L);
   *traversed = propagateall(g);
+  *traversed += markwalk(g);
   live = *traversed + g->run.leaves;
   clearweakkeys(g->weak);
   markobject(g, g->run.cache);

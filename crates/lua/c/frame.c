@@ -62,7 +62,7 @@ static int native (lua_State *L) {
   Run *run = &G(L)->run;
   const TValue *upvalues;
   int results;
-  spend(L, 2 + (L->top - L->base) / 2);
+  surcharge(L, 2 + (L->top - L->base) / 2);
   luaC_checkGC(L);
   upvalues = curr_func(L)->c.upvalue;
   results = run->dispatch(run->context, L, cast(unsigned int, nvalue(&upvalues[0])),
@@ -159,7 +159,7 @@ int quorate_set (lua_State *L, Table *t, const TValue *key, const TValue *value)
     if (!slot) return 0;
   }
   setobj2t(L, slot, value);
-  t->flags = 0;
+  t->flags = t->ordered = 0;
   return 1;
 }
 
@@ -220,6 +220,21 @@ int quorate_charge (lua_State *L, ptrdiff_t steps) {
   global_State *g = G(L);
   if (!g->run.aborted && countwork(L, steps) <= 0) g->run.aborted = ABORT_STEPS;
   return !g->run.aborted;
+}
+
+int quorate_surcharge (lua_State *L, ptrdiff_t steps) {
+  if (!G(L)->run.aborted) countextra(L, steps);
+  return quorate_charge(L, 0);
+}
+
+/* Moves up to `steps' from the reserve to the budget. */
+void quorate_extend (lua_State *L, ptrdiff_t steps) {
+  global_State *g = G(L);
+  if (g->run.aborted) return;
+  if (steps > g->run.reserve) steps = g->run.reserve;
+  g->run.reserve -= steps;
+  g->run.budget += steps;
+  g->counts.left += steps;
 }
 
 ptrdiff_t quorate_steps (lua_State *L) { return G(L)->run.budget - G(L)->counts.left; }

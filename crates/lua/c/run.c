@@ -48,9 +48,18 @@ void luaR_reserve (lua_State *L, size_t bytes) {
 void luaR_count (lua_State *L, size_t oldbytes, size_t newbytes) {
   if (newbytes > oldbytes) {
     luaR_reserve(L, newbytes - oldbytes);
-    countwork(L, newbytes / BYTES_PER_STEP);
+    countextra(L, newbytes / BYTES_PER_STEP);
   }
   G(L)->run.bytes += cast(ptrdiff_t, newbytes - oldbytes);
+}
+
+
+/* As an allocation, but V1 charges for the text too, so only the rest is a surcharge. */
+void luaR_countstring (lua_State *L, size_t length) {
+  luaR_reserve(L, stringbytes(length));
+  countwork(L, length / BYTES_PER_STEP);
+  countextra(L, stringbytes(length) / BYTES_PER_STEP - length / BYTES_PER_STEP);
+  G(L)->run.bytes += stringbytes(length);
 }
 
 
@@ -70,9 +79,10 @@ void luaR_collect (lua_State *L) {
   ptrdiff_t bytesmax = run->bytesmax;
   ptrdiff_t traversed, live;
   run->bytesmax = UNLIMITED;
-  live = luaC_measuredgc(L, &traversed) - run->base;
+  luaR_forgetorders(L);
+  live = luaC_measuredgc(L, &traversed) - run->base - run->exempt;
   run->bytes = run->live = (live > 0) ? live : 0;
-  countwork(L, COLLECTION_STEPS + traversed / BYTES_PER_STEP);
+  countextra(L, COLLECTION_STEPS + traversed / BYTES_PER_STEP);
   luaR_setlimit(L, bytesmax);
   if (run->live > bytesmax - bytesmax / 16) luaR_abort(L, ABORT_MEMORY);
 }
@@ -82,7 +92,7 @@ static void removelimits (lua_State *L) {
   global_State *g = G(L);
   g->counts.left = g->run.budget = UNLIMITED;
   g->run.bytesmax = g->run.threshold = UNLIMITED;
-  g->run.bytes = g->run.live = 0;
+  g->run.bytes = g->run.live = g->run.exempt = g->run.reserve = 0;
 }
 
 
@@ -94,7 +104,7 @@ static void resetstacks (lua_State *L) {
 
 
 /* The allocator must not fail. */
-lua_State *quorate_open (lua_Alloc allocate, double (*power) (double, double)) {
+lua_State *quorate_open (lua_Alloc allocate, double (*power) (double, double), int sorted) {
   lua_State *L = lua_newstate(allocate, NULL);
   global_State *g = G(L);
   g->GCthreshold = MAX_LUMEM;  /* the incremental collector never runs, so write barriers are not needed */
@@ -104,6 +114,7 @@ lua_State *quorate_open (lua_Alloc allocate, double (*power) (double, double)) {
   g->run.cache = luaH_new(L, 0, 0);
   L->hookmask = LUA_MASKCOUNT;
   luaR_openlibs(L);
+  if (sorted) luaR_opensorted(L);
   return L;
 }
 
@@ -119,10 +130,11 @@ void quorate_seal (lua_State *L) {
 
 
 /* The stack must be far below STACK_SLOTS. */
-void quorate_begin (lua_State *L, ptrdiff_t steps, ptrdiff_t bytesmax) {
+void quorate_begin (lua_State *L, ptrdiff_t steps, ptrdiff_t reserve, ptrdiff_t bytesmax) {
   global_State *g = G(L);
   resetstacks(L);
   g->counts.left = g->run.budget = steps;
+  g->run.reserve = reserve;
   g->counts.objects = FIRST_OBJECT;
   g->run.bytes = g->run.live = 0;
   g->run.collections = 0;
@@ -132,6 +144,8 @@ void quorate_begin (lua_State *L, ptrdiff_t steps, ptrdiff_t bytesmax) {
 
 void quorate_end (lua_State *L) {
   removelimits(L);
+  luaR_forgetorders(L);
+  setnilvalue(&G(L)->run.walk[WALK_CHAIN]);
   lua_settop(L, 0);
 }
 

@@ -195,7 +195,20 @@ impl<'f> Frame<'f> {
         succeeded(unsafe { sys::quorate_charge(self.lua, clamped(steps)) })
     }
 
-    /// The steps that the run has taken.
+    /// Takes steps that runtime V1 does not charge for from the reserve, and those that it lacks from the budget.
+    #[inline]
+    pub fn surcharge(self, steps: usize) -> Result<(), Aborted> {
+        // SAFETY: see the module's invariant.
+        succeeded(unsafe { sys::quorate_surcharge(self.lua, clamped(steps)) })
+    }
+
+    /// Moves up to this many steps from the reserve to the budget.
+    pub fn extend_budget(self, steps: u64) {
+        // SAFETY: see the module's invariant.
+        unsafe { sys::quorate_extend(self.lua, clamped(steps)) }
+    }
+
+    /// The steps that the run has taken from its budget.
     pub fn steps(self) -> u64 {
         // SAFETY: see the module's invariant.
         u64::try_from(unsafe { sys::quorate_steps(self.lua) }).unwrap_or(0)

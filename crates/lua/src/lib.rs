@@ -1,10 +1,10 @@
 //! Lua 5.1.5 with a step budget, deterministic garbage collection, and a safe Rust interface.
 //!
-//! Both runtimes of `quorate-script`, which owns the sandbox and Redis' libraries, use this crate:
+//! All runtimes of `quorate-script`, which owns the sandbox and Redis' libraries, use this crate:
 //! - V1 (below feature level 5) only links it as the library behind `mlua`.
-//! - V2 uses [`State`] and [`Frame`].
+//! - V2 and V3 use [`State`] and [`Frame`].
 //!
-//! Invariants: all threads of a state share one budget. In V2, the step count, the heap size, the timing of collections
+//! Invariants: all threads of a state share one budget. From V2 on, the step count, the heap size, the timing of collections
 //! and the order of `next` depend only on the script and its inputs.
 //!
 //! The build patches a copy of the sources in the package `lua-src`. `lua-5.1.5.patch` has our changes with their
@@ -21,5 +21,5 @@ mod sys;
 mod value;
 
 pub use frame::{Aborted, Frame};
-pub use state::{Limit, Natives, Raise, State};
+pub use state::{KeyOrder, Limit, Natives, Raise, State};
 pub use value::{LuaString, Object, Table, Value};

@@ -57,6 +57,15 @@ pub enum Limit {
     Native,
 }
 
+/// The order in which `next`, `pairs` and `table.foreach` visit a table's keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyOrder {
+    /// The order of the table's slots.
+    Hashed,
+    /// Numbers, strings by their bytes, booleans, then objects.
+    Sorted,
+}
+
 /// A Lua state with the base, table, string and math libraries. After an abort it runs no more code: drop it.
 #[derive(Debug)]
 pub struct State {
@@ -68,9 +77,9 @@ unsafe impl Send for State {}
 
 impl State {
     /// A new state. `power` computes the operator `^`.
-    pub fn new(power: extern "C" fn(f64, f64) -> f64) -> State {
+    pub fn new(power: extern "C" fn(f64, f64) -> f64, order: KeyOrder) -> State {
         // SAFETY: `allocate` has the contract of `lua_Alloc`, and never fails.
-        State { lua: unsafe { sys::quorate_open(allocate, power) } }
+        State { lua: unsafe { sys::quorate_open(allocate, power, (order == KeyOrder::Sorted).into()) } }
     }
 
     /// Gives access to the stack and the heap. The values on the stack are the frame's arguments.
@@ -92,11 +101,14 @@ impl State {
         unsafe { sys::quorate_compile(self.lua, code.as_ptr(), code.len(), name.as_ptr()) != 0 }
     }
 
-    /// Starts a run. From here on, counts and object identities do not depend on earlier runs.
-    pub fn begin(&mut self, steps_max: u64, bytes_max: usize) {
+    /// Starts a run. From here on, counts and object identities do not depend on earlier runs. The reserve pays for
+    /// [surcharges](Frame::surcharge) before the budget does.
+    pub fn begin(&mut self, steps_max: u64, reserve_steps: u64, bytes_max: usize) {
         self.assert_idle();
         // SAFETY: the stack is small.
-        unsafe { sys::quorate_begin(self.lua, clamped(steps_max), clamped(bytes_max)) }
+        unsafe {
+            sys::quorate_begin(self.lua, clamped(steps_max), clamped(reserve_steps), clamped(bytes_max))
+        }
     }
 
     /// Calls a function. The stack holds an error handler, the function and its arguments. Afterwards it holds the handler

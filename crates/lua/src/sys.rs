@@ -41,9 +41,13 @@ pub(crate) type Allocate = unsafe extern "C" fn(*mut c_void, *mut c_void, usize,
 pub(crate) type Dispatch = unsafe extern "C" fn(*mut c_void, *mut lua_State, c_uint, c_uint) -> c_int;
 
 unsafe extern "C" {
-    pub(crate) fn quorate_open(allocate: Allocate, power: extern "C" fn(f64, f64) -> f64) -> *mut lua_State;
+    pub(crate) fn quorate_open(
+        allocate: Allocate,
+        power: extern "C" fn(f64, f64) -> f64,
+        sorted: c_int,
+    ) -> *mut lua_State;
     pub(crate) fn quorate_seal(lua: *mut lua_State);
-    pub(crate) fn quorate_begin(lua: *mut lua_State, steps: isize, bytes_max: isize);
+    pub(crate) fn quorate_begin(lua: *mut lua_State, steps: isize, reserve: isize, bytes_max: isize);
     pub(crate) fn quorate_end(lua: *mut lua_State);
     pub(crate) fn quorate_tidy(lua: *mut lua_State);
     pub(crate) fn quorate_allocated(lua: *mut lua_State) -> usize;
@@ -89,6 +93,8 @@ unsafe extern "C" {
     pub(crate) fn quorate_slots(lua: *mut lua_State) -> *const RawValue;
     pub(crate) fn quorate_push(lua: *mut lua_State, value: &RawValue) -> c_int;
     pub(crate) fn quorate_charge(lua: *mut lua_State, steps: isize) -> c_int;
+    pub(crate) fn quorate_surcharge(lua: *mut lua_State, steps: isize) -> c_int;
+    pub(crate) fn quorate_extend(lua: *mut lua_State, steps: isize);
     pub(crate) fn quorate_steps(lua: *mut lua_State) -> isize;
     pub(crate) fn quorate_heapbytes(lua: *mut lua_State) -> isize;
     pub(crate) fn quorate_setlimit(lua: *mut lua_State, bytes_max: isize);

@@ -24,7 +24,7 @@ pub struct Call<'a> {
 pub fn check_script(runtime: Runtime, sha: &str, code: &[u8]) -> Result<(), CompileError> {
     match runtime {
         Runtime::V1 => v1::check_script(sha, code),
-        Runtime::V2 { redis_version } => v2::check_script(redis_version, sha, code),
+        _ => v2::check_script(runtime, sha, code),
     }
 }
 
@@ -52,7 +52,7 @@ pub fn call_function(
 fn run(call: Call<'_>, function: Option<&str>, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
     match call.limits.runtime {
         Runtime::V1 => v1::call(call, function, host, reply),
-        Runtime::V2 { redis_version } => v2::call(redis_version, call, function, host, reply),
+        _ => v2::call(call, function, host, reply),
     }
 }
 
@@ -61,7 +61,7 @@ pub fn load_library(runtime: Runtime, code: &[u8]) -> Result<Library, LoadError>
     let name = library::name_of(code)?;
     let mut functions = match runtime {
         Runtime::V1 => v1::registered_functions(code)?,
-        Runtime::V2 { redis_version } => v2::registered_functions(redis_version, code)?,
+        _ => v2::registered_functions(runtime, code)?,
     };
     if functions.is_empty() {
         return Err(LoadError::NoFunctions);

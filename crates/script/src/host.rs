@@ -18,6 +18,11 @@ pub trait Host {
         0
     }
 
+    /// The part of [`Host::steps_done`] beyond the command's charge under runtime V1. The reserve pays for it.
+    fn surcharge(&self) -> usize {
+        0
+    }
+
     /// Whether the script must be aborted with [`Abort::Host`](crate::Abort::Host). Queried after each [`Host::call`].
     fn is_aborted(&self) -> bool {
         false

@@ -7,7 +7,7 @@
 //!  EVAL ──► commands ──► eval() ──► runtime (a reused Lua state) ──► script ──► redis.call ──► Host ──► commands
 //! ```
 //!
-//! There are two [`Runtime`]s: `v2` from feature level 5, and the frozen `v1` for older log entries.
+//! The module `v2` implements the [`Runtime`]s V2 and V3, from feature level 5. The frozen `v1` runs older log entries.
 //!
 //! Invariants:
 //! - Given the same arguments and host replies, a script behaves alike on every node. It sees no clock, randomness or

@@ -5,8 +5,13 @@
 pub enum Runtime {
     /// Below feature level 5. It frees no memory during a run, and `pairs` sorts the keys.
     V1,
-    /// From feature level 5. It collects garbage, and its libraries cost about as much as those of Redis.
+    /// At feature level 5. It collects garbage, and its libraries cost about as much as those of Redis.
     V2 {
+        /// `redis.REDIS_VERSION`, as `major.minor.patch`.
+        redis_version: &'static str,
+    },
+    /// From feature level 6. It is V2 with V1's sorted `pairs`, a reserve of steps, and correctly rounded powers.
+    V3 {
         /// `redis.REDIS_VERSION`, as `major.minor.patch`.
         redis_version: &'static str,
     },

@@ -82,7 +82,7 @@ pub(crate) fn ltrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     let limit = write.list_limit();
     // Trimming everything deletes the key. Trimming nothing still counts as a change, as in Redis.
     if start < end {
-        args.charge_trim(len - (end - start));
+        args.charge_bulk(len - (end - start));
         let mut entry = write.get_mut(key).expect("the list was found");
         for (start, end) in [(end, len), (0, start)] {
             let removed = list_mut(&mut entry).remove_range(start, end, limit);

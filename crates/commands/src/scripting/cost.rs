@@ -34,8 +34,20 @@ pub(super) fn upfront_steps(
     command: &Command,
     args: Args<'_>,
 ) -> usize {
-    let is_metered = matches!(command.cost.work, Work::Values | Work::SmallestValue | Work::Sorting);
-    if is_metered && feature_level >= State::SCRIPT_ROLLBACK { 0 } else { steps(db, now, command, args) }
+    if is_metered(command) && feature_level >= State::SCRIPT_ROLLBACK {
+        0
+    } else {
+        steps(db, now, command, args)
+    }
+}
+
+/// The estimate that the meter has replaced, for a command about to run. Metered work beyond it is a surcharge.
+pub(super) fn replaced_steps(db: &Db, now: Millis, command: &Command, args: Args<'_>) -> usize {
+    if is_metered(command) { steps(db, now, command, args) } else { 0 }
+}
+
+fn is_metered(command: &Command) -> bool {
+    matches!(command.cost.work, Work::Values | Work::SmallestValue | Work::Sorting)
 }
 
 /// An upper estimate of a command's steps, from its row and the size of its values.

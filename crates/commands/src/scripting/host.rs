@@ -11,9 +11,10 @@ use super::abort::{self, Checkpoint, Effect};
 use super::meter::Meter;
 use super::replies::{Replies, error_value, notification_bytes};
 use super::stats::ScriptStats;
-use super::{cost, info};
+use super::{cost, info, session};
 use crate::{
-    AclDenied, Args, BlockMode, Command, Error, Flag, Read, Route, State, User, Write, lookup, resolve,
+    AclDenied, Args, BlockMode, Command, Error, Flag, ImmediateCommand, Read, Route, SessionCommand, State,
+    User, Write, lookup, resolve,
 };
 
 /// A script's permissions besides reading, given its flags and the memory use at its start.
@@ -55,7 +56,7 @@ pub(super) struct WriteHost<'w, 'a> {
     /// The error of a command that hit one of Quorate's own limits after the script had written.
     abort_cause: Option<Error>,
     /// The work of the last command.
-    steps_done: usize,
+    work: WorkDone,
 }
 
 impl<'w, 'a> WriteHost<'w, 'a> {
@@ -86,7 +87,7 @@ impl<'w, 'a> WriteHost<'w, 'a> {
             checkpoint,
             has_written: false,
             abort_cause: None,
-            steps_done: 0,
+            work: WorkDone::default(),
         })
     }
 
@@ -142,7 +143,7 @@ pub(super) struct ReadHost<'a> {
     stats: ScriptStats<'a>,
     replies: Replies,
     /// The work of the last command.
-    steps_done: usize,
+    work: WorkDone,
 }
 
 impl<'a> ReadHost<'a> {
@@ -151,7 +152,7 @@ impl<'a> ReadHost<'a> {
             read,
             stats: ScriptStats::new(read.node),
             replies: Replies::new(read.state),
-            steps_done: 0,
+            work: WorkDone::default(),
         }
     }
 }
@@ -183,6 +184,7 @@ impl Host for WriteHost<'_, '_> {
             self.mark_version_dependent();
         }
         let WriteHost { write, stats, replies, has_written, .. } = self;
+        let estimate = cost::replaced_steps(write.state.keyspace.db(write.db), write.now, command, args);
         if command.is_write() {
             replies.retain(notification_bytes(command, args, write.events.is_wanted()));
         }
@@ -200,7 +202,7 @@ impl Host for WriteHost<'_, '_> {
             });
             answer.unwrap_or_else(|error| error_value(failure.insert(error)))
         });
-        self.steps_done = steps_done(self.write.state, &meter);
+        self.work = WorkDone::of(self.write.state, &meter, estimate);
         let is_limit = |error: &Error| {
             matches!(error, Error::MemoryCeiling | Error::OutOfMemory) || meter.has_hit_limit()
         };
@@ -211,7 +213,11 @@ impl Host for WriteHost<'_, '_> {
     }
 
     fn steps_done(&mut self) -> usize {
-        std::mem::take(&mut self.steps_done)
+        std::mem::take(&mut self.work).steps
+    }
+
+    fn surcharge(&self) -> usize {
+        self.work.surcharge
     }
 
     fn is_aborted(&self) -> bool {
@@ -266,6 +272,7 @@ impl Host for ReadHost<'_> {
         if let Err(denied) = permitted(read.state, read.user, command, args) {
             return stats.denied(read.user, denied, command, args);
         }
+        let estimate = cost::replaced_steps(read.state.keyspace.db(read.db), read.now, command, args);
         let bytes_max = read.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
         let value = stats.run_counted(read.db, command, args, || {
             let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
@@ -285,12 +292,16 @@ impl Host for ReadHost<'_> {
             });
             answer.unwrap_or_else(|error| error_value(&error))
         });
-        self.steps_done = steps_done(self.read.state, &meter);
+        self.work = WorkDone::of(self.read.state, &meter, estimate);
         value
     }
 
     fn steps_done(&mut self) -> usize {
-        std::mem::take(&mut self.steps_done)
+        std::mem::take(&mut self.work).steps
+    }
+
+    fn surcharge(&self) -> usize {
+        self.work.surcharge
     }
 
     fn stored_bytes(&self) -> usize {
@@ -334,9 +345,19 @@ fn steps(state: &State, db: DbIndex, now: Millis, args: &[Vec<u8>]) -> usize {
     resolve(args).map_or(0, |command| cost::upfront_steps(state.feature_level, db, now, command, args))
 }
 
-/// Returns the steps charged after a command has run.
-fn steps_done(state: &State, meter: &Meter) -> usize {
-    if state.feature_level >= State::SCRIPT_ROLLBACK { meter.steps() } else { 0 }
+/// The steps charged after a command has run.
+#[derive(Debug, Default)]
+struct WorkDone {
+    steps: usize,
+    /// The part of them that exceeds the estimate which older feature levels charge instead.
+    surcharge: usize,
+}
+
+impl WorkDone {
+    fn of(state: &State, meter: &Meter, estimate: usize) -> WorkDone {
+        let steps = if state.feature_level >= State::SCRIPT_ROLLBACK { meter.steps() } else { 0 };
+        WorkDone { steps, surcharge: steps.saturating_sub(estimate) }
+    }
 }
 
 /// Resolves a command and checks that the script may call it now. An error includes the command, if it exists.
@@ -389,6 +410,13 @@ fn run_session_command(
 ) -> Result<(), Error> {
     if info::run(state, command, now, args, reply) {
         return Ok(());
+    }
+    let is_keyslot =
+        matches!(command.route, Route::Session(SessionCommand::Immediate(ImmediateCommand::Cluster)))
+            && args.len() > 1
+            && args.is(1, "KEYSLOT");
+    if is_keyslot && state.feature_level >= State::KEYSLOT_IN_SCRIPTS {
+        return session::keyslot(args, reply);
     }
     let run = command.in_scripts.ok_or_else(|| Error::text(NOT_IN_SCRIPTS))?;
     let mut selected = *db;

@@ -66,8 +66,8 @@ impl Args<'_> {
         }
     }
 
-    /// Charges for dropping `count` elements of a list or a stream, which go in whole blocks.
-    pub(crate) fn charge_trim(self, count: usize) {
+    /// Charges for `count` elements that take a few nanoseconds each: they are skipped, or dropped in whole blocks.
+    pub(crate) fn charge_bulk(self, count: usize) {
         const ELEMENTS_PER_STEP: usize = 32;
         self.charge(count / ELEMENTS_PER_STEP);
     }

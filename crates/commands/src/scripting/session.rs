@@ -3,7 +3,7 @@
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::Reply;
 
-use crate::{Args, Error};
+use crate::{Args, Error, key_slot};
 
 pub(crate) fn ping(_: &mut DbIndex, _: Millis, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     match args.len() {
@@ -30,6 +30,16 @@ pub(crate) fn time(_: &mut DbIndex, now: Millis, _: Args<'_>, reply: &mut Reply)
     reply.array(2);
     reply.bulk_integer(now.0.div_euclid(1000));
     reply.bulk_integer(now.0.rem_euclid(1000) * 1000);
+    Ok(())
+}
+
+/// `CLUSTER KEYSLOT key`. It ignores the node setting `cluster-enabled`, because all nodes must get the same reply.
+pub(super) fn keyslot(args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+    if args.len() != 3 {
+        return Err(Error::WrongArity("cluster|keyslot".into()));
+    }
+    args.charge(args[2].len() / 4);
+    reply.integer(key_slot(&args[2]).into());
     Ok(())
 }
 

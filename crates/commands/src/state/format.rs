@@ -1,4 +1,4 @@
-//! The snapshot format of the state, versions 1 to 3: this crate's blocks, then the keyspace's.
+//! The snapshot format of the state, versions 1 to 4: this crate's blocks, then the keyspace's.
 //!
 //! Numbers are little-endian. Storage frames and checksums each block, and keeps their order.
 //!
@@ -6,8 +6,8 @@
 //! snapshot := header settings* users* scripts* waiters* subscriptions* deliveries* keyspace
 //! header   := 0x41 "QSTA" version:u16 clock:i64     clock in milliseconds since the Unix epoch
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
-//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2, 3: a library loaded by runtime V1, V2
-//!                                                   (3 only from version 3). Code may span blocks; `last` marks
+//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2 to 4: a library loaded by runtime V1 to V3
+//!                                                   (3 from version 3, 4 from 4). Code may span blocks; `last` marks
 //!                                                   the final one. Scripts are in load order.
 //! waiters  := 0x44 bytes                            concatenated: the blocked requests, see blocking/waiters.rs
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
@@ -41,7 +41,9 @@ use crate::{Settings, Users};
 
 const MAGIC: &[u8; 4] = b"QSTA";
 /// The highest snapshot version that this binary writes.
-pub const VERSION: u16 = 3;
+pub const VERSION: u16 = 4;
+/// The version without libraries of runtime V3, which 0.3.0 reads.
+const VERSION_WITHOUT_V3_LIBRARIES: u16 = 3;
 /// The version without libraries of runtime V2, which 0.2.0 reads.
 const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
 /// The version without pending deliveries, which older binaries read too.
@@ -56,6 +58,7 @@ const DELIVERIES: u8 = 0x47;
 const SCRIPT: u8 = 1;
 const LIBRARY_V1: u8 = 2;
 const LIBRARY_V2: u8 = 3;
+const LIBRARY_V3: u8 = 4;
 /// A block of settings is closed once it is this long; with one more record it stays below 64 KiB.
 const BLOCK_BYTES_FULL: usize = 48 * 1024;
 
@@ -144,8 +147,12 @@ impl Iterator for StateEncoder {
 pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     let mut head = vec![HEADER];
     head.extend_from_slice(MAGIC);
-    let version = if snapshot.scripts.libraries().any(|library| library.runtime != Runtime::V1) {
+    let has_library =
+        |kind| snapshot.scripts.libraries().any(|library| library_kind(library.runtime) == kind);
+    let version = if has_library(LIBRARY_V3) {
         VERSION
+    } else if has_library(LIBRARY_V2) {
+        VERSION_WITHOUT_V3_LIBRARIES
     } else if snapshot.deliveries.is_empty() {
         VERSION_WITHOUT_DELIVERIES
     } else {
@@ -174,8 +181,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
         push_code(&mut blocks, SCRIPT, code);
     }
     for library in snapshot.scripts.libraries() {
-        let kind = if library.runtime == Runtime::V1 { LIBRARY_V1 } else { LIBRARY_V2 };
-        push_code(&mut blocks, kind, &library.code);
+        push_code(&mut blocks, library_kind(library.runtime), &library.code);
     }
     for part in waiters::encode(&snapshot.waiters).chunks(BLOCK_BYTES_FULL) {
         blocks.push([&[WAITERS], part].concat());
@@ -233,6 +239,14 @@ fn push_users(blocks: &mut Vec<Vec<u8>>, snapshot: &StateSnapshot) {
         block.extend_from_slice(&record);
     }
     blocks.push(block);
+}
+
+fn library_kind(runtime: Runtime) -> u8 {
+    match runtime {
+        Runtime::V1 => LIBRARY_V1,
+        Runtime::V2 { .. } => LIBRARY_V2,
+        Runtime::V3 { .. } => LIBRARY_V3,
+    }
 }
 
 /// Appends a script's code as one or more blocks.
@@ -367,9 +381,12 @@ impl StateDecoder {
                     self.scripts.cache(&sha, Arc::new(Script { code: code.into(), flags }));
                 }
             }
-            LIBRARY_V1 | LIBRARY_V2 => {
-                let runtime =
-                    if *kind == LIBRARY_V1 { Runtime::V1 } else { runtime(State::SCRIPT_RUNTIME_V2) };
+            LIBRARY_V1..=LIBRARY_V3 => {
+                let runtime = match *kind {
+                    LIBRARY_V1 => Runtime::V1,
+                    LIBRARY_V2 => runtime(State::SCRIPT_RUNTIME_V2),
+                    _ => runtime(State::SCRIPT_RUNTIME_V3),
+                };
                 let library = quorate_script::load_library(runtime, &code)
                     .map_err(|error| DecodeError::Script(error.to_string()))?;
                 let taken = library
@@ -559,7 +576,7 @@ mod tests {
         assert!(matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_))));
         let mut later = blocks;
         later[0][5] = 4;
-        assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 4 })));
+        assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 5 })));
     }
 
     proptest! {

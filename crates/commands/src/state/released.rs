@@ -99,4 +99,9 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
     let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V2), code);
     state.scripts.add_library(library.expect("a good library"));
     check(&state, "fixtures/v3/state-head.txt");
+
+    let code = b"#!lua name=sorted\nredis.register_function('g', function() return 1 end)";
+    let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V3), code);
+    state.scripts.add_library(library.expect("a good library"));
+    check(&state, "fixtures/v4/state-head.txt");
 }

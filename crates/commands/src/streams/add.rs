@@ -210,7 +210,7 @@ impl Write<'_> {
         let stream = entry.value_mut().as_stream_mut().expect("the type was checked");
         let trimmed = references.trim(args, stream, trim);
         let count = trimmed.count;
-        args.charge_trim(count);
+        args.charge_bulk(count);
         entry.discard(Value::stream(StreamValue::from_removed(Some(trimmed), None)));
         drop(entry);
         if count > 0 {

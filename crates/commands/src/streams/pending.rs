@@ -4,7 +4,7 @@ use quorate_keyspace::{Group, Pending, StreamId};
 use quorate_resp::Reply;
 
 use super::{id, no_group, write_id};
-use crate::{Args, Error, Read, Write};
+use crate::{Args, Error, Read, State, Write};
 
 /// `XACK key group id [id ...]`
 pub(crate) fn xack(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -95,9 +95,9 @@ fn write_summary(group: &Group, reply: &mut Reply) {
 
 fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'_>, reply: &mut Reply) {
     let header = reply.deferred();
-    let mut written = 0;
+    let (mut visited, mut written) = (0, 0);
     let mut write = |pending: &Pending| {
-        args.charge(1);
+        visited += 1;
         let idle = read.reply_time.since(pending.delivered);
         if query.min_idle == 0 || idle >= query.min_idle {
             reply.array(4);
@@ -123,6 +123,11 @@ fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'
                 while pending.next().is_some_and(&mut write) {}
             }
         }
+    }
+    if read.state.feature_level >= State::SCRIPT_RUNTIME_V3 {
+        args.charge_bulk(visited);
+    } else {
+        args.charge(visited);
     }
     reply.finish_array(header, written);
 }

@@ -53,6 +53,50 @@ fn old_entries_keep_their_results() {
 }
 
 #[test]
+fn entries_of_runtime_v2_keep_their_results() {
+    let not_allowed = "ERR This Redis command is not allowed from script";
+    for (script, old, new) in [
+        (
+            "local s = '' for k in pairs({d = 1, b = 1, a = 1, c = 1}) do s = s .. k end return s",
+            "dcab",
+            "abcd",
+        ),
+        (
+            "return tostring(10 ^ -5 == 1e-5) .. ' ' .. tostring(math.pow(10, -5) == 1e-5)",
+            "false false",
+            "true true",
+        ),
+        ("for i = 1, 1e3 do for _ in ipairs(KEYS) do end end return os.clock() * 1e8 + 0.5", "8014", "6007"),
+        ("return redis.pcall('CLUSTER', 'keyslot', '{foo}bar')", not_allowed, "12182"),
+        (
+            "return redis.pcall('CLUSTER', 'KEYSLOT')",
+            not_allowed,
+            "ERR wrong number of arguments for 'cluster|keyslot' command",
+        ),
+        ("return redis.pcall('CLUSTER', 'NODES')", not_allowed, not_allowed),
+        ("return redis.pcall('READONLY')", not_allowed, not_allowed),
+    ] {
+        assert_eq!(eval(&mut node_at(NEW), script), old, "{script}");
+        assert_eq!(eval(&mut node_at(State::SCRIPT_RUNTIME_V3), script), new, "{script}");
+    }
+}
+
+/// Runtime V1 charges nothing for the entries that `XPENDING` skips.
+#[test]
+fn scans_of_pending_entries_fit_the_budget_that_they_had_on_v1() {
+    let script = "for i = 1, 100 do redis.call('XPENDING', 's', 'g', 'IDLE', 1e9, '-', '+', 1) end return 1";
+    for (level, start) in [(NEW, "ERR Script aborted"), (State::SCRIPT_RUNTIME_V3, "1")] {
+        let mut node = node_at(level);
+        eval(&mut node, "for i = 1, 5000 do redis.call('XADD', 's', '*', 'f', i) end");
+        node.run("XGROUP CREATE s g 0");
+        node.run("XREADGROUP GROUP g c STREAMS s >");
+        node.run("CONFIG SET script-max-steps 8000");
+        let reply = eval(&mut node, script);
+        assert!(reply.starts_with(start), "{reply}");
+    }
+}
+
+#[test]
 fn old_entries_abort_where_they_did() {
     let script = "local s = ('x'):rep(1e6) for i = 1, 300 do redis.call('INCR', 'rounds') local t = s .. i end return 1";
     for (level, reply, rounds) in
@@ -97,8 +141,17 @@ fn a_snapshot_restores_a_library_on_the_runtime_that_loaded_it() {
     assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("old")]), "old");
     node.state.feature_level = NEW;
     assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("new")]), "new");
+    // The first key is `d` on runtime V2.
+    let ordered = |name: &str| {
+        format!(
+            "#!lua name={name}\nredis.register_function(next({{d = 1, b = 1, a = 1, c = 1}}), function() end)"
+        )
+    };
+    assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &ordered("v2")]), "v2");
+    node.state.feature_level = State::SCRIPT_RUNTIME_V3;
+    assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &ordered("v3")]), "v3");
     let restored = State::decode(node.state.capture().encode()).expect("a valid snapshot");
     assert_eq!(restored.scripts, node.state.scripts);
     let names: Vec<_> = restored.scripts.libraries().map(|library| &*library.functions[0].name).collect();
-    assert_eq!(names, ["new459776", "old459268"]);
+    assert_eq!(names, ["new459776", "old459268", "d", "a"]);
 }

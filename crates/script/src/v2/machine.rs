@@ -10,8 +10,9 @@ use quorate_resp::Reply;
 
 use super::convert;
 use super::globals::{self, Slot};
+use super::revision::Revision;
 use super::run::Run;
-use crate::{Abort, CompileError, shebang};
+use crate::{Abort, CompileError, Runtime, shebang};
 
 /// The cache is emptied when it would exceed this many chunks, or this much source code.
 const CHUNKS_MAX: usize = 2000;
@@ -37,20 +38,18 @@ impl Kind {
 
 pub(super) struct Machine {
     state: State,
-    pub(super) redis_version: &'static str,
+    pub(super) runtime: Runtime,
     chunks: usize,
     code_bytes: usize,
 }
 
 impl Machine {
-    pub(super) fn new(redis_version: &'static str) -> Machine {
-        extern "C" fn power(base: f64, exponent: f64) -> f64 {
-            libm::pow(base, exponent)
-        }
-        let mut state = State::new(power);
+    pub(super) fn new(runtime: Runtime) -> Machine {
+        let Revision { redis_version, power, key_order, .. } = Revision::of(runtime);
+        let mut state = State::new(power, key_order);
         state.with(|frame| globals::build(frame, redis_version)).expect(NO_LIMITS);
         state.seal();
-        Machine { state, redis_version, chunks: 0, code_bytes: 0 }
+        Machine { state, runtime, chunks: 0, code_bytes: 0 }
     }
 
     /// Puts the compiled code on the stack.
@@ -154,7 +153,7 @@ impl Machine {
 
     /// Starts counting, and makes a new instance of the loaded chunk the callee.
     fn begin(&mut self, run: &Run<'_>, globals: Slot) -> Result<(), Abort> {
-        self.state.begin(run.limits.steps_max, run.heap_bytes_max());
+        self.state.begin(run.limits.steps_max, run.revision.reserve_steps(run.limits), run.heap_bytes_max());
         let prepared = self.state.with(|frame| {
             let globals = globals.table(frame);
             frame.set_globals(globals);
@@ -206,12 +205,13 @@ mod tests {
 
     #[test]
     fn a_run_leaves_no_large_data_behind() {
-        let mut machine = Machine::new("7.4.0");
+        let limits = Limits { runtime: Runtime::V3 { redis_version: "7.4.0" }, ..Limits::RUN };
+        let mut machine = Machine::new(limits.runtime);
         for code in
             ["ARGV[1] = ('x'):rep(8e6)", "setfenv(0, {('x'):rep(8e6)})", "setfenv(1, {('x'):rep(8e6)})"]
         {
             machine.load(Kind::Script, code, code.as_bytes()).expect("it compiles");
-            assert_eq!(machine.run_script(&mut Run::new(Limits::RUN, None), &[], &[]), Ok(true));
+            assert_eq!(machine.run_script(&mut Run::new(limits, None), &[], &[]), Ok(true));
             assert!(machine.state.allocated_bytes() > 8_000_000, "{code}");
             machine.reset();
             assert!(machine.state.allocated_bytes() < 1_000_000, "{code}");

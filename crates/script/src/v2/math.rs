@@ -24,16 +24,16 @@ pub(super) const FUNCTIONS: &[(&str, Native)] = &[
     ("log", |_, args| unary(args, libm::log)),
     ("log10", |_, args| unary(args, libm::log10)),
     ("atan2", |_, args| binary(args, libm::atan2)),
-    ("pow", |_, args| binary(args, libm::pow)),
+    ("pow", |run, args| binary(args, |base, exponent| (run.revision.power)(base, exponent))),
 ];
 
 fn unary(args: Args<'_>, function: fn(f64) -> f64) -> Result<(), Raise> {
-    args.charge(FUNCTION_STEPS)?;
+    args.surcharge(FUNCTION_STEPS)?;
     args.push_result(function(args.number(1)?))
 }
 
-fn binary(args: Args<'_>, function: fn(f64, f64) -> f64) -> Result<(), Raise> {
-    args.charge(FUNCTION_STEPS)?;
+fn binary(args: Args<'_>, function: impl Fn(f64, f64) -> f64) -> Result<(), Raise> {
+    args.surcharge(FUNCTION_STEPS)?;
     args.push_result(function(args.number(1)?, args.number(2)?))
 }
 

@@ -1,4 +1,5 @@
-//! Runtime V2, for log entries from feature level 5: Lua with deterministic garbage collection (decision 0035).
+//! Runtimes V2 and V3, for log entries from feature level 5: Lua with deterministic garbage collection (decision 0035).
+//! [`revision`] has their differences.
 //!
 //! ```text
 //!  machine (Lua state, globals, compiled code) ──► run (limits, host) ──► native functions ──► reply
@@ -20,8 +21,10 @@ mod machine;
 mod math;
 mod msgpack;
 mod output;
+mod power;
 mod redis;
 mod register;
+mod revision;
 mod run;
 mod structs;
 
@@ -31,7 +34,7 @@ use quorate_resp::Reply;
 
 use self::machine::{Kind, Machine};
 use self::run::Run;
-use crate::{Abort, Call, CompileError, Function, Host, Limits, LoadError, sha1_hex};
+use crate::{Abort, Call, CompileError, Function, Host, Limits, LoadError, Runtime, sha1_hex};
 
 thread_local! {
     static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
@@ -54,25 +57,24 @@ impl Interpreter {
 
 /// Takes the thread's machine, and puts it back unless `work` is aborted or panics.
 fn with_machine<R>(
-    redis_version: &'static str,
+    runtime: Runtime,
     work: impl FnOnce(&mut Machine) -> Result<R, Abort>,
 ) -> Result<R, Abort> {
-    let kept = MACHINE.take().filter(|machine| machine.redis_version == redis_version);
-    let mut machine = kept.unwrap_or_else(|| Machine::new(redis_version));
+    let kept = MACHINE.take().filter(|machine| machine.runtime == runtime);
+    let mut machine = kept.unwrap_or_else(|| Machine::new(runtime));
     let result = work(&mut machine)?;
     machine.reset();
     MACHINE.set(Some(machine));
     Ok(result)
 }
 
-pub(crate) fn check_script(redis_version: &'static str, sha: &str, code: &[u8]) -> Result<(), CompileError> {
-    with_machine(redis_version, |machine| Ok(machine.load(Kind::Script, sha, code)))
+pub(crate) fn check_script(runtime: Runtime, sha: &str, code: &[u8]) -> Result<(), CompileError> {
+    with_machine(runtime, |machine| Ok(machine.load(Kind::Script, sha, code)))
         .expect("compiling has no limits")
 }
 
 /// Runs a script, or a function of a library, and writes its reply.
 pub(crate) fn call(
-    redis_version: &'static str,
     call: Call<'_>,
     function: Option<&str>,
     host: &mut dyn Host,
@@ -81,7 +83,7 @@ pub(crate) fn call(
     let start = reply.len();
     let mut run = Run::new(call.limits, Some(host));
     let kind = if function.is_some() { Kind::Library } else { Kind::Script };
-    let result = with_machine(redis_version, |machine| {
+    let result = with_machine(call.limits.runtime, |machine| {
         if let Err(why) = machine.load(kind, call.sha, call.code) {
             reply.error(&format!("ERR Error compiling script (new function): {why}"));
             return Ok(());
@@ -105,13 +107,10 @@ pub(crate) fn call(
 }
 
 /// Runs the code of a library for the functions that it registers.
-pub(crate) fn registered_functions(
-    redis_version: &'static str,
-    code: &[u8],
-) -> Result<Vec<Function>, LoadError> {
+pub(crate) fn registered_functions(runtime: Runtime, code: &[u8]) -> Result<Vec<Function>, LoadError> {
     let failed = |why: &str| LoadError::Registration(why.to_owned());
-    let mut run = Run::new(Limits::LOAD, None);
-    let result = with_machine(redis_version, |machine| {
+    let mut run = Run::new(Limits { runtime, ..Limits::LOAD }, None);
+    let result = with_machine(runtime, |machine| {
         if let Err(error) = machine.load(Kind::Library, &sha1_hex(code), code) {
             return Ok(Err(error.into()));
         }
@@ -144,7 +143,9 @@ mod tests {
         for is_used in [false, true] {
             let visit = || {
                 assert_eq!(interpreter.lend(has_machine), is_used);
-                interpreter.lend(|| check_script("7.2.0", "sha", b"return 1")).expect("it compiles");
+                interpreter
+                    .lend(|| check_script(Runtime::V2 { redis_version: "7.2.0" }, "sha", b"return 1"))
+                    .expect("it compiles");
                 assert!(!has_machine());
             };
             std::thread::scope(|scope| scope.spawn(visit).join()).expect("no panic");

@@ -14,6 +14,8 @@ const VALKEY_VERSION: &str = "8.0.0";
 const ADDED_BYTES_PER_STEP: usize = 256;
 /// Larger argument buffers are freed after their command.
 const REUSED_BYTES_MAX: usize = 64 * 1024;
+/// A reply with this many elements adds the whole budget once more.
+const ELEMENTS_PER_BUDGET: u64 = 100_000;
 const LOG_STEPS: usize = 1000;
 
 const NO_ARGUMENTS: &str = "ERR Please specify at least one argument for this redis lib call";
@@ -81,12 +83,15 @@ fn command(run: &mut Run<'_>, args: Args<'_>, raises: bool) -> Result<(), Raise>
     host.set_heap_bytes(args.heap_bytes() / 4 * 5 + 2 * argument_bytes);
     let reply = host.call(&run.command, run.resp3);
     let added_steps = host.stored_bytes().saturating_sub(stored_bytes) / ADDED_BYTES_PER_STEP;
-    let steps = added_steps.saturating_add(host.steps_done());
+    let surcharge = host.surcharge();
+    let steps = added_steps.saturating_add(host.steps_done().saturating_sub(surcharge));
     run.retained_bytes = host.retained_bytes();
     if host.is_aborted() {
         return Err(run.abort(Abort::Host).into());
     }
+    extend_budget(run, args.frame, &reply);
     args.charge(steps)?;
+    args.surcharge(surcharge)?;
     if argument_bytes > REUSED_BYTES_MAX {
         run.command = Vec::new();
     }
@@ -108,21 +113,39 @@ fn command(run: &mut Run<'_>, args: Args<'_>, raises: bool) -> Result<(), Raise>
     args.push_result(value)
 }
 
+/// Extends the budget for the longest reply so far, because a script that fetches a collection works on each element.
+/// Fetching it again adds nothing, so an endless loop still ends.
+fn extend_budget(run: &mut Run<'_>, frame: Frame<'_>, reply: &Resp) {
+    let len = match reply {
+        Resp::Array(items) | Resp::Set(items) => items.len(),
+        Resp::Map(pairs) => 2 * pairs.len(),
+        _ => 0,
+    };
+    if len > run.longest_reply {
+        let more = (len - run.longest_reply) as u64;
+        frame.extend_budget(more.saturating_mul(run.limits.steps_max) / ELEMENTS_PER_BUDGET);
+        run.longest_reply = len;
+    }
+}
+
 /// Copies the arguments into `run.command`, with numbers as Redis 7.2 writes them. Returns their size, or Redis' error.
 fn copy_arguments(run: &mut Run<'_>, args: Args<'_>) -> Result<Result<usize, &'static str>, Aborted> {
     if args.count() == 0 {
         return Ok(Err(NO_ARGUMENTS));
     }
     // Counted before it is copied: one long string may be passed thousands of times.
-    let mut bytes = 0;
+    let (mut bytes, mut text_steps) = (0, 0);
     for value in args.from(1) {
-        bytes += match value {
+        let len = match value {
             Value::String(string) => string.bytes().len(),
             Value::Number(_) => size_of::<f64>(),
             _ => return Ok(Err(BAD_ARGUMENT)),
         };
+        bytes += len;
+        text_steps += len / 32;
     }
-    args.charge(run.limits.command_steps + args.count() + bytes / 32)?;
+    args.charge(run.limits.command_steps + text_steps)?;
+    args.surcharge(args.count() + bytes / 32 - text_steps)?;
     run.check_copies(bytes)?;
     run.command.resize_with(args.count(), Vec::new);
     for (buffer, value) in run.command.iter_mut().zip(args.from(1)) {
@@ -167,7 +190,8 @@ fn sha1hex(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
         return Err(args.error("ERR wrong number of arguments"));
     }
     let bytes = coerced_bytes(args.get(1)).unwrap_or_default();
-    args.charge(20 + bytes.len() / 4)?;
+    args.charge(bytes.len() / 4)?;
+    args.surcharge(20)?;
     args.push_bytes(sha1_hex(&bytes))
 }
 

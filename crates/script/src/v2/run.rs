@@ -5,12 +5,14 @@ use quorate_lua::{Aborted, Frame, Limit, Natives, Raise, Value};
 use super::args::{Args, coerced_bytes, error_table};
 use super::globals;
 use super::register::Registration;
+use super::revision::Revision;
 use crate::codec::json::JsonOptions;
 use crate::random::Rand48;
 use crate::{Abort, Host, Limits};
 
 pub(super) struct Run<'h> {
     pub(super) limits: Limits,
+    pub(super) revision: Revision,
     /// None while `FUNCTION LOAD` runs a library.
     pub(super) host: Option<&'h mut dyn Host>,
     pub(super) random: Rand48,
@@ -22,6 +24,8 @@ pub(super) struct Run<'h> {
     pub(super) command: Vec<Vec<u8>>,
     /// [`Host::retained_bytes`] after the last command.
     pub(super) retained_bytes: usize,
+    /// The most elements that the reply of a command has had.
+    pub(super) longest_reply: usize,
     /// The error that has ended the script.
     pub(super) failure: Option<Failure>,
     /// Whether the script's result or error is the error reply of one of its commands.
@@ -43,6 +47,7 @@ impl<'h> Run<'h> {
         random.seed(seed as u32 ^ (seed >> 32) as u32);
         Run {
             limits,
+            revision: Revision::of(limits.runtime),
             host,
             random,
             resp3: false,
@@ -50,6 +55,7 @@ impl<'h> Run<'h> {
             registration: Registration::default(),
             command: Vec::new(),
             retained_bytes: 0,
+            longest_reply: 0,
             failure: None,
             error_propagated: false,
             abort: None,

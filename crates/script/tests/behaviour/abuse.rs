@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use quorate_fuzzing::{Draw, SeedableRng, SplitMix64};
 use quorate_script::{Limits, Runtime};
 
-use super::{Echo, V2, run_within};
+use super::{Echo, RUNTIMES, run_within};
 
 /// Small, so that many scripts meet them.
 const BOUNDS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 * 1024 * 1024, ..Limits::RUN };
@@ -367,8 +367,7 @@ fn behaviour(runtime: Runtime, code: &str) -> (String, Vec<Vec<Vec<u8>>>, Vec<St
 
 #[test]
 fn no_call_of_any_function_breaks_the_machine_or_its_bounds() {
-    run_generated_scripts(Runtime::V1);
-    run_generated_scripts(V2);
+    RUNTIMES.into_iter().for_each(run_generated_scripts);
 }
 
 fn run_generated_scripts(runtime: Runtime) {
@@ -389,7 +388,7 @@ fn run_generated_scripts(runtime: Runtime) {
     let (mut replies, mut errors, mut ended) = (0, 0, 0);
     for seed in first..last {
         let mut code = ScriptGenerator::script(seed, &functions);
-        if runtime == V2 {
+        if runtime != Runtime::V1 {
             // The exact steps and heap size must agree as well.
             code = format!(
                 "local function main(...) {code}\nend local results = {{main()}} collectgarbage()

@@ -1,20 +1,29 @@
 //! A used machine gives the results of a fresh one.
 
+use std::cell::RefCell;
 use std::thread;
 
 use proptest::prelude::*;
 
-use quorate_script::Limits;
+use quorate_script::{Interpreter, Limits};
 
 use super::{Echo, LIMITS, RUNTIMES, run_within};
 
-/// The replies of both runtimes.
-fn run(code: &str) -> [String; 2] {
-    RUNTIMES.map(|runtime| run_within(Limits { runtime, ..LIMITS }, &mut Echo::default(), code, &[], &[]))
+/// The replies of all runtimes.
+fn run(code: &str) -> [String; 3] {
+    // A thread replaces its machine when the runtime changes between V2 and V3, so each needs its own.
+    thread_local!(static INTERPRETERS: RefCell<[Interpreter; 3]> = RefCell::default());
+    INTERPRETERS.with_borrow_mut(|interpreters| {
+        std::array::from_fn(|i| {
+            let limits = Limits { runtime: RUNTIMES[i], ..LIMITS };
+            interpreters[i].lend(|| run_within(limits, &mut Echo::default(), code, &[], &[]))
+        })
+    })
 }
 
 /// Scripts that would reveal state left by earlier runs, or memory addresses.
-const SCRIPTS: [&str; 14] = [
+const SCRIPTS: [&str; 15] = [
+    "for k in pairs(string) do end next(math) return {tostring({}), tostring(collectgarbage('count'))}",
     "return tostring({}) .. tostring(function() end)",
     "local t = {} for i = 1, 50 do t['k' .. i * 7 % 50] = i end local o = {} for k in pairs(t) do o[#o+1] = k end return table.concat(o, ',')",
     "return {math.random(1000), math.random(1000), math.random(1000)}",
@@ -32,7 +41,7 @@ const SCRIPTS: [&str; 14] = [
 ];
 
 /// Runs a script on a fresh machine.
-fn fresh(code: &'static str) -> [String; 2] {
+fn fresh(code: &'static str) -> [String; 3] {
     thread::spawn(move || run(code)).join().expect("scripts do not panic")
 }
 

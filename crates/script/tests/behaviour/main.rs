@@ -1,7 +1,7 @@
 //! Black-box tests of script behaviour, one topic per file.
 //!
-//! `bounds`, `counts` and `sandbox` pin runtime V1. `garbage`, `globals`, `growth` and `limits` test V2. The others
-//! test both.
+//! `bounds`, `counts` and `sandbox` pin runtime V1. `garbage`, `globals`, `growth` and `limits` test V2, and
+//! `order` and `reserve` V3. The others test all.
 
 mod abuse;
 mod bounds;
@@ -14,6 +14,8 @@ mod globals;
 mod growth;
 mod libraries;
 mod limits;
+mod order;
+mod reserve;
 mod sandbox;
 
 use bytes::{Bytes, BytesMut};
@@ -86,18 +88,22 @@ pub(crate) const LIMITS: Limits =
     Limits { steps_max: 2_000_000, memory_bytes_max: 64 * 1024 * 1024, ..Limits::RUN };
 
 pub(crate) const V2: Runtime = Runtime::V2 { redis_version: "7.4.0" };
-pub(crate) const RUNTIMES: [Runtime; 2] = [Runtime::V1, V2];
+pub(crate) const V3: Runtime = Runtime::V3 { redis_version: "7.4.0" };
+pub(crate) const RUNTIMES: [Runtime; 3] = [Runtime::V1, V2, V3];
 
-/// Runs a script on both runtimes, which must agree; its reply in RESP3, line ends as spaces.
+/// Runs a script on all runtimes, which must agree; its reply in RESP3, line ends as spaces.
 pub(crate) fn run_on(host: &mut Echo, code: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
-    let mut other = host.clone();
+    let before = host.clone();
     let reply = run_within(LIMITS, host, code, keys, args);
-    assert_eq!(
-        run_within(Limits { runtime: V2, ..LIMITS }, &mut other, code, keys, args),
-        reply,
-        "V2: {code}"
-    );
-    assert_eq!(other, *host, "V2: {code}");
+    for runtime in [V2, V3] {
+        let mut other = before.clone();
+        assert_eq!(
+            run_within(Limits { runtime, ..LIMITS }, &mut other, code, keys, args),
+            reply,
+            "{runtime:?}: {code}"
+        );
+        assert_eq!(other, *host, "{runtime:?}: {code}");
+    }
     reply
 }
 

@@ -1,10 +1,10 @@
 //! Hash slots, as the Redis Cluster specification defines them.
 
 /// The number of hash slots.
-pub(super) const SLOTS: u16 = 16_384;
+pub const SLOTS: u16 = 16_384;
 
 /// The slot of a key: the CRC-16/XMODEM of its hash tag, or of the whole key if it has none.
-pub(super) fn key_slot(key: &[u8]) -> u16 {
+pub fn key_slot(key: &[u8]) -> u16 {
     crc16(hash_tag(key).unwrap_or(key)) % SLOTS
 }
 
