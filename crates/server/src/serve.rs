@@ -201,7 +201,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     (hooks.bound)(ports.bound(node.peer_addr()));
 
     let [clients, sentinel, admin, others] = std::array::from_fn(|_| TaskGroup::of(&node));
-    let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), options.roles, cluster_tls));
+    let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), &options, cluster_tls));
     if let Some(emulation) = &emulation {
         node.context().set_cluster_emulation(emulation);
         if cluster_tls.is_some() {
@@ -485,6 +485,7 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
         ("unixsocket", path_text(options.unixsocket.as_deref())),
         ("unixsocketperm", format!("{:o}", options.unixsocketperm)),
         ("cluster-enabled", options.cluster_enabled.name().to_owned()),
+        ("cluster-all-masters", options.cluster_all_masters.name().to_owned()),
         ("cluster-announce-tls-port", options.cluster_announce_tls_port.to_string()),
         ("dir", dir.display().to_string()),
         ("dbfilename", dump.display().to_string()),

@@ -141,6 +141,10 @@ settings! {
         /// Emulate a Redis Cluster with one shard, for clients in cluster mode. Use the same value on all
         /// nodes.
         CLUSTER_ENABLED: Switch = "cluster-enabled", false => cluster_enabled: bool;
+        /// With cluster-enabled, report every node as a master of at least one slot. The cluster client of
+        /// phpredis needs this to survive a failed leader. Clients then repeat KEYS, SCAN and DBSIZE on every
+        /// node, and see each key several times. Use the same value on all nodes.
+        CLUSTER_ALL_MASTERS: Switch = "cluster-all-masters", false => cluster_all_masters: bool;
         /// TLS port advertised to Redis Cluster clients, if it differs from tls-port, for example behind NAT.
         /// 0 advertises tls-port, or the port of announce-resp on a node that accepts only TLS.
         CLUSTER_ANNOUNCE_TLS_PORT: Number = "cluster-announce-tls-port", 0, Count.from(0).to(65_535)

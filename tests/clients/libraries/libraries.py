@@ -11,7 +11,13 @@ import tomllib
 HERE = pathlib.Path(__file__).parent
 ROOT = HERE.parents[2]
 PAGE = ROOT / "docs" / "clients.md"
-WAYS = {"one": "one address", "several": "several addresses", "sentinels": "Sentinels", "cluster": "cluster mode"}
+WAYS = {
+    "one": "single",
+    "several": "list",
+    "sentinels": "Sentinel",
+    "cluster": "cluster",
+    "masters": "all-masters",
+}
 
 
 @dataclasses.dataclass
@@ -24,7 +30,7 @@ class Library:
     know: str
 
     def row(self) -> str:
-        ways = " | ".join("yes" if way in self.ways else "–" for way in WAYS)
+        ways = ", ".join(WAYS[way] for way in self.ways)
         return f"| {self.name} | {self.version} | {ways} | {self.settings} | {self.know} |"
 
 
@@ -58,9 +64,8 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         npm("redis6"),
         ["node", str(node / "node_redis.mjs"), "redis6"],
         [*both, "cluster"],
-        "as for node-redis; in cluster mode, `useReplicas: true` and "
-        "`topologyRefreshOnReconnectionAttemptStrategy: 100`",
-        "Without `useReplicas`, list all nodes in `rootNodes`. The default refresh delay is 5 s.",
+        "as for node-redis; in cluster mode, `useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100`",
+        "Without `useReplicas`, list all nodes in `rootNodes`.",
     )
     return [
         Library(
@@ -69,7 +74,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             script("redis_py.py", "redis"),
             ["one", "several", "sentinels", "cluster"],
             "`retry=Retry(ExponentialBackoff(cap=1, base=0.05), 10)`",
-            "For several addresses, use `MultiDBClient`, which redis-py marks as experimental.",
+            "A list needs the experimental `MultiDBClient`.",
         ),
         Library(
             "valkey-py",
@@ -84,18 +89,16 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             pypi("valkey-glide"),
             script("glide_client.py"),
             ["one", "several", "cluster"],
-            "`request_timeout=5000`, because an election can exceed the default of 250 ms",
-            "A command in flight fails with an error. GLIDE rejects an address list in which "
-            "more than one node reports itself as master.",
+            "`request_timeout=5000`",
+            'A command in flight fails. A list needs `roles = "leader"`.',
         ),
         Library(
             "ioredis",
             npm("ioredis"),
             ["node", str(node / "ioredis.mjs"), "ioredis"],
             [*both, "cluster"],
-            "`maxRetriesPerRequest: null`; no `failoverDetector`",
-            "With `failoverDetector`, the client can stop reconnecting if a new master is announced while it "
-            "connects. The option is not needed, because a former leader keeps serving.",
+            "`maxRetriesPerRequest: null`",
+            "Leave `failoverDetector` off: it can stop the client from reconnecting.",
         ),
         Library(
             "iovalkey",
@@ -103,7 +106,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             ["node", str(node / "ioredis.mjs"), "iovalkey"],
             both,
             "as for ioredis",
-            "As for ioredis.",
+            "",
         ),
         Library(
             "node-redis",
@@ -111,8 +114,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             ["node", str(node / "node_redis.mjs"), "redis"],
             both,
             "`createSentinel` with `replicaPoolSize: 1` to read from replicas",
-            "A command in flight fails with an error. `-LOADING` from a starting node is not retried. "
-            "The cluster client connects, but waits for a failed master to return; use version 6.",
+            "A command in flight fails, and `-LOADING` is not retried. Cluster mode needs version 6.",
         ),
         *([node_redis_6] if int(said("node", "--version")[1:].split(".")[0]) >= 20 else []),
         Library(
@@ -121,15 +123,15 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             ["ruby", str(HERE / "redis_rb.rb")],
             both,
             "`reconnect_attempts: 10, reconnect_delay: 0.05, reconnect_delay_max: 1.0`",
-            "`-LOADING` from a starting node is not retried.",
+            "`-LOADING` is not retried.",
         ),
         Library(
             "phpredis",
             debian("php-redis"),
             ["php", "-d", "display_errors=stderr", str(HERE / "phpredis.php")],
-            both,
+            [*both, "masters"],
             "`OPT_MAX_RETRIES`, `OPT_BACKOFF_ALGORITHM`",
-            "`RedisSentinel` returns the master's address. The application must query it again after an error.",
+            "Query `RedisSentinel` again after an error.",
         ),
         Library(
             "redis-rs",
@@ -137,7 +139,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             [str(redis_rs)],
             both,
             "",
-            "Connections do not reconnect. Get a new one from the `Client` or `SentinelClient`.",
+            "Get a new connection after an error.",
         ),
         Library(
             "hiredis",
@@ -153,8 +155,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             [str(go_redis)],
             [*both, "cluster"],
             "`MaxRetries: 10`",
-            "Use `NewFailoverClient`, with `ReplicaOnly` to read from a replica. "
-            "The cluster client can take 10 s to reload the slot map.",
+            "Sentinel needs `NewFailoverClient`. Reloading the slot map can take 10 s.",
         ),
     ]
 

@@ -41,22 +41,28 @@ function find(array $sentinels, bool $master): Redis
 }
 
 /** Runs a command, with another connection after an error. */
-function again(string $what, ?Redis &$client, callable $connect, callable $command)
+function again(string $what, Redis|RedisCluster|null &$client, callable $connect, callable $command)
 {
     while (true) {
         try {
             $client ??= $connect();
-            return $command($client);
-        } catch (RedisException $error) {
+            $reply = $command($client);
+            // RedisCluster returns false for an error reply.
+            return $reply !== false ? $reply : throw new RedisException((string) $client->getLastError());
+        } catch (RedisException | RedisClusterException $error) {
             fwrite(STDERR, "$what: {$error->getMessage()}\n");
-            $client = null;
+            // A worker keeps its cluster client.
+            $client = $client instanceof RedisCluster ? $client : null;
             usleep(50000);
         }
     }
 }
 
 $to_master = $to_replica = fn () => connect($nodes[0][0], (int) $nodes[0][1]);
-if ($way !== 'one') {
+if ($way === 'masters') {
+    $cluster = new RedisCluster(null, array_slice($argv, 3), 5.0, 5.0);
+    $to_master = $to_replica = fn () => $cluster;
+} elseif ($way !== 'one') {
     $to_master = fn () => find($nodes, true);
     $to_replica = fn () => find($nodes, false);
 }
@@ -64,8 +70,8 @@ $writer = $reader = null;
 // Between two numbers: many of these programs share a machine.
 const PAUSE_US = 10000;
 for ($number = 1; ; $number++) {
-    again('a write', $writer, $to_master, fn (Redis $client) => $client->sAdd($key, $number));
-    $counted = again('a read', $reader, $to_replica, fn (Redis $client) => $client->sCard($key));
+    again('a write', $writer, $to_master, fn ($client) => $client->sAdd($key, $number));
+    $counted = again('a read', $reader, $to_replica, fn ($client) => $client->sCard($key));
     if ($counted !== $number) {
         fwrite(STDERR, "$number were acknowledged, and $counted are read\n");
         exit(1);

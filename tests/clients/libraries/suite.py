@@ -1,9 +1,10 @@
 """Client libraries, each in the ways that it has, while the leader is killed under them and comes back.
 
-Three clusters, one after the other: one for clients that know the address of one node (`roles any`), one for those that
-ask several nodes or Sentinels, and are to find one master (`roles leader`), and one for Redis Cluster clients, which get
-one seed address and must recover while the killed leader stays down. All programs run at the same time. Each puts
-numbers into a set, and prints those that were acknowledged. It has to go on by itself, and every node to have them all.
+Four clusters, one after the other: one for clients that know the address of one node (`roles any`), one for those that
+ask several nodes or Sentinels, and are to find one master (`roles leader`), and two for Redis Cluster clients, with one
+master and with `cluster-all-masters`. Those get one seed address, and must recover while the killed leader stays down.
+All programs run at the same time. Each puts numbers into a set, and prints those that were acknowledged. It has to go on
+by itself, and every node to have them all.
 """
 
 import argparse
@@ -30,6 +31,7 @@ SETUPS = [
     (["one"], ["--roles", "any"]),
     (["several", "sentinels"], ["--roles", "leader"]),
     (["cluster"], ["--roles", "leader", "--cluster-enabled", "yes"]),
+    (["masters"], ["--roles", "leader", "--cluster-enabled", "yes", "--cluster-all-masters", "yes"]),
 ]
 
 
@@ -147,7 +149,8 @@ def main() -> int:
     failed: dict[str, str] = {}
     count = 0
     for number, (ways, flags) in enumerate(SETUPS):
-        if (args.way not in ways) if args.way else "cluster" in ways:
+        is_cluster_mode = "--cluster-enabled" in flags
+        if not {None: not is_cluster_mode, "cluster": is_cluster_mode}.get(args.way, args.way in ways):
             continue
         with (
             tempfile.TemporaryDirectory(dir=args.work) as data,
@@ -158,6 +161,7 @@ def main() -> int:
                 "one": nodes[:1],
                 "several": nodes,
                 "cluster": nodes[:1],
+                "masters": nodes[:1],
                 "sentinels": [f"127.0.0.1:{port + 2000}" for port in cluster.ports],
             }
             programs = [
@@ -166,7 +170,7 @@ def main() -> int:
             try:
                 # A client that knows one address has its node killed; the others have to look for the next one each time.
                 victims = [1] * KILLS if "one" in ways else list(range(1, KILLS + 1))
-                failed |= attempt(cluster, programs, victims, stays_down="cluster" in ways)
+                failed |= attempt(cluster, programs, victims, stays_down=is_cluster_mode)
             finally:
                 for program in programs:
                     program.end()

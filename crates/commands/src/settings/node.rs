@@ -117,12 +117,145 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Whether this node emulates a Redis Cluster with one shard.",
     ),
     Setting::new(
+        "cluster-all-masters",
+        Node,
+        Switch,
+        "no",
+        "Whether the emulation reports every node as a master.",
+    ),
+    Setting::new(
         "cluster-announce-tls-port",
         Node,
         Integer(0, 65535),
         "0",
         "TLS port advertised to Redis Cluster clients. 0: `tls-port`.",
     ),
+    Setting::new(
+        "cluster-announce-ip",
+        Node,
+        Text,
+        "",
+        "Address advertised to cluster clients. Quorate uses `announce-resp`.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-announce-port",
+        Node,
+        Integer(0, 65535),
+        "0",
+        "Port advertised to cluster clients. Quorate uses `announce-resp`.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-announce-hostname",
+        Node,
+        Text,
+        "",
+        "Host name advertised to cluster clients. Quorate uses `announce-resp`.",
+    )
+    .compatibility_only(),
+    Setting::new("cluster-announce-human-nodename", Node, Text, "", "Name of this node in log lines.")
+        .compatibility_only(),
+    Setting::new(
+        "cluster-announce-bus-port",
+        Node,
+        Integer(0, 65535),
+        "0",
+        "Advertised port of the cluster bus. Quorate has no bus.",
+    )
+    .compatibility_only(),
+    Setting::new("cluster-port", Node, Integer(0, 65535), "0", "Port of the cluster bus.")
+        .compatibility_only(),
+    Setting::new(
+        "cluster-link-sendbuf-limit",
+        Node,
+        Integer(0, i64::MAX),
+        "0",
+        "Buffer limit of a link on the cluster bus.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-preferred-endpoint-type",
+        Node,
+        Choice(&["ip", "hostname", "unknown-endpoint"]),
+        "ip",
+        "Kind of address in the slot map.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-config-file",
+        Node,
+        Text,
+        "nodes.conf",
+        "File with the topology. Quorate replicates the membership.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-node-timeout",
+        Node,
+        Integer(0, i64::MAX),
+        "15000",
+        "Milliseconds until a node counts as failed. Quorate uses `election`.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-require-full-coverage",
+        Node,
+        Switch,
+        "yes",
+        "Reject commands while a slot has no master.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-allow-reads-when-down",
+        Node,
+        Switch,
+        "no",
+        "Serve reads while the cluster is down. Quorate uses `read-mode`.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-allow-pubsubshard-when-down",
+        Node,
+        Switch,
+        "yes",
+        "Serve shard channels while the cluster is down.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-allow-replica-migration",
+        Node,
+        Switch,
+        "yes",
+        "Let replicas move to a master that has none.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-migration-barrier",
+        Node,
+        Integer(0, INT_MAX),
+        "1",
+        "Replicas that a master keeps when others move.",
+    )
+    .compatibility_only(),
+    Setting::new(
+        "cluster-replica-no-failover",
+        Node,
+        Switch,
+        "no",
+        "Never promote this replica automatically.",
+    )
+    .alias("cluster-slave-no-failover")
+    .compatibility_only(),
+    Setting::new(
+        "cluster-replica-validity-factor",
+        Node,
+        Integer(0, INT_MAX),
+        "10",
+        "Bound on the lag of a replica that may be promoted.",
+    )
+    .alias("cluster-slave-validity-factor")
+    .compatibility_only(),
     Setting::new("replicaof", Node, Text, "", "Master to replicate from. A node cannot be a Redis replica.")
         .alias("slaveof")
         .compatibility_only(),

@@ -1,12 +1,12 @@
 //! Emulation of a Redis Cluster with one shard (`cluster-enabled`), for clients that are configured for a cluster.
 //!
-//! The master of the Sentinel [`View`] owns all slots, and the other nodes are its replicas. The emulation only reports
-//! this topology: every node still serves every command, so there are no redirections and no cross-slot errors.
+//! The master of the Sentinel [`View`] owns all slots, and the other nodes are its replicas. With `cluster-all-masters`,
+//! each of them is the master of one slot instead. The emulation only reports this topology: every node still serves every
+//! command, so there are no redirections and no cross-slot errors.
 //!
 //! Called by sessions, for `CLUSTER`.
 
 mod shard;
-mod slot;
 #[cfg(test)]
 mod tests;
 
@@ -15,14 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use quorate_commands::{Args, Error};
+use quorate_commands::{Args, Error, key_slot};
 use quorate_engine::session::{Admission, Backend as _, ClientOrigin, ClusterEmulation, NodeFacts};
 use quorate_engine::{Node, NotReady};
 use quorate_resp::Reply;
 
 use self::shard::Shard;
-use crate::Roles;
 use crate::sentinel::view::View;
+use crate::{Roles, ServeOptions};
 
 /// How often the other nodes are asked for their TLS ports, which can change when they restart.
 const TLS_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -61,6 +61,7 @@ pub(crate) struct TlsPort {
 #[derive(Debug)]
 struct Topology {
     roles: Roles,
+    all_masters: bool,
     tls: Option<TlsPort>,
     /// The advertised TLS ports of the other nodes, by id; 0 for a node without one.
     peer_tls_ports: RwLock<BTreeMap<u64, u16>>,
@@ -75,8 +76,12 @@ struct Query<'a> {
 }
 
 impl Emulation {
-    pub(crate) fn new(node: Node, roles: Roles, tls: Option<TlsPort>) -> Arc<Emulation> {
-        Arc::new(Emulation { node, topology: Topology { roles, tls, peer_tls_ports: RwLock::default() } })
+    pub(crate) fn new(node: Node, options: &ServeOptions, tls: Option<TlsPort>) -> Arc<Emulation> {
+        let (roles, all_masters) = (options.roles, options.cluster_all_masters);
+        Arc::new(Emulation {
+            node,
+            topology: Topology { roles, all_masters, tls, peer_tls_ports: RwLock::default() },
+        })
     }
 
     /// Keeps the TLS ports of the other nodes up to date, for as long as it is awaited.
@@ -118,7 +123,7 @@ impl Topology {
         let uses_tls = self.tls.is_some_and(|tls| local_port == Some(tls.bound));
         let peers = self.peer_tls_ports.read();
         let tls_port = |id| if id == facts.node { self.tls_port() } else { *peers.get(&id).unwrap_or(&0) };
-        Shard::of(&view, uses_tls, tls_port)
+        Shard::of(&view, self.all_masters, uses_tls, tls_port)
     }
 
     fn answer(&self, query: &Query<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -141,7 +146,7 @@ impl Topology {
             "myshardid" => reply.bulk(shard(0)?.id.as_bytes()),
             "replicas" | "slaves" => shard(1)?.replicas(&args[2], reply)?,
             "count-failure-reports" => shard(1)?.position(&args[2]).map(|_| reply.integer(0))?,
-            "keyslot" => arguments(1).map(|()| reply.integer(slot::key_slot(&args[2]).into()))?,
+            "keyslot" => arguments(1).map(|()| reply.integer(key_slot(&args[2]).into()))?,
             "links" => arguments(0).map(|()| reply.array(0))?,
             "help" => {
                 arguments(0)?;

@@ -3,15 +3,14 @@
 //! Invariants: each address appears once; a TLS client is given only TLS ports; a node that reports the master as down
 //! gives no slot map, so that the client asks another node.
 
-use quorate_commands::Error;
+use quorate_commands::{Error, SLOTS};
 use quorate_resp::Reply;
 
-use super::slot::SLOTS;
 use crate::sentinel::view::{Member, View};
 
 const NO_MASTER: &str = "CLUSTERDOWN The cluster is down";
 
-/// The one shard.
+/// The shard of the leader, and with `cluster-all-masters` the single slots of the other nodes.
 #[derive(Debug)]
 pub(super) struct Shard {
     pub(super) id: String,
@@ -21,7 +20,7 @@ pub(super) struct Shard {
     listed_id: String,
     epoch: u64,
     is_down: bool,
-    /// The master, then its replicas.
+    /// The master, then the other nodes.
     nodes: Vec<ShardNode>,
 }
 
@@ -36,11 +35,15 @@ struct ShardNode {
     offset: u64,
     is_alive: bool,
     accepts_clients: bool,
+    /// Whether the slot map names it.
+    is_listed: bool,
+    /// The first and the last slot of a master.
+    slots: Option<(u16, u16)>,
 }
 
 impl Shard {
     /// `tls_port` gives the advertised TLS port of a node, or 0.
-    pub(super) fn of(view: &View, uses_tls: bool, tls_port: impl Fn(u64) -> u16) -> Shard {
+    pub(super) fn of(view: &View, all_masters: bool, uses_tls: bool, tls_port: impl Fn(u64) -> u16) -> Shard {
         let node = |member: &Member| {
             let tls_port = Some(tls_port(member.id)).filter(|port| *port != 0);
             Some(ShardNode {
@@ -53,6 +56,8 @@ impl Shard {
                 offset: member.offset,
                 is_alive: member.alive,
                 accepts_clients: member.accepts_clients,
+                is_listed: true,
+                slots: None,
             })
         };
         // If the client cannot connect to the master, this node stands in: every node accepts writes.
@@ -65,15 +70,17 @@ impl Shard {
             }
         }
         // Clients compare the replies of several nodes.
-        if let Some(replicas) = nodes.get_mut(1..) {
-            replicas.sort_by(|a, b| a.id.cmp(&b.id));
+        if let Some((master, others)) = nodes.split_first_mut() {
+            others.sort_by(|a, b| a.id.cmp(&b.id));
+            assign_slots(master, others, all_masters);
         }
         let own = view.member(view.me).and_then(node);
         let listed =
             own.and_then(|own| nodes.iter().find(|known| (&known.host, known.port) == (&own.host, own.port)));
+        let own_shard = listed.filter(|node| node.slots.is_some_and(|(first, _)| first > 0));
         Shard {
             listed_id: listed.map_or_else(|| view.run_id(view.me), |node| node.id.clone()),
-            id: view.run_id(0),
+            id: own_shard.map_or_else(|| view.run_id(0), |node| node.id.clone()),
             own_id: view.run_id(view.me),
             epoch: view.epoch,
             is_down: view.down.is_some() || view.master().is_none() || nodes.is_empty(),
@@ -81,22 +88,21 @@ impl Shard {
         }
     }
 
-    /// `CLUSTER SLOTS`. It omits replicas that cannot serve, but never all of them: clients forget the nodes that are
-    /// not listed, and could not ask anyone after the master has failed.
+    /// `CLUSTER SLOTS`
     pub(super) fn slots(&self, reply: &mut Reply) -> Result<(), Error> {
         self.check_up()?;
-        let lists_all = !self.nodes[1..].iter().any(|node| node.accepts_clients);
-        let replicas = self.nodes[1..].iter().filter(|node| node.accepts_clients || lists_all);
-        let nodes: Vec<_> = self.nodes[..1].iter().chain(replicas).collect();
-        reply.array(1);
-        reply.array(2 + nodes.len());
-        write_slot_range(reply);
-        for node in nodes {
-            reply.array(4);
-            reply.bulk(node.host.as_bytes());
-            reply.integer(node.port.into());
-            reply.bulk(node.id.as_bytes());
-            reply.map(0);
+        reply.array(self.masters().count());
+        for (master, slots) in self.masters() {
+            let nodes: Vec<_> = self.shard_of(master).filter(|node| node.is_listed).collect();
+            reply.array(2 + nodes.len());
+            write_slot_range(slots, reply);
+            for node in nodes {
+                reply.array(4);
+                reply.bulk(node.host.as_bytes());
+                reply.integer(node.port.into());
+                reply.bulk(node.id.as_bytes());
+                reply.map(0);
+            }
         }
         Ok(())
     }
@@ -104,70 +110,43 @@ impl Shard {
     /// `CLUSTER SHARDS`
     pub(super) fn shards(&self, reply: &mut Reply) -> Result<(), Error> {
         self.check_up()?;
-        reply.array(1);
-        reply.map(2);
-        reply.bulk(b"slots");
-        reply.array(2);
-        write_slot_range(reply);
-        reply.bulk(b"nodes");
-        reply.array(self.nodes.len());
-        for (position, node) in self.nodes.iter().enumerate() {
-            let health = match (node.accepts_clients, node.is_alive) {
-                (true, _) => "online",
-                (false, true) => "loading",
-                (false, false) => "fail",
-            };
-            let role = if position == 0 { "master" } else { "replica" };
-            let texts = [
-                ("id", &*node.id),
-                ("ip", &node.host),
-                ("endpoint", &node.host),
-                ("role", role),
-                ("health", health),
-            ];
-            let numbers = [
-                ("port", node.plain_port.map(i64::from)),
-                ("tls-port", node.tls_port.map(i64::from)),
-                ("replication-offset", i64::try_from(node.offset).ok()),
-            ];
-            let numbers: Vec<_> =
-                numbers.iter().filter_map(|(name, value)| Some((name, (*value)?))).collect();
-            reply.map(texts.len() + numbers.len());
-            for (name, value) in texts {
-                reply.bulk(name.as_bytes());
-                reply.bulk(value.as_bytes());
-            }
-            for (name, value) in numbers {
-                reply.bulk(name.as_bytes());
-                reply.integer(value);
-            }
+        reply.array(self.masters().count());
+        for (master, slots) in self.masters() {
+            reply.map(2);
+            reply.bulk(b"slots");
+            reply.array(2);
+            write_slot_range(slots, reply);
+            reply.bulk(b"nodes");
+            reply.array(self.shard_of(master).count());
+            self.shard_of(master).for_each(|node| write_node(node, reply));
         }
         Ok(())
     }
 
     /// The text of `CLUSTER NODES`.
     pub(super) fn nodes(&self) -> String {
-        (0..self.nodes.len()).map(|position| self.line(position) + "\n").collect()
+        self.nodes.iter().map(|node| self.line(node) + "\n").collect()
     }
 
     /// `CLUSTER REPLICAS node-id`
     pub(super) fn replicas(&self, id: &[u8], reply: &mut Reply) -> Result<(), Error> {
-        if self.position(id)? != 0 {
+        let master = self.position(id)?;
+        if self.nodes[master].slots.is_none() {
             return Err(Error::text("ERR The specified node is not a master"));
         }
-        reply.array(self.nodes.len() - 1);
-        (1..self.nodes.len()).for_each(|position| reply.bulk(self.line(position).as_bytes()));
+        reply.array(self.shard_of(master).count() - 1);
+        self.shard_of(master).skip(1).for_each(|node| reply.bulk(self.line(node).as_bytes()));
         Ok(())
     }
 
     /// The text of `CLUSTER INFO`.
     pub(super) fn info(&self) -> String {
         let (state, ok, failed) = if self.is_down { ("fail", 0, SLOTS) } else { ("ok", SLOTS, 0) };
-        let (known, epoch) = (self.nodes.len(), self.epoch);
+        let (known, size, epoch) = (self.nodes.len(), self.masters().count().max(1), self.epoch);
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{ok}\r\n\
              cluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\ncluster_known_nodes:{known}\r\n\
-             cluster_size:1\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n\
+             cluster_size:{size}\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n\
              cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n\
              total_cluster_links_buffer_limit_exceeded:0\r\n"
         )
@@ -180,17 +159,29 @@ impl Shard {
         })
     }
 
+    /// The positions of the masters, with their slots.
+    fn masters(&self) -> impl Iterator<Item = (usize, (u16, u16))> {
+        self.nodes.iter().enumerate().filter_map(|(position, node)| Some((position, node.slots?)))
+    }
+
+    /// A master, then its replicas. Only the first master has any.
+    fn shard_of(&self, master: usize) -> impl Iterator<Item = &ShardNode> {
+        let replicas = self.nodes.iter().filter(move |node| master == 0 && node.slots.is_none());
+        std::iter::once(&self.nodes[master]).chain(replicas)
+    }
+
     fn check_up(&self) -> Result<(), Error> {
         if self.is_down { Err(Error::text(NO_MASTER)) } else { Ok(()) }
     }
 
     /// A line of `CLUSTER NODES`. There is no cluster bus, so its port is 0.
-    fn line(&self, position: usize) -> String {
-        let ShardNode { id, host, port, is_alive, accepts_clients, .. } = &self.nodes[position];
+    fn line(&self, node: &ShardNode) -> String {
+        let ShardNode { id, host, port, is_alive, accepts_clients, .. } = node;
         let myself = if *id == self.listed_id { "myself," } else { "" };
-        let (role, master, slots, has_failed) = match position {
-            0 => ("master", "-", format!(" 0-{}", SLOTS - 1), self.is_down),
-            _ => ("slave", &*self.nodes[0].id, String::new(), !accepts_clients),
+        let (role, master, slots, has_failed) = match node.slots {
+            Some((0, last)) => ("master", "-", format!(" 0-{last}"), self.is_down),
+            Some((slot, _)) => ("master", "-", format!(" {slot}"), !accepts_clients),
+            None => ("slave", &*self.nodes[0].id, String::new(), !accepts_clients),
         };
         let fail = if has_failed { ",fail" } else { "" };
         let link = if *is_alive { "connected" } else { "disconnected" };
@@ -198,7 +189,49 @@ impl Shard {
     }
 }
 
-fn write_slot_range(reply: &mut Reply) {
-    reply.integer(0);
-    reply.integer((SLOTS - 1).into());
+/// The slot map omits nodes that cannot serve, but never all of them: clients forget the nodes that are not listed, and
+/// could not ask anyone after the master has failed.
+fn assign_slots(master: &mut ShardNode, others: &mut [ShardNode], all_masters: bool) {
+    let lists_all = !others.iter().any(|node| node.accepts_clients);
+    let mut last = SLOTS - 1;
+    for node in others.iter_mut().rev() {
+        node.is_listed = node.accepts_clients || lists_all;
+        if all_masters && node.is_listed {
+            node.slots = Some((last, last));
+            last -= 1;
+        }
+    }
+    master.slots = Some((0, last));
+}
+
+fn write_slot_range((first, last): (u16, u16), reply: &mut Reply) {
+    reply.integer(first.into());
+    reply.integer(last.into());
+}
+
+/// A node in the reply of `CLUSTER SHARDS`.
+fn write_node(node: &ShardNode, reply: &mut Reply) {
+    let health = match (node.accepts_clients, node.is_alive) {
+        (true, _) => "online",
+        (false, true) => "loading",
+        (false, false) => "fail",
+    };
+    let role = if node.slots.is_some() { "master" } else { "replica" };
+    let texts =
+        [("id", &*node.id), ("ip", &node.host), ("endpoint", &node.host), ("role", role), ("health", health)];
+    let numbers = [
+        ("port", node.plain_port.map(i64::from)),
+        ("tls-port", node.tls_port.map(i64::from)),
+        ("replication-offset", i64::try_from(node.offset).ok()),
+    ];
+    let numbers: Vec<_> = numbers.iter().filter_map(|(name, value)| Some((name, (*value)?))).collect();
+    reply.map(texts.len() + numbers.len());
+    for (name, value) in texts {
+        reply.bulk(name.as_bytes());
+        reply.bulk(value.as_bytes());
+    }
+    for (name, value) in numbers {
+        reply.bulk(name.as_bytes());
+        reply.integer(value);
+    }
 }

@@ -17,6 +17,7 @@ impl Fixture {
     fn new(roles: Roles) -> Fixture {
         let topology = Topology {
             roles,
+            all_masters: false,
             tls: Some(TlsPort { bound: 6380, advertised: 7002 }),
             peer_tls_ports: RwLock::default(),
         };
@@ -79,6 +80,25 @@ fn the_slot_map_names_replicas_even_while_all_of_them_seem_to_be_starting() {
     node.facts.leader = Some(2);
     node.facts.members.iter_mut().for_each(|member| member.closed = true);
     node.check_slots(&[(2, 6379), (1, 6379), (3, 6379)]);
+}
+
+#[test]
+fn with_all_masters_each_serving_follower_has_one_slot() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.topology.all_masters = true;
+    let range = |first, last, node| format!("*3|:{first}|:{last}|*4|$8|10.0.0.{node}|:6379|$40|#{node}|*0|");
+    let ranges = [range(0, 16381, 1), range(16382, 16382, 2), range(16383, 16383, 3)];
+    assert_eq!(node.ask("SLOTS"), format!("*3|{}", ranges.concat()));
+    assert!(node.ask("INFO").contains("|cluster_size:3|"));
+    assert_eq!(node.ask("SHARDS").matches("|master|").count(), 3);
+    assert_eq!([node.ask("REPLICAS #2"), node.ask("MYSHARDID")], ["*0|", "$40|#2|"]);
+
+    (node.facts.leader, node.facts.members[0].alive) = (Some(3), false);
+    assert_eq!(node.ask("SLOTS"), format!("*2|{}{}", range(0, 16382, 3), range(16383, 16383, 2)));
+    let lines = "#3 10.0.0.3:6379@0 master - 0 0 7 connected 0-16382\n\
+                 #1 10.0.0.1:6379@0 slave,fail #3 0 0 7 disconnected\n\
+                 #2 10.0.0.2:6379@0 myself,master - 0 0 7 connected 16383\n";
+    assert!(node.ask("NODES").contains(lines), "{}", node.ask("NODES"));
 }
 
 #[test]
