@@ -72,7 +72,8 @@ fn download(source: &Address, path: &Path, observer: &mut dyn Observer) -> Resul
     let writing = || Error::io(format!("writing {}", path.display()));
     // A leftover file would keep its mode.
     let _removed = fs::remove_file(path);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(writing())?;
+    // The umask decides whether a backup job can read it through its group. It holds no users or passwords.
+    let mut file = File::options().write(true).create_new(true).mode(0o640).open(path).map_err(writing())?;
     let bytes = receive(copy, &mut file, &path.display().to_string(), observer)?;
     file.sync_all().map_err(writing())?;
     check(path, bytes, observer)
