@@ -1,0 +1,66 @@
+"""Nodes of any version, and a client whose replies can be compared."""
+
+import contextlib
+import pathlib
+from collections.abc import Iterator
+from typing import Any
+
+from harness import UNAVAILABLE, Client, Cluster, Node, Ports, Servers, until
+
+# A name, the result of the release, and the result of the binary under test.
+Probe = tuple[str, Any, Any]
+# Generous, so that no leader changes on a busy machine.
+FLAGS = ["--election=3s", "--threads=2"]
+# Clients detect features by this text.
+UNKNOWN_COMMAND = "-ERR unknown command"
+
+
+class Connection(Client):
+    """Reads RESP2 and RESP3. A reply keeps its type's marker. An error keeps only its code, because texts may change."""
+
+    def __call__(self, *command: object) -> Any:
+        self.send(*command)
+        return self.reply()
+
+    def reply(self) -> Any:
+        marker = self.stream.peek(1)[:1].decode()
+        if marker in ("+", ":", "$", ""):
+            value = super().reply()
+            return value if not isinstance(value, bytes) else marker + value.decode("latin-1")
+        text = self.stream.readline()[1:-2].decode("latin-1")
+        if marker == "-":
+            return UNKNOWN_COMMAND if text.startswith(UNKNOWN_COMMAND[1:]) else "-" + text.split(" ")[0]
+        if marker == "=":
+            return marker + self.stream.read(int(text) + 2)[:-2].decode("latin-1")
+        if marker in "*~>" and text != "-1":
+            return [marker, *(self.reply() for _ in range(int(text)))]
+        if marker == "%":
+            return [marker, *([self.reply(), self.reply()] for _ in range(int(text)))]
+        return marker + text
+
+
+def is_error(reply: Any) -> bool:
+    return isinstance(reply, str) and reply.startswith("-")
+
+
+def wait_for_feature_level(cluster: Cluster) -> None:
+    """Waits until the cluster uses all features of its binary."""
+
+    def has_risen(node: Node) -> bool:
+        status = node.api("/v1/cluster")
+        reports = [member["report"] or {"feature_level": 0} for member in status["nodes"].values()]
+        return all(report.get("feature_level") == status.get("feature_level") for report in reports)
+
+    cluster.wait_until_ready()
+    until("the feature level to rise", lambda: all(map(has_risen, cluster)), retry=UNAVAILABLE)
+
+
+@contextlib.contextmanager
+def single_nodes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[tuple[Node, Node]]:
+    """Runs two clusters of one node each."""
+    with Servers() as servers:
+        old = Cluster(servers, release, *FLAGS, size=1, name="release")
+        new = Cluster(servers, subject, *FLAGS, size=1, name="subject", ports=lambda number: Ports.of(number + 100))
+        wait_for_feature_level(old)
+        wait_for_feature_level(new)
+        yield old[1], new[1]
