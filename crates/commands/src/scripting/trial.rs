@@ -106,6 +106,10 @@ impl Host for TrialHost<'_> {
         self.host.steps_done()
     }
 
+    fn surcharge(&self) -> usize {
+        self.host.surcharge()
+    }
+
     fn stored_bytes(&self) -> usize {
         self.host.stored_bytes()
     }
