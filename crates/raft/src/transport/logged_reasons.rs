@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const RECURRENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Reasons that are remembered.
 const REASONS_MAX: usize = 32;
 
@@ -27,9 +28,34 @@ impl LoggedReasons {
     }
 }
 
+/// When each reason began to recur, and when it last did.
+#[derive(Debug, Default)]
+pub(super) struct RecurringReasons(Mutex<BTreeMap<String, (Instant, Instant)>>);
+
+impl RecurringReasons {
+    /// Records a rejection, and returns whether it has recurred for so long that no start or replacement explains it.
+    pub(super) fn has_lasted(&self, reason: &str, now: Instant) -> bool {
+        let mut recurring = self.0.lock();
+        recurring.retain(|_, (_, last)| now - *last < RECURRENCE_TIMEOUT);
+        if recurring.len() >= REASONS_MAX && !recurring.contains_key(reason) {
+            return true;
+        }
+        let (first, last) = recurring.entry(reason.to_owned()).or_insert((now, now));
+        *last = now;
+        now - *first >= RECURRENCE_TIMEOUT
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_rejection_that_keeps_recurring_has_lasted() {
+        let (recurring, start) = (RecurringReasons::default(), Instant::now());
+        let has_lasted = |seconds| recurring.has_lasted("starting", start + Duration::from_secs(seconds));
+        assert_eq!([0, 1, 30, 32, 34, 35].map(has_lasted), [false, false, false, false, false, true]);
+    }
 
     #[test]
     fn a_reason_is_logged_once_a_minute() {

@@ -237,6 +237,7 @@ struct Inner {
     /// Log rate limits for incoming and for outgoing connections.
     inbound_rejections: logged_reasons::LoggedReasons,
     outbound_rejections: logged_reasons::LoggedReasons,
+    recurring_rejections: logged_reasons::RecurringReasons,
 }
 
 #[derive(Default)]
@@ -281,7 +282,8 @@ impl Inner {
         };
         let reason = error.to_string();
         let is_refusal = matches!(error, CallError::Rejected { .. });
-        if is_refusal && self.outbound_rejections.should_log(&reason, Instant::now()) {
+        let has_lasted = is_refusal && self.recurring_rejections.has_lasted(&reason, Instant::now());
+        if has_lasted && self.outbound_rejections.should_log(&reason, Instant::now()) {
             tracing::warn!("peer connection failed: {reason}");
         }
         self.state.write().connect_errors.insert(to, reason);
@@ -335,6 +337,7 @@ impl Transport {
             listeners_closed: CancellationToken::new(),
             inbound_rejections: logged_reasons::LoggedReasons::default(),
             outbound_rejections: logged_reasons::LoggedReasons::default(),
+            recurring_rejections: logged_reasons::RecurringReasons::default(),
         });
         let listening_guard = Arc::new(inner.listeners_closed.clone().drop_guard());
         let tasks = inner.options.critical_tasks.until(&inner.closed, &TaskTracker::new());
