@@ -7,7 +7,7 @@
 //! Within an entry, at most one command exceeds the limit before eviction runs. After an entry, the data is within the
 //! limit, or no larger than before, or the policy has no candidates left.
 
-use quorate_keyspace::{AccessClock, Blob, DbIndex, Entry, Millis, Rng, Version};
+use quorate_keyspace::{AccessClock, Blob, DbIndex, Entry, Millis, Rng, Value, Version};
 
 use crate::{EventClass, Events, Settings, State};
 
@@ -21,14 +21,57 @@ const POOL_LEN: usize = 16;
 const ADDED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The result of [`State::evict`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Evicted {
     /// The number of evicted keys.
     pub keys: u64,
+    /// Those among them that had no TTL.
+    pub without_ttl: EvictedWithoutTtl,
     /// `maxmemory` is exceeded and no key can be evicted, so `denyoom` commands must be rejected.
     pub is_full: bool,
     /// Eviction must continue in the next entry.
     pub has_more: bool,
+}
+
+/// Evicted keys that had no TTL, for monitoring.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct EvictedWithoutTtl {
+    /// Their number.
+    pub keys: u64,
+    /// The lists and streams among them. These usually hold jobs, not cached values.
+    pub queues: u64,
+    /// The name of the last key.
+    pub last_key: Option<Blob>,
+    /// The name of the last list or stream.
+    pub last_queue: Option<Blob>,
+}
+
+impl Evicted {
+    /// Adds the keys of a later eviction, and takes over its flags.
+    pub fn add(&mut self, later: &Evicted) {
+        self.keys += later.keys;
+        self.without_ttl.add(&later.without_ttl);
+        (self.is_full, self.has_more) = (later.is_full, later.has_more);
+    }
+}
+
+impl EvictedWithoutTtl {
+    /// Adds the keys of a later eviction.
+    pub fn add(&mut self, later: &EvictedWithoutTtl) {
+        self.keys += later.keys;
+        self.queues += later.queues;
+        self.last_key = later.last_key.clone().or(self.last_key.take());
+        self.last_queue = later.last_queue.clone().or(self.last_queue.take());
+    }
+
+    fn record(&mut self, key: Blob, value: &Value) {
+        if matches!(value, Value::List(_) | Value::Stream(_)) {
+            self.queues += 1;
+            self.last_queue = Some(key.clone());
+        }
+        self.keys += 1;
+        self.last_key = Some(key);
+    }
 }
 
 /// The keys that a policy may evict.
@@ -167,9 +210,12 @@ impl State {
                 evicted.is_full = self.exceeds_maxmemory();
                 return evicted;
             };
-            if self.keyspace.db_mut(db).remove(&key, self.clock, version).is_some() {
+            if let Some(entry) = self.keyspace.db_mut(db).remove(&key, self.clock, version) {
                 events.notify(EventClass::Evicted, "evicted", db, &key);
                 evicted.keys += 1;
+                if entry.expires().is_none() {
+                    evicted.without_ttl.record(key, entry.value());
+                }
             } else {
                 events.notify(EventClass::Expired, "expired", db, &key);
             }

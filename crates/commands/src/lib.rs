@@ -77,7 +77,7 @@ pub use command::{
 pub use context::{Lookups, Read, Write, WriteContext, read, read_within, write, write_or_block};
 pub use error::Error;
 pub use events::{Event, EventClass, EventClasses, Events, Message, PubsubEvent};
-pub use eviction::{Evicted, tracks_reads};
+pub use eviction::{Evicted, EvictedWithoutTtl, tracks_reads};
 pub use introspection::syntax;
 pub use key_search::{KeyPosition, KeyPositions, keys};
 pub use levels::{FEATURE_LEVEL_MAX, FEATURES, Feature};

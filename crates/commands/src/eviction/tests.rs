@@ -132,7 +132,7 @@ fn volatile_policies_never_evict_persistent_keys() {
 fn nothing_is_evicted_without_a_policy_or_a_limit() {
     let mut node = node("noeviction");
     let requests: Vec<String> = (0..500).map(|n| format!("SET key:{n} x")).collect();
-    assert_eq!(node.entry(&requests), Evicted { keys: 0, is_full: true, has_more: false });
+    assert_eq!(node.entry(&requests), Evicted { is_full: true, ..Evicted::default() });
     node.state.settings.set(&[(b"maxmemory", b"0")]).expect("a good setting");
     assert_eq!(node.run("SET a 1"), Evicted::default());
     assert_eq!(node.state.keyspace.db(DbIndex::ZERO).len(), 501);

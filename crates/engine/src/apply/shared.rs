@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
-use quorate_commands::{Interpreter, State};
+use quorate_commands::{EvictedWithoutTtl, Interpreter, State};
 use quorate_keyspace::{Keyspace, Millis};
 use quorate_machine::ids::number_of;
 use quorate_raft::{LeaderId, LogId, Members, NodeId, Payload};
@@ -72,6 +72,7 @@ pub(crate) struct SharedState {
     writes: AtomicU64,
     expired: AtomicU64,
     evicted: AtomicU64,
+    pub(crate) evicted_without_ttl: Mutex<EvictedWithoutTtl>,
     out_of_memory: AtomicBool,
     has_more_to_evict: AtomicBool,
     /// The state was dropped for a snapshot that is not loaded yet. The write lock is held meanwhile.
@@ -112,6 +113,7 @@ impl SharedState {
             writes: AtomicU64::new(0),
             expired: AtomicU64::new(0),
             evicted: AtomicU64::new(0),
+            evicted_without_ttl: Mutex::default(),
             out_of_memory: AtomicBool::new(false),
             has_more_to_evict: AtomicBool::new(false),
             is_loading: AtomicBool::new(false),
@@ -319,6 +321,9 @@ impl SharedState {
         self.writes.fetch_add(stats.writes, Ordering::Relaxed);
         self.expired.fetch_add(stats.expired_keys, Ordering::Relaxed);
         self.evicted.fetch_add(stats.evicted.keys, Ordering::Relaxed);
+        if stats.evicted.without_ttl.keys > 0 {
+            self.evicted_without_ttl.lock().add(&stats.evicted.without_ttl);
+        }
         self.out_of_memory.store(stats.evicted.is_full, Ordering::Relaxed);
         let has_more = stats.evicted.has_more;
         if !self.has_more_to_evict.swap(has_more, Ordering::Relaxed) && has_more {

@@ -14,6 +14,7 @@ use quorate_commands::{Settings, State, Users};
 
 use super::host_hooks::HostHooks;
 use super::key_access::KeyAccesses;
+use super::key_sampler::KeySampler;
 use super::latency::LatencyMonitor;
 use super::node_memory::NodeMemory;
 use super::pause::Pause;
@@ -83,6 +84,8 @@ pub struct ServerContext {
     pub(crate) saves: SaveStatus,
     /// Key reads to report to the eviction policy.
     pub(crate) key_accesses: KeyAccesses,
+    /// A sample of the requested keys.
+    pub(crate) key_sampler: KeySampler,
     /// Calls of commands that Redis does not have.
     pub(crate) unknown_commands: UnknownCommands,
     /// ACL denials.
@@ -116,7 +119,7 @@ pub struct Tunables {
     /// Whether remote clients are refused while there is no password.
     pub protected_mode: bool,
     /// `maxclients`. See [`ServerContext::clients_max`] for the effective limit.
-    clients_max: usize,
+    pub(crate) clients_max: usize,
     /// Idle time after which a connection is closed.
     pub idle_max: Option<Duration>,
     /// Time between keep-alive probes.
@@ -164,6 +167,7 @@ impl ServerContext {
             requests: RequestStats::default(),
             saves: SaveStatus::default(),
             key_accesses: KeyAccesses::default(),
+            key_sampler: KeySampler::default(),
             unknown_commands: UnknownCommands::default(),
             denials: Denials::default(),
             hooks: HostHooks::default(),

@@ -20,6 +20,7 @@ const TEXTS_MAX: usize = 32;
 const REPORTED_TEXTS_MAX: usize = 3;
 const TEXT_BYTES_MAX: usize = 200;
 const KEY_BYTES_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 100;
 
 /// The incidents of a node, by kind.
 #[derive(Debug, Default)]
@@ -136,7 +137,7 @@ impl ConnectedClient {
         let host = self.origin.addr.rsplit_once(':').map_or("this process", |(host, _)| host);
         match self.name() {
             name if name.is_empty() => host.to_owned(),
-            name => format!("{host} ({name})"),
+            name => format!("{host} ({})", &name[..name.floor_char_boundary(NAME_BYTES_MAX)]),
         }
     }
 }

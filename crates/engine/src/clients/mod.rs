@@ -13,6 +13,7 @@ pub(crate) mod context;
 pub(crate) mod host_hooks;
 pub(crate) mod incidents;
 pub(crate) mod key_access;
+pub(crate) mod key_sampler;
 pub(crate) mod latency;
 pub(crate) mod memory;
 pub(crate) mod migrate_locks;

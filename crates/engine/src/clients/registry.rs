@@ -18,6 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::buffer_limits::LimitDisconnections;
+use super::key_sampler::SampleRng;
 use super::memory::{ClientMemory, ClientUsage};
 use super::presence::Presence;
 use super::push_queue::PushQueue;
@@ -79,6 +80,7 @@ pub struct ConnectedClient {
     revoked: AtomicBool,
     /// The last command's statistics index plus one; 0 before the first command.
     pub(super) last_command: AtomicU32,
+    pub(super) sample_rng: SampleRng,
     kill: CancellationToken,
     pub(crate) db: AtomicU8,
     pub(crate) resp: AtomicU8,
@@ -212,6 +214,7 @@ impl ClientRegistry {
             executing: AtomicBool::new(false),
             revoked: AtomicBool::new(false),
             last_command: AtomicU32::new(0),
+            sample_rng: SampleRng::new(id),
             kill: CancellationToken::new(),
             db: AtomicU8::new(0),
             resp: AtomicU8::new(2),

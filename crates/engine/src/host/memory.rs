@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use super::cgroup::{self, Hierarchy};
 use super::process;
 
 /// The host's memory counts only if this process uses at least this share of it. Otherwise others are filling it.
@@ -81,8 +82,7 @@ fn tightest_reachable(usages: impl IntoIterator<Item = Usage>, host_bytes: u64) 
 }
 
 fn own_cgroup_usages() -> Vec<Usage> {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    cgroup_usages(&groups, |file| fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok())
+    cgroup_usages(&cgroup::own_groups(), cgroup::read)
 }
 
 fn machine_usage(meminfo: &str, arcstats: &str) -> Option<Usage> {
@@ -103,36 +103,21 @@ fn reclaimable_zfs_cache(arcstats: &str) -> Option<u64> {
     value("size")?.checked_sub(value("c_min")?)
 }
 
-/// Returns the usage of the process's cgroup (v1 or v2) and its ancestors, where they have a limit. In a container, the
-/// process's cgroup is the mount root, whatever its name outside.
+/// Returns the usage of the process's cgroup (v1 or v2) and its ancestors, where they have a limit.
 fn cgroup_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Usage> {
-    let (mut files, mut name) = (CGROUP_V2, None);
-    for line in groups.lines() {
-        let mut parts = line.splitn(3, ':').skip(1);
-        match (parts.next(), parts.next()) {
-            (Some(""), Some(path)) => name = name.or(Some(("", path))),
-            (Some(controllers), Some(path)) if controllers.split(',').any(|one| one == "memory") => {
-                files = CGROUP_V1;
-                name = Some(("memory", path));
-            }
-            _ => {}
-        }
-    }
-    let Some((root, path)) = name else { return Vec::new() };
-    let own = Path::new(root).join(path.trim_start_matches('/'));
+    let hierarchy = Hierarchy::of(groups, "memory");
+    let files = if hierarchy.is_v1 { CGROUP_V1 } else { CGROUP_V2 };
     let usage = |group: &Path| -> Option<Usage> {
         let number = |name: &str| read(&group.join(name))?.trim().parse::<u64>().ok();
         let own_max = files.limits.iter().filter_map(|name| number(name)).min()?;
         let stat = read(&group.join("memory.stat")).unwrap_or_default();
-        let field = |name: &str| {
-            stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok())
-        };
+        let field = |name: &str| cgroup::stat_field(&stat, name);
         let max = files.inherited_limit.and_then(field).map_or(own_max, |inherited| inherited.min(own_max));
         // The kernel reclaims the page cache before it kills a process.
         let used = number(files.used)?.saturating_sub(files.cached.into_iter().filter_map(field).sum());
         Some(Usage { used, max, limit: "the cgroup memory limit" })
     };
-    own.ancestors().take_while(|group| group.starts_with(root)).filter_map(usage).collect()
+    hierarchy.directories.iter().filter_map(|group| usage(group)).collect()
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 pub(crate) mod allocator;
 pub(crate) mod budget;
+mod cgroup;
 pub mod clock;
 pub(crate) mod memory;
+pub(crate) mod pressure;
 pub(crate) mod process;

@@ -44,13 +44,15 @@ pub(crate) fn main_thread_cpu_time() -> CpuTime {
     parse_cpu_time(&fs::read_to_string(stat).unwrap_or_default())
 }
 
-fn parse_cpu_time(stat: &str) -> CpuTime {
+/// Returns a number of `/proc/self/stat`. Place 0 is the field after the name.
+pub(super) fn stat_field(stat: &str, place: usize) -> u64 {
     // The name in parentheses may hold anything, spaces and parentheses included.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let micros = |place: usize| {
-        let ticks = fields.split_ascii_whitespace().nth(place).and_then(|field| field.parse::<u64>().ok());
-        ticks.unwrap_or(0) * (1_000_000 / TICKS_PER_SECOND)
-    };
+    fields.split_ascii_whitespace().nth(place).and_then(|field| field.parse().ok()).unwrap_or(0)
+}
+
+fn parse_cpu_time(stat: &str) -> CpuTime {
+    let micros = |place| stat_field(stat, place) * (1_000_000 / TICKS_PER_SECOND);
     CpuTime { user: micros(11), system: micros(12), children_user: micros(13), children_system: micros(14) }
 }
 

@@ -3,6 +3,7 @@
 //! [`Node::metrics`](crate::Node::metrics) returns them. `/metrics`, `quorate doctor` and the web console all read the
 //! same [`NodeMetrics`]. Nodes exchange these types as JSON: unknown fields are ignored, and missing ones have defaults.
 
+mod activity;
 mod events;
 mod histogram;
 mod incidents;
@@ -10,6 +11,7 @@ mod report;
 mod slow;
 mod snapshot;
 
+pub use self::activity::{GroupBacklog, HostPressure, HotKey, HotKeys, UnreadOutput};
 pub use self::events::{ElectionCause, Event, EventKind};
 pub use self::histogram::Histogram;
 pub use self::incidents::{IncidentKind, Incidents};

@@ -1,10 +1,19 @@
 //! The observations for `quorate doctor` that are not metrics.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
+use quorate_commands::EvictedWithoutTtl;
+use quorate_keyspace::Keyspace;
 use quorate_raft::NodeId;
 
+use crate::clients::registry::Class;
+use crate::host::pressure;
+use crate::metrics::{GroupBacklog, HostPressure, HotKey, HotKeys, UnreadOutput};
 use crate::node::Node;
+
+/// The most groups of one stream that are examined.
+const GROUPS_MAX: usize = 32;
 
 impl Node {
     /// Probes whether a peer accepts connections while a large message does not get to it and back.
@@ -16,4 +25,76 @@ impl Node {
     pub fn unknown_commands(&self) -> BTreeMap<String, u64> {
         self.inner.context.unknown_commands.reported()
     }
+
+    /// Returns whether this node can hold fewer connections than `maxclients` allows.
+    pub fn is_limited_by_capacity(&self) -> bool {
+        self.inner.context.client_capacity() < self.inner.context.tunables().clients_max
+    }
+
+    /// Returns the result of `CONFIG GET *` as this node last knew it. It needs no quorum.
+    pub fn applied_settings(&self) -> Vec<(String, String)> {
+        let context = &self.inner.context;
+        context.tunables().settings().get(&context.node_settings, &[b"*"])
+    }
+
+    /// Returns the keys that this node's clients request most.
+    pub fn hot_keys(&self) -> HotKeys {
+        self.inner.context.key_sampler.hot_keys()
+    }
+
+    /// Returns the keys without a TTL that were evicted since the node started.
+    pub fn evicted_without_ttl(&self) -> EvictedWithoutTtl {
+        self.inner.shared.evicted_without_ttl.lock().clone()
+    }
+
+    /// Reads the host's counters. Those of a simulated host are 0.
+    pub fn host_pressure(&self) -> HostPressure {
+        if self.inner.is_simulated { HostPressure::default() } else { pressure::measure() }
+    }
+
+    /// Returns the clients, other than replicas, for which at least `bytes_min` wait.
+    pub fn unread_output(&self, bytes_min: usize) -> Vec<UnreadOutput> {
+        let clients = self.inner.context.clients.all().into_iter();
+        let slow =
+            clients.filter(|client| client.unread_bytes() >= bytes_min && client.class() != Class::Replica);
+        slow.map(|client| UnreadOutput {
+            id: client.id,
+            client: client.source(),
+            bytes: client.unread_bytes() as u64,
+            is_subscriber: client.is_subscribed() || client.monitoring.load(Relaxed),
+            idle_seconds: client.idle_seconds(),
+        })
+        .collect()
+    }
+
+    /// Returns the groups with pending entries, of the streams that this node's clients have recently read through a
+    /// group. It waits while an entry is applied.
+    pub async fn group_backlogs(&self) -> Vec<GroupBacklog> {
+        let mut backlogs = Vec::new();
+        for (db, name) in self.inner.context.key_sampler.streams() {
+            let of_stream = |keyspace: &Keyspace| {
+                let stream = keyspace.db(db).stored(&name)?.value().as_stream()?;
+                let groups = stream.groups().take(GROUPS_MAX).filter_map(|group| {
+                    let oldest = group.pending_from(quorate_keyspace::StreamId::MIN).next()?.id;
+                    Some(GroupBacklog {
+                        db: db.as_u8(),
+                        stream: name.clone(),
+                        group: truncated(group.name()),
+                        pending: group.pending_len() as u64,
+                        oldest: (oldest.ms, oldest.seq),
+                        consumer: truncated(&group.last_pending()?.consumer),
+                    })
+                });
+                Some(Vec::from_iter(groups))
+            };
+            let found =
+                self.inner.shared.read_async(|replicated| of_stream(&replicated.state.keyspace)).await;
+            backlogs.extend(found.into_iter().flatten());
+        }
+        backlogs
+    }
+}
+
+fn truncated(name: &[u8]) -> Vec<u8> {
+    name[..name.len().min(HotKey::NAME_BYTES_MAX)].to_vec()
 }

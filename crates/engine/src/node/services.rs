@@ -32,6 +32,11 @@ impl Node {
         self.inner.extensions.declared.in_sync()
     }
 
+    /// Returns the setting of each declared file that needs an operator, and a predicate that says why.
+    pub fn declared_file_problems(&self) -> Vec<(&'static str, &'static str)> {
+        self.inner.extensions.declared.problems()
+    }
+
     /// Returns where services run their blocking work.
     pub fn blocking(&self) -> Blocking {
         self.inner.blocking()

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -184,6 +185,8 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft) {
     let me = inner.peers.transport().identity().node;
     let results = Arc::new(PingResults::default());
     let mut reachability = Reachability::default();
+    // Peers that are unreachable after a graceful shutdown, and have caused no warning yet.
+    let mut awaited = BTreeSet::new();
     let mut clocks = ClockSkew::default();
     let node = Node { inner: inner.clone() };
     let (mut next, mut has_freed_space) = (Instant::now(), false);
@@ -206,16 +209,29 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft) {
         });
         let peers: Vec<NodeId> = members.nodes.keys().copied().filter(|node| *node != me).collect();
         inner.telemetry.peers.lock().start_round(&peers, inner.shared.applied(), Instant::now());
+        note_disk_lag(&inner);
+        let restarting = inner.telemetry.shutdowns.restarting();
         for node in peers {
+            let error = || results.errors.lock().remove(&node).unwrap_or_default();
             match reachability.update(node, inner.peers.is_alive(node), Instant::now()) {
                 Some(Change::Unreachable) => {
-                    let error = results.errors.lock().remove(&node).unwrap_or_default();
-                    tracing::warn!(%node, error, "peer unreachable for {} s", LIVENESS_TIMEOUT.as_secs());
+                    if rules::number_of(node) == rules::number_of(me) {
+                        tracing::info!(%node, "this node's former id is still a member");
+                    } else if restarting.contains(&node.0) {
+                        tracing::info!(%node, "peer unreachable after a graceful shutdown");
+                        awaited.insert(node);
+                    } else {
+                        tracing::warn!(%node, error = error(), "peer unreachable for {} s", LIVENESS_TIMEOUT.as_secs());
+                    }
                     inner.record_event(EventKind::NodeUnreachable, node);
                 }
                 Some(Change::Reachable) => {
                     tracing::info!(%node, "peer reachable again");
+                    awaited.remove(&node);
                     inner.record_event(EventKind::NodeReachable, node);
+                }
+                None if !restarting.contains(&node.0) && awaited.remove(&node) => {
+                    tracing::warn!(%node, error = error(), "peer unreachable; it has not returned after a graceful shutdown");
                 }
                 None => {}
             }
@@ -254,6 +270,13 @@ pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft) {
             Comparison::Diverged { index } => return stop_as_diverged(&inner, index).await,
         }
     }
+}
+
+/// Lets the readiness check tell a slow disk of this node from a problem of the cluster.
+fn note_disk_lag(inner: &Inner) {
+    let Some(running) = inner.running.get() else { return };
+    let lag = inner.telemetry.peers.lock().highest_applied().saturating_sub(inner.shared.applied());
+    running.contact.disk_lag.store(if lag > 0 && inner.telemetry.is_disk_slow() { lag } else { 0 }, Relaxed);
 }
 
 async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_voter: bool) {

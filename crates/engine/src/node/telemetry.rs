@@ -6,6 +6,7 @@
 mod history;
 mod peers;
 mod reports;
+mod shutdowns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use self::history::History;
 use self::peers::PeerTable;
 use self::reports::Sections;
 pub(crate) use self::reports::serve_report;
+use self::shutdowns::Shutdowns;
 use crate::host::process;
 use crate::metrics::{
     DiskMetrics, EventKind, Histogram, IncidentKind, Incidents, Latencies, MemoryMetrics, NodeMetrics,
@@ -31,11 +33,14 @@ use crate::node::{Inner, Node, Running};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// The recent latencies are those since the oldest of this many samples.
 const WINDOW_SAMPLES: usize = 5;
+/// An fsync that takes this long can stall the node.
+const SLOW_FSYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a node records only for monitoring.
 #[derive(Default)]
 pub(crate) struct Telemetry {
     pub(crate) peers: Mutex<PeerTable>,
+    pub(crate) shutdowns: Shutdowns,
     history: Mutex<History>,
     sections: Sections,
     window: Mutex<VecDeque<Latencies>>,
@@ -43,6 +48,17 @@ pub(crate) struct Telemetry {
     space: Mutex<Option<(u64, u64)>>,
     probes: LatencyHistogram,
     probe_started: Mutex<Option<Instant>>,
+}
+
+impl Telemetry {
+    /// Returns whether the recent fsyncs, or the one that is running, take long enough to stall the node.
+    pub(crate) fn is_disk_slow(&self) -> bool {
+        let window = self.window.lock();
+        let recent = window.front().zip(window.back()).map(|(first, last)| last.fsync.since(&first.fsync));
+        let times =
+            [recent.and_then(|recent| recent.mean()), self.probe_started.lock().map(|at| at.elapsed())];
+        times.into_iter().flatten().any(|time| time >= SLOW_FSYNC_TIMEOUT)
+    }
 }
 
 impl Node {
@@ -189,9 +205,11 @@ pub(crate) async fn run(inner: Arc<Inner>, disk: Option<Arc<dyn Disk>>) {
 
 async fn slide_window(inner: &Inner) {
     let mut rounds = inner.peers.transport().ticker().every(SAMPLE_INTERVAL);
+    let mut last = Instant::now();
     loop {
         rounds.tick().await;
         inner.context.clients.incidents.advance();
+        inner.context.key_sampler.advance(std::mem::replace(&mut last, Instant::now()).elapsed());
         let sample = inner.latencies();
         let mut window = inner.telemetry.window.lock();
         if window.len() == WINDOW_SAMPLES {

@@ -96,6 +96,18 @@ pub enum NotReady {
     },
 }
 
+impl NotReady {
+    /// Corrects a cause if peers have applied `entries` more than this node while its own disk is slow. A node that
+    /// waits for the fsync of a vote does not follow the new leader, which looks like the loss of the quorum.
+    pub(crate) fn given_disk_lag(self, entries: u64) -> NotReady {
+        match self {
+            NotReady::Lagging { bottleneck: Bottleneck::Apply | Bottleneck::Disk, .. } => self,
+            _ if entries == 0 => self,
+            _ => NotReady::Lagging { entries, bottleneck: Bottleneck::Disk },
+        }
+    }
+}
+
 /// The step that makes a node lag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -339,6 +351,17 @@ mod tests {
         ] {
             let results = run(6, |_, _| (Some(9), 9, position));
             assert_eq!(results[4..], [Ok(()), Err(NotReady::Lagging { entries: 8, bottleneck })]);
+        }
+    }
+
+    #[test]
+    fn a_node_whose_own_disk_is_slow_does_not_blame_the_quorum() {
+        for cause in [NotReady::NoLeader, NotReady::NoQuorum { leader: 1 }, NotReady::WritesStalled] {
+            assert_eq!(cause.clone().given_disk_lag(0), cause);
+            assert_eq!(
+                cause.given_disk_lag(7),
+                NotReady::Lagging { entries: 7, bottleneck: Bottleneck::Disk }
+            );
         }
     }
 

@@ -10,6 +10,7 @@
 //! ago.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,6 +39,8 @@ pub(crate) struct LeaderProbe {
     /// The readiness timeout.
     timeout: Duration,
     state: Mutex<State>,
+    /// While this node's disk is slow, the entries by which a peer is ahead; otherwise 0.
+    pub(crate) disk_lag: AtomicU64,
 }
 
 struct State {
@@ -65,7 +68,7 @@ impl LeaderProbe {
     ) -> LeaderProbe {
         let interval = (staleness_max.min(timeout) / PROBES_PER_TIMEOUT).clamp(INTERVAL_MIN, INTERVAL_MAX);
         let state = Mutex::new(State { health: Health::new(timeout), latest: None, up_to_date: None });
-        LeaderProbe { source, batcher, interval, timeout, state }
+        LeaderProbe { source, batcher, interval, timeout, state, disk_lag: AtomicU64::new(0) }
     }
 
     /// Whether this node has applied every write that was acknowledged at least this long ago.
@@ -95,7 +98,8 @@ impl LeaderProbe {
     /// Whether replication lets this node serve a read and a write now.
     pub(crate) fn check(&self) -> Result<(), NotReady> {
         let position = self.position();
-        self.state.lock().health.check(Instant::now(), &position)
+        let result = self.state.lock().health.check(Instant::now(), &position);
+        result.map_err(|cause| cause.given_disk_lag(self.disk_lag.load(Relaxed)))
     }
 
     /// Probes until it is dropped.

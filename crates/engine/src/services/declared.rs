@@ -52,6 +52,8 @@ struct File {
     is_valid: bool,
     /// Whether the state matched the declaration at the last check.
     matches: bool,
+    /// Why it does not, once that needs an operator.
+    obstacle: Option<&'static str>,
 }
 
 impl std::fmt::Debug for DeclaredFiles {
@@ -64,7 +66,7 @@ impl DeclaredFiles {
     /// Sets the content of a file. For each file, this or [`Self::set_invalid`] must precede the node's start.
     pub fn set(&self, declaration: Declaration) {
         let kind = declaration.kind();
-        let file = File { declaration: Some(Arc::new(declaration)), is_valid: true, matches: false };
+        let file = File { declaration: Some(Arc::new(declaration)), is_valid: true, ..File::default() };
         self.0.lock().insert(kind, file);
     }
 
@@ -103,6 +105,13 @@ impl DeclaredFiles {
         self.0.lock().iter().map(|(kind, file)| (kind.setting(), file.is_valid && file.matches)).collect()
     }
 
+    /// Returns the setting of each file that needs an operator, and a predicate that says why. It quotes no content.
+    pub(crate) fn problems(&self) -> Vec<(&'static str, &'static str)> {
+        let problem =
+            |file: &File| if file.is_valid { file.obstacle } else { Some("is invalid or unreadable") };
+        self.0.lock().iter().filter_map(|(kind, file)| Some((kind.setting(), problem(file)?))).collect()
+    }
+
     fn all(&self) -> Vec<Arc<Declaration>> {
         self.0.lock().values().filter_map(|file| file.declaration.clone()).collect()
     }
@@ -138,6 +147,16 @@ struct Pending {
     warn_at: Option<Instant>,
     /// When to try again after a rejection.
     retry_at: Option<Instant>,
+}
+
+impl Pending {
+    fn obstacle(&self) -> Option<&'static str> {
+        match self {
+            Pending { retry_at: Some(_), .. } => Some("holds a change that the cluster rejects"),
+            Pending { warn_at: None, .. } => Some("differs from that of most voters"),
+            Pending { .. } => None,
+        }
+    }
 }
 
 /// Why the commands of a plan were not applied.
@@ -188,8 +207,10 @@ impl<T: Target> Reconciler<T> {
                 self.pending.remove(&declaration.kind());
             }
             if let Some(file) = files.0.lock().get_mut(&declaration.kind()) {
-                file.matches =
-                    matches && file.declaration.as_ref().is_some_and(|now| Arc::ptr_eq(now, &declaration));
+                let is_current = file.declaration.as_ref().is_some_and(|now| Arc::ptr_eq(now, &declaration));
+                file.matches = matches && is_current;
+                file.obstacle =
+                    self.pending.get(&declaration.kind()).filter(|_| is_current).and_then(Pending::obstacle);
             }
         }
     }

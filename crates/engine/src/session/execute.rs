@@ -198,6 +198,7 @@ impl<B: Backend> Session<B> {
             self.client.set_between_replies(false);
             self.client.set_blocked(false);
         }
+        self.backend.context().key_sampler.observe(&self.client, self.db, command, &request);
         let silent = self.take_silent();
         if queued {
             self.queue(command, &request, silent);

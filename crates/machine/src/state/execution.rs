@@ -252,7 +252,7 @@ impl<'a> Batch<'a> {
             state.make_room(*before_bytes, rng, *version, events)
         });
         frontend.written(state, Writer::Eviction);
-        stats.evicted.keys += evicted.keys;
+        stats.evicted.add(&evicted);
         self.bytes_max = self.state.bytes_max();
         if has_trackers {
             frontend.emit(Effect::Evicted(self.state.keyspace.take_changes()));

@@ -258,14 +258,13 @@ impl<'a, F: Frontend> Entry<'a, F> {
         let is_due = expiry::run_round(state, version, &mut events, &mut self.stats, frontend)
             && expiry::is_due(state);
         // While keys are due, no live key is evicted and memory is not full.
-        let mut evicted = if is_due && state.feature_level >= State::MEMORY_BUDGET {
+        let evicted = if is_due && state.feature_level >= State::MEMORY_BUDGET {
             Evicted::default()
         } else {
             frontend.measure("eviction-cycle", || state.evict(before_bytes, rng, version, &mut events))
         };
         frontend.written(state, Writer::Eviction);
-        evicted.keys += self.stats.evicted.keys;
-        self.stats.evicted = evicted;
+        self.stats.evicted.add(&evicted);
         emit_changes(frontend, state);
         emit_events(frontend, state, &mut events);
         is_due || evicted.has_more

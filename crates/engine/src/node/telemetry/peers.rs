@@ -26,6 +26,7 @@ struct Peer {
     known_since: Instant,
     last_contact: Instant,
     round_trip: LatencyHistogram,
+    applied: u64,
     lag_entries: u64,
     lag_ms: u64,
 }
@@ -39,6 +40,7 @@ impl PeerTable {
                 known_since: now,
                 last_contact: now,
                 round_trip: LatencyHistogram::default(),
+                applied: 0,
                 lag_entries: 0,
                 lag_ms: 0,
             });
@@ -54,7 +56,7 @@ impl PeerTable {
     /// Records the reply to a ping that was sent at `sent`, with the peer's applied index.
     pub(crate) fn record_reply(&mut self, node: NodeId, applied: u64, sent: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        peer.last_contact = now;
+        (peer.last_contact, peer.applied) = (now, applied);
         peer.round_trip.record(now - sent);
         // Compare with this node's state when the ping left, so that the round trip does not count as lag.
         let before_ping = self.progress.partition_point(|(_, at)| *at <= sent);
@@ -62,6 +64,11 @@ impl PeerTable {
         let oldest_missing = self.progress.get(self.progress.partition_point(|(index, _)| *index <= applied));
         peer.lag_entries = own.saturating_sub(applied);
         peer.lag_ms = oldest_missing.map_or(0, |(_, at)| millis(sent.saturating_duration_since(*at)));
+    }
+
+    /// Returns the highest index that a peer has reported as applied.
+    pub(crate) fn highest_applied(&self) -> u64 {
+        self.peers.values().map(|peer| peer.applied).max().unwrap_or(0)
     }
 
     pub(super) fn metrics(&self, now: Instant) -> BTreeMap<u64, PeerMetrics> {

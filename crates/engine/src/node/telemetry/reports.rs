@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::shutdowns;
 use crate::metrics::{MissingReport, NodeMetrics, Reports, SlowRequests};
 use crate::node::Node;
 use crate::replication::peers::{SECTION, json};
@@ -113,6 +114,10 @@ impl Node {
         Ok(match section.as_str() {
             METRICS => json(&inner.metrics()),
             declared::SECTION => json(&inner.extensions.declared.fingerprints()),
+            shutdowns::SECTION => {
+                inner.telemetry.shutdowns.record(&argument);
+                json(&())
+            }
             SLOW => {
                 json(&inner.context.requests.slow_requests(self.id().unwrap_or_default().0, inner.time_ms()))
             }
