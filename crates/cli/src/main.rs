@@ -12,6 +12,7 @@ mod account;
 mod advice;
 mod backup;
 mod bench;
+mod bug_report;
 mod chaos;
 mod cluster;
 #[cfg(test)]
@@ -83,6 +84,9 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     /// Diagnose a cluster, or check this host before a node's first start. Exits like a Nagios plugin.
     Doctor(doctor::DoctorArgs),
+    /// Write the findings, status, metrics, events and settings of all nodes to one file, without keys, values or
+    /// secrets.
+    BugReport(bug_report::BugReportArgs),
     /// Benchmark throughput and latency, and optionally verify that no write is lost.
     Bench(Box<bench::BenchArgs>),
     /// Inject faults under load, and check the client history for consistency anomalies.
@@ -132,6 +136,7 @@ fn main() -> ExitCode {
         Command::Dev(args) => dev::run(&args),
         Command::Cluster(args) => cluster::run(&args),
         Command::Doctor(args) => return doctor::run(&args),
+        Command::BugReport(args) => bug_report::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Chaos(args) => chaos::run(&args),
         Command::Import(args) => import::run(&args),

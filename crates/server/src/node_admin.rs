@@ -25,13 +25,17 @@ use quorate_tls::Reload;
 use crate::Hooks;
 use crate::admin::{AdminBackend, BackupPart, is_open};
 use crate::archiver::{ArchiveStatus, Archiver};
+use crate::inspect::bug_report::{self, BugReport};
 use crate::inspect::clients::{self, ClientFilter, ClientList};
+use crate::inspect::commands::{self, CommandTable};
+use crate::inspect::history::{self, History};
+use crate::inspect::hot_keys::{self, ClusterHotKeys};
 use crate::inspect::keys::KeyBrowser;
 use crate::inspect::stats::ClusterStats;
 use crate::{doctor, metrics};
 
 /// Settings whose values are secrets.
-const SECRETS: [&str; 3] = ["requirepass", "masterauth", "tls-key-file-pass"];
+pub(crate) const SECRETS: [&str; 3] = ["requirepass", "masterauth", "tls-key-file-pass"];
 const MASK: &str = "(hidden)";
 /// How long a login waits for user changes made on other nodes. After that, the last known users apply.
 const USERS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -171,6 +175,22 @@ impl AdminBackend for NodeAdmin {
 
     fn clients(&self, filter: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
         clients::collect(&self.node, filter).map(Ok).boxed()
+    }
+
+    fn commands(&self) -> BoxFuture<'_, CommandTable> {
+        commands::collect(&self.node).boxed()
+    }
+
+    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys> {
+        hot_keys::collect(&self.node).boxed()
+    }
+
+    fn history(&self, seconds: Option<u32>) -> BoxFuture<'_, History> {
+        history::collect(&self.node, seconds).boxed()
+    }
+
+    fn bug_report(&self) -> BoxFuture<'_, BugReport> {
+        bug_report::collect(&self.node).boxed()
     }
 
     fn key_browser(&self) -> Option<&KeyBrowser> {

@@ -223,7 +223,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !all.is_empty() {
         others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
     }
-    crate::inspect::clients::register(&node);
+    others.run("history", crate::inspect::register(&node, &options));
     {
         let _entered = control.enter();
         let adopt =
@@ -268,6 +268,9 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         services.stop(!has_failed && !is_starting).await;
         // Stopped late, so that it keeps redirecting clients to other nodes.
         sentinel.shutdown().await;
+        if !has_failed && !is_starting {
+            node.notify_peers_of_shutdown().await;
+        }
         node.stop().await;
         admin.shutdown().await;
     };

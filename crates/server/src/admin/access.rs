@@ -68,9 +68,9 @@ pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) ->
         _ if !is_read(method) => Level::Admin,
         "/" | "/console/{file}" | "/livez" | "/readyz" => Level::Public,
         "/metrics" if metrics_open => Level::Public,
-        "/metrics" | "/openapi.json" | "/v1/archive" | "/v1/cluster" | "/v1/doctor" | "/v1/node"
-        | "/v1/stats" => Level::Status,
-        "/v1/clients" | "/v1/settings" | "/v1/slow" => Level::Read,
+        "/metrics" | "/openapi.json" | "/v1/archive" | "/v1/cluster" | "/v1/commands" | "/v1/doctor"
+        | "/v1/history" | "/v1/node" | "/v1/stats" => Level::Status,
+        "/v1/bug-report" | "/v1/clients" | "/v1/settings" | "/v1/slow" => Level::Read,
         _ => Level::Admin,
     }
 }
@@ -245,7 +245,10 @@ fn check_site(has_token: bool, head: &Parts) -> Result<(), &'static str> {
         );
     }
     // A foreign page cannot read the response to a GET, but it could time a search to guess names.
-    let is_search = matches!(head.uri.path(), "/v1/clients" | "/v1/key" | "/v1/keys" | "/v1/largest-keys");
+    let is_search = matches!(
+        head.uri.path(),
+        "/v1/clients" | "/v1/doctor/full" | "/v1/hot-keys" | "/v1/key" | "/v1/keys" | "/v1/largest-keys"
+    );
     let site = head.headers.get("sec-fetch-site");
     if is_search && site.is_some_and(|site| site == "cross-site" || site == "same-site") {
         return Err("pages of other origins cannot request keys or clients");

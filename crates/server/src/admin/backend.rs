@@ -19,7 +19,11 @@ use quorate_engine::cluster_log::LogRange;
 use quorate_engine::metrics::SlowRequests;
 use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
 
+use crate::inspect::bug_report::BugReport;
 use crate::inspect::clients::{ClientFilter, ClientList};
+use crate::inspect::commands::CommandTable;
+use crate::inspect::history::History;
+use crate::inspect::hot_keys::ClusterHotKeys;
 use crate::inspect::keys::KeyBrowser;
 use crate::inspect::stats::ClusterStats;
 
@@ -162,6 +166,26 @@ pub trait AdminBackend: Send + Sync + 'static {
     fn clients(&self, _filter: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
         let detail = "this node cannot list clients".to_owned();
         Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
+    }
+
+    /// The commands and errors of the nodes that respond in time. The default is empty, like the next three.
+    fn commands(&self) -> BoxFuture<'_, CommandTable> {
+        Box::pin(async { CommandTable::default() })
+    }
+
+    /// The most requested keys of the nodes that respond in time.
+    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys> {
+        Box::pin(async { ClusterHotKeys::default() })
+    }
+
+    /// The main series of the nodes that respond in time, optionally only for the last seconds.
+    fn history(&self, _seconds: Option<u32>) -> BoxFuture<'_, History> {
+        Box::pin(async { History::default() })
+    }
+
+    /// Collects a bug report from the nodes that respond in time.
+    fn bug_report(&self) -> BoxFuture<'_, BugReport> {
+        Box::pin(async { BugReport::default() })
     }
 
     /// Read-only access to this node's keys, if the backend has any.

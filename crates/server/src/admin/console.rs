@@ -1,4 +1,4 @@
-//! The web console: its embedded files, and the routes for statistics, clients and keys.
+//! The web console: its embedded files, and the routes for statistics, commands, clients and keys.
 
 use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
@@ -10,6 +10,9 @@ use utoipa_axum::routes;
 use super::SharedBackend;
 use super::problem::{Problem, ProblemKind};
 use crate::inspect::clients::{ClientList, ClientQuery};
+use crate::inspect::commands::CommandTable;
+use crate::inspect::history::{History, HistoryQuery};
+use crate::inspect::hot_keys::HotKeyList;
 use crate::inspect::keys::{KeyBrowser, KeyDetail, KeyName, KeyPage, KeyQuery};
 use crate::inspect::largest::Search;
 use crate::inspect::stats::ClusterStats;
@@ -32,6 +35,7 @@ const FILES: &[(&str, &str)] = embed![
     "archive.js",
     "charts.js",
     "clients.js",
+    "commands.js",
     "console.css",
     "dom.js",
     "format.js",
@@ -40,14 +44,22 @@ const FILES: &[(&str, &str)] = embed![
     "keys.js",
     "main.js",
     "nodes.js",
+    "runbook.js",
     "traffic.js",
+    "value.js",
 ];
+
+/// The page that findings and alerts link to. The console shows its sections, because a node may have no internet.
+const RUNBOOK: (&str, &str) = ("runbook.md", include_str!("../../../../docs/runbook.md"));
 
 pub(super) fn routes() -> OpenApiRouter<SharedBackend> {
     OpenApiRouter::new()
         .routes(routes!(page))
         .routes(routes!(console_file))
         .routes(routes!(stats))
+        .routes(routes!(history))
+        .routes(routes!(commands))
+        .routes(routes!(hot_keys))
         .routes(routes!(clients))
         .routes(routes!(keys))
         .routes(routes!(key))
@@ -84,16 +96,18 @@ async fn page() -> Response {
     file_response("text/html; charset=utf-8", include_str!("console/index.html"))
 }
 
-/// Get a script, style sheet or image of the console.
+/// Get a script, style sheet or image of the console, or the runbook.
 #[utoipa::path(get, path = "/console/{file}", tag = "console", security(()), params(("file" = String, Path)),
     responses((status = 200, description = "The file.",
-        content((String = "text/css"), (String = "text/javascript"), (String = "image/svg+xml")))))]
+        content((String = "text/css"), (String = "text/javascript"), (String = "image/svg+xml"),
+            (String = "text/markdown")))))]
 async fn console_file(Path(name): Path<String>) -> Result<Response, Problem> {
-    let Some((_, content)) = FILES.iter().find(|(known, _)| *known == name) else {
+    let Some((_, content)) = FILES.iter().chain([&RUNBOOK]).find(|(known, _)| *known == name) else {
         return Err(Problem::new(ProblemKind::NotFound, format!("the console has no file {name:?}")));
     };
     let content_type = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",
+        Some("md") => "text/markdown; charset=utf-8",
         Some("svg") => "image/svg+xml",
         _ => "text/javascript; charset=utf-8",
     };
@@ -105,6 +119,31 @@ async fn console_file(Path(name): Path<String>) -> Result<Response, Problem> {
     responses((status = 200, description = "The statistics.", body = ClusterStats)))]
 async fn stats(State(backend): State<SharedBackend>) -> Result<Json<ClusterStats>, Problem> {
     Ok(Json(backend.stats().await?))
+}
+
+/// Get the throughput, latency, memory, evictions and connections of the last three hours. Works without a quorum.
+#[utoipa::path(get, path = "/v1/history", tag = "console", params(HistoryQuery),
+    responses((status = 200, description = "The series.", body = History)))]
+async fn history(State(backend): State<SharedBackend>, Query(query): Query<HistoryQuery>) -> Json<History> {
+    Json(backend.history(query.seconds).await)
+}
+
+/// Get the calls of each command and the error replies by code, summed over all nodes. Works without a quorum.
+#[utoipa::path(get, path = "/v1/commands", tag = "console",
+    responses((status = 200, description = "The counters.", body = CommandTable)))]
+async fn commands(State(backend): State<SharedBackend>) -> Json<CommandTable> {
+    Json(backend.commands().await)
+}
+
+/// List the most requested keys. A Redis user needs the same permissions as for a listing of keys.
+#[utoipa::path(get, path = "/v1/hot-keys", tag = "console",
+    responses((status = 200, description = "The keys.", body = HotKeyList)))]
+async fn hot_keys(
+    State(backend): State<SharedBackend>,
+    Extension(viewer): Extension<Viewer>,
+) -> Result<Json<HotKeyList>, Problem> {
+    viewer.require("SCAN", &[b"0"])?;
+    Ok(Json(backend.hot_keys().await.seen_by(&viewer)))
 }
 
 /// List the clients of all nodes. A Redis user must be allowed to run `CLIENT LIST`.
@@ -131,7 +170,7 @@ async fn keys(
     Ok(Json(key_browser(&backend)?.list(&viewer, query).await?))
 }
 
-/// Get a key and the start of its value. A Redis user must be allowed to read the whole value.
+/// Get a key and a page of its value. A Redis user must be allowed to read the whole value.
 #[utoipa::path(get, path = "/v1/key", tag = "console", params(KeyName),
     responses((status = 200, description = "The key, or nulls if it does not exist.", body = KeyDetail)))]
 async fn key(

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use quorate_engine::admin::{ClusterStatus, Durability, NodeStatus, Role};
-use quorate_engine::metrics::{Histogram, Incidents, NodeMetrics};
+use quorate_engine::metrics::{Histogram, HotKeys, Incidents, NodeMetrics};
 use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
 use serde::{Deserialize, Serialize};
 
+use super::trends::Trends;
 use crate::{ArchiveStatus, Binds, ServeOptions, TlsAuthClients};
 
 /// The cluster as one node sees it.
@@ -84,8 +85,18 @@ pub(super) struct NodeFacts {
     pub(super) incidents: BTreeMap<String, Incidents>,
     /// The classes of commands whose recent latency is high.
     pub(super) slow_classes: Vec<SlowClass>,
-    /// `None` unless it is close to its connection limit.
+    /// `None` unless it is close to its connection limit, or is growing towards it.
     pub(super) connections: Option<Connections>,
+    /// Whether its own capacity, not `maxclients`, limits its connections.
+    pub(super) is_limited_by_capacity: bool,
+    pub(super) hot_keys: HotKeys,
+    pub(super) trends: Trends,
+    /// What is wrong with each declared file, by the name of its setting.
+    pub(super) declared_files: BTreeMap<String, String>,
+    /// `maxmemory-policy`.
+    pub(super) policy: String,
+    /// The names in [`ADVISED_SETTINGS`] whose condition holds.
+    pub(super) given: BTreeSet<String>,
     /// What is wrong with the lookup of a peer's name, by node id.
     pub(super) lookups: BTreeMap<u64, String>,
     /// Unsupported commands that clients have sent recently, with their calls since the node started.
@@ -153,6 +164,8 @@ pub(super) struct Memory {
     pub(super) maxmemory: u64,
     /// Whether there is an eviction policy.
     pub(super) evicts: bool,
+    /// Whether `maxmemory` is set.
+    pub(super) has_maxmemory: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -203,6 +216,18 @@ pub(super) const COMPARED_SETTINGS: &[ComparedSetting] = &[
     compared(settings::ADMIN_OPEN.name, false, |options| options.admin_open.name().into()),
     compared(settings::ENABLE_DEBUG_COMMAND.name, false, |options| {
         options.enable_debug_command.name().into()
+    }),
+];
+
+type IsGiven = fn(&ServeOptions) -> bool;
+
+/// The node settings on which a remedy depends, so that it does not advise what is already the case.
+const ADVISED_SETTINGS: &[(&str, IsGiven)] = &[
+    (settings::RESTORE_TO.name, |options| options.restore_to.is_some()),
+    (settings::RESTORE_CLUSTER.name, |options| options.restore_cluster.is_some()),
+    // Only an interval that explains a lag.
+    (settings::ARCHIVE_INTERVAL.name, |options| {
+        options.archive_interval_ms >= super::table::ARCHIVE_LAG_SECONDS_MAX * 1000 / 2
     }),
 ];
 
@@ -258,6 +283,11 @@ impl Facts {
         blocked.map(|(peer, _)| peer).collect()
     }
 
+    /// Returns whether the condition of one of the [`ADVISED_SETTINGS`] holds on any member.
+    pub(super) fn is_given(&self, setting: &str) -> bool {
+        self.checked().any(|(_, node)| node.given.contains(setting))
+    }
+
     /// The members that sent their facts.
     pub(super) fn checked(&self) -> impl Iterator<Item = (u64, &NodeFacts)> {
         self.reachable().filter_map(|(id, member)| Some((id, member.facts.as_ref()?)))
@@ -292,6 +322,14 @@ pub(super) fn slow_classes(metrics: &NodeMetrics) -> Vec<SlowClass> {
 
 pub(super) fn compared_settings(options: &ServeOptions) -> BTreeMap<String, String> {
     COMPARED_SETTINGS.iter().map(|setting| (setting.name.to_owned(), (setting.value)(options))).collect()
+}
+
+pub(super) fn given_settings(options: &ServeOptions) -> BTreeSet<String> {
+    ADVISED_SETTINGS
+        .iter()
+        .filter(|(_, is_given)| is_given(options))
+        .map(|(name, _)| (*name).to_owned())
+        .collect()
 }
 
 /// Returns the certificates of one kind of port.

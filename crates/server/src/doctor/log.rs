@@ -15,6 +15,16 @@ const CLEAR_ROUNDS: u32 = 3;
 /// Findings that compare all members.
 const COMPARISONS: [Kind; 2] = [Kind::MixedVersions, Kind::SettingsDiffer];
 
+/// Findings that a node's restart causes: about that node, or about no node.
+const RESTART_EFFECTS: [Kind; 6] = [
+    Kind::NodeUnreachable,
+    Kind::NodeNotReady,
+    Kind::NodeLagging,
+    Kind::NoFaultTolerance,
+    Kind::MixedVersions,
+    Kind::SettingsDiffer,
+];
+
 /// The findings that this node has seen in its latest diagnoses.
 #[derive(Debug, Default)]
 pub(super) struct FindingLog {
@@ -70,6 +80,17 @@ impl FindingLog {
         let cleared = self.raised.extract_if(.., |_, (_, absent)| *absent >= CLEAR_ROUNDS);
         changes.extend(cleared.map(|(key, _)| Change::Cleared(key)));
         changes
+    }
+
+    /// Removes the new warnings that the graceful restart of these nodes explains. They are logged if they outlast it.
+    pub(super) fn excuse_restarts(&self, findings: &mut Vec<Finding>, restarting: &BTreeSet<u64>) {
+        findings.retain(|finding| {
+            let is_effect = RESTART_EFFECTS.iter().any(|kind| finding.is(*kind))
+                && finding.node.map_or(!restarting.is_empty(), |node| restarting.contains(&node));
+            !is_effect
+                || finding.severity == Severity::Critical
+                || self.raised.contains_key(&(finding.id.clone(), finding.node))
+        });
     }
 
     /// Records a round without a diagnosis.
@@ -164,6 +185,24 @@ mod tests {
             log.update(&Facts::default(), vec![finding], true).len()
         });
         assert_eq!((changes, log.raised().len()), ([0, 1, 0, 0, 1], 0));
+    }
+
+    #[test]
+    fn a_restart_excuses_only_its_own_effects() {
+        let mut findings = Vec::from_iter(
+            [
+                (Kind::NodeUnreachable, Some(2)),
+                (Kind::NoFaultTolerance, None),
+                (Kind::NodeUnreachable, Some(3)),
+                (Kind::SlowFsync, Some(2)),
+            ]
+            .map(|(kind, node)| Finding::new(kind, Severity::Warning, node, "")),
+        );
+        let (log, all) = (FindingLog::default(), findings.clone());
+        log.excuse_restarts(&mut findings, &BTreeSet::new());
+        assert_eq!(findings, all);
+        log.excuse_restarts(&mut findings, &[2].into());
+        assert_eq!(findings, all[2..]);
     }
 
     #[test]

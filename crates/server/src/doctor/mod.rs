@@ -21,6 +21,7 @@ mod observer;
 mod report;
 mod rules;
 mod table;
+mod trends;
 
 use std::time::Duration;
 

@@ -1,10 +1,13 @@
 //! The doctor's interface to its node. It only observes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_commands::EvictedWithoutTtl;
 use quorate_engine::NotReady;
 use quorate_engine::admin::{ClusterStatus, Durability};
-use quorate_engine::metrics::{IncidentKind, Incidents, NodeMetrics, Reports};
+use quorate_engine::metrics::{
+    GroupBacklog, HostPressure, HotKeys, IncidentKind, Incidents, NodeMetrics, Reports, UnreadOutput,
+};
 use quorate_engine::session::Backend as _;
 
 use super::facts::NodeFacts;
@@ -22,6 +25,14 @@ interface! {
         fn unknown_commands() -> BTreeMap<String, u64>;
         fn incidents() -> BTreeMap<IncidentKind, Incidents>;
         fn connections_by_source() -> BTreeMap<String, u64>;
+        fn is_limited_by_capacity() -> bool;
+        fn hot_keys() -> HotKeys;
+        fn evicted_without_ttl() -> EvictedWithoutTtl;
+        fn host_pressure() -> HostPressure;
+        fn unread_output(bytes_min: usize) -> Vec<UnreadOutput>;
+        fn declared_file_problems() -> Vec<(&'static str, &'static str)>;
+        fn restarting_members() -> BTreeSet<u64>;
+        fn group_backlogs() -> impl Future<Output = Vec<GroupBacklog>>;
         fn status() -> impl Future<Output = ClusterStatus>;
         fn drops_large_packets(peer: u64) -> impl Future<Output = bool>;
     }
@@ -45,8 +56,13 @@ impl ExaminedNode {
         self.0.context().clients_max(&self.0.context().tunables()) as u64
     }
 
+    /// Returns `maxmemory-policy`.
+    pub(super) fn policy(&self) -> &'static str {
+        self.0.context().tunables().maxmemory_policy()
+    }
+
     /// Whether the cluster has an eviction policy.
     pub(super) fn evicts(&self) -> bool {
-        self.0.context().tunables().maxmemory_policy() != "noeviction"
+        self.policy() != "noeviction"
     }
 }

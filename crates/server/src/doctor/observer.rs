@@ -17,7 +17,11 @@ use tokio::time::{Instant, sleep};
 
 use super::facts::{self, Connections, Disk, Latency, Memory, NodeFacts};
 use super::log::{Change, FindingLog};
-use super::table::{CONNECTIONS_PERCENT_MAX, LOOKUP_TIMEOUT, ONE_WAY_TIMEOUT, UNSUPPORTED_TIMEOUT};
+use super::rules::resources::USED_MEMORY_BASE_BYTES;
+use super::table::{
+    CONNECTIONS_PERCENT_MAX, LOOKUP_TIMEOUT, ONE_WAY_TIMEOUT, UNREAD_KIB_MIN, UNSUPPORTED_TIMEOUT,
+};
+use super::trends::{History, Level, Levels, OBSERVATION_INTERVAL, Observation, Trends};
 use super::{ExaminedNode, rules};
 use crate::ServeOptions;
 use crate::archiver::Archiver;
@@ -28,6 +32,9 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failed probe of a path, so that all nodes notice a change at about the same time.
 const REPROBE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How long an observation waits for the state lock.
+const STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The observations that the node's metrics lack.
 pub(crate) struct Observer {
@@ -48,6 +55,7 @@ struct State {
     reached: BTreeMap<u64, Instant>,
     lossy: Failures<()>,
     lookups: Failures<String>,
+    trends: Trends,
     log: FindingLog,
 }
 
@@ -92,6 +100,7 @@ impl Observer {
         tokio::join!(
             restart_on_panic("doctor", || self.probe_paths(&node), || ()),
             restart_on_panic("doctor", || self.probe_names(&node, net.as_ref()), || ()),
+            restart_on_panic("doctor", || self.follow_trends(&node), || ()),
             restart_on_panic("doctor", || self.log_findings(&node), || ()),
         );
     }
@@ -107,7 +116,8 @@ impl Observer {
 
         let incidents =
             node.incidents().into_iter().filter(|(_, all)| all.recent.iter().any(|count| *count > 0));
-        let connections = crowded_connections(node, metrics.report.clients);
+        let trends = self.state.lock().trends.clone();
+        let connections = crowded_connections(node, metrics.report.clients, trends.connections.is_some());
         let is_silent = |peer: &PeerMetrics| Duration::from_millis(peer.last_contact_ms) >= ONE_WAY_TIMEOUT;
 
         let mut state = self.state.lock();
@@ -126,14 +136,7 @@ impl Observer {
                 reserved: disk.reserved_bytes,
                 is_full: matches!(readiness, Err(NotReady::DiskFull)),
             },
-            memory: Memory {
-                used: metrics.memory.used_bytes,
-                limit: metrics.memory.limit_bytes,
-                data: metrics.report.memory_bytes,
-                ceiling: if evicts { 0 } else { metrics.memory.ceiling_bytes },
-                maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
-                evicts,
-            },
+            memory: memory(&metrics, evicts),
             certificates,
             durability: node.durability(),
             settings: facts::compared_settings(&self.options),
@@ -153,6 +156,16 @@ impl Observer {
             incidents: incidents.map(|(kind, all)| (kind.name().to_owned(), all)).collect(),
             slow_classes: facts::slow_classes(&metrics),
             connections,
+            is_limited_by_capacity: node.is_limited_by_capacity(),
+            hot_keys: node.hot_keys(),
+            trends,
+            declared_files: node
+                .declared_file_problems()
+                .into_iter()
+                .map(|(setting, problem)| (setting.to_owned(), problem.to_owned()))
+                .collect(),
+            policy: node.policy().to_owned(),
+            given: facts::given_settings(&self.options),
             lossy: state.lossy.repeated().map(|(peer, ())| peer).collect(),
             lookups: state.lookups.repeated().map(|(peer, problem)| (peer, problem.clone())).collect(),
             unsupported: unsupported.map(|(name, (calls, _))| (name.clone(), *calls)).collect(),
@@ -199,6 +212,25 @@ impl Observer {
         }
     }
 
+    async fn follow_trends(&self, node: &ExaminedNode) {
+        let mut history = History::default();
+        loop {
+            sleep(OBSERVATION_INTERVAL).await;
+            let backlogs = tokio::time::timeout(STATE_TIMEOUT, node.group_backlogs()).await.ok();
+            let metrics = node.metrics();
+            let observation = Observation {
+                is_ready: metrics.report.ready,
+                levels: levels(node, &metrics),
+                host: node.host_pressure(),
+                evicted: node.evicted_without_ttl(),
+                unread: node.unread_output(UNREAD_KIB_MIN << 10),
+                backlogs,
+            };
+            let trends = history.observe(Instant::now(), observation);
+            self.state.lock().trends = trends;
+        }
+    }
+
     async fn log_findings(&self, node: &ExaminedNode) {
         loop {
             sleep(DIAGNOSIS_INTERVAL).await;
@@ -215,7 +247,9 @@ impl Observer {
             let facts = super::collect(node).await;
             // A node that is not a member logs the reason itself.
             if !facts.members.is_empty() {
-                let findings = rules::diagnose(&facts).findings;
+                let (mut findings, restarting) =
+                    (rules::diagnose(&facts).findings, node.restarting_members());
+                self.state.lock().log.excuse_restarts(&mut findings, &restarting);
                 let changes = self.state.lock().log.update(&facts, findings, may_raise);
                 changes.iter().for_each(Change::log);
             }
@@ -248,11 +282,37 @@ impl State {
     }
 }
 
-/// Groups the connections only if there are nearly too many, because that takes a while.
-fn crowded_connections(node: &ExaminedNode, open: u64) -> Option<Connections> {
+fn memory(metrics: &NodeMetrics, evicts: bool) -> Memory {
+    Memory {
+        used: metrics.memory.used_bytes,
+        limit: metrics.memory.limit_bytes,
+        data: metrics.report.memory_bytes,
+        ceiling: if evicts { 0 } else { metrics.memory.ceiling_bytes },
+        maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
+        evicts,
+        has_maxmemory: metrics.memory.maxmemory_bytes > 0,
+    }
+}
+
+fn levels(node: &ExaminedNode, metrics: &NodeMetrics) -> Levels {
+    let (memory, disk) = (memory(metrics, node.evicts()), metrics.disk.unwrap_or_default());
+    let data_limits = [memory.ceiling, memory.maxmemory.saturating_sub(USED_MEMORY_BASE_BYTES)];
+    let available = disk.free_bytes.saturating_add(metrics.report.log_bytes);
+    Levels {
+        data: Level {
+            used: memory.data,
+            limit: data_limits.into_iter().filter(|limit| *limit > 0).min().unwrap_or(0),
+        },
+        disk: Level { used: disk.size_bytes.saturating_sub(available), limit: disk.size_bytes },
+        connections: Level { used: metrics.report.clients, limit: node.connection_limit() },
+    }
+}
+
+/// Groups the connections only if a finding needs that, because it takes a while.
+fn crowded_connections(node: &ExaminedNode, open: u64, is_growing: bool) -> Option<Connections> {
     const SOURCES_MAX: usize = 3;
     let limit = node.connection_limit();
-    (open * 100 >= limit.saturating_mul(CONNECTIONS_PERCENT_MAX)).then(|| {
+    (is_growing || open * 100 >= limit.saturating_mul(CONNECTIONS_PERCENT_MAX)).then(|| {
         let mut sources = Vec::from_iter(node.connections_by_source());
         sources.sort_by_key(|(_, count)| Reverse(*count));
         sources.truncate(SOURCES_MAX);

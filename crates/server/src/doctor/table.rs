@@ -121,9 +121,62 @@ findings! {
         const CONNECTIONS_PERCENT_MAX: u64 = 90;
         doc "warning": "A node has {CONNECTIONS_PERCENT_MAX}% of the connections that it accepts.";
     }
+    ConnectionsGrowing("connections-growing", Cluster, Info | Warning) {
+        doc "as `memory-filling`; info or warning": "The connections of a node grow steadily towards its limit.";
+    }
+    SlowClients("slow-clients", Cluster, Info | Warning) {
+        /// The window of the facts in `trends`.
+        const RECENT_SECONDS: u64 = 20;
+        const UNREAD_KIB_MIN: usize = 256;
+        doc "warning; info while the client is no subscriber and its requests continue":
+            "For {RECENT_SECONDS} s, at least {UNREAD_KIB_MIN} KiB have waited for a client to read them.";
+    }
     FailedLogins("failed-logins", Cluster, Warning) {
         const FAILED_LOGINS_MIN: u64 = 10;
         doc "warning": "Logins keep failing, at least {FAILED_LOGINS_MIN} within 25 s.";
+    }
+    HotKey("hot-key", Cluster, Info | Warning) {
+        const HOT_KEY_PERCENT_MIN: u64 = 30;
+        const HOT_KEY_PER_SECOND_MIN: u64 = 1000;
+        doc "info; warning with `high-latency`":
+            "One key gets {HOT_KEY_PERCENT_MIN}% of the requests, and at least {HOT_KEY_PER_SECOND_MIN} per second.";
+    }
+    EvictionWithoutTtl("eviction-without-ttl", Cluster, Info | Warning) {
+        doc "info; warning for a list or a stream": "A key without a TTL was evicted within {RECENT_SECONDS} s.";
+    }
+    PendingEntriesGrowing("pending-entries-growing", Cluster, Warning) {
+        const PENDING_SECONDS_MIN: u64 = 30;
+        const PENDING_GROWTH_MIN: u64 = 100;
+        doc "warning":
+            "For at least {PENDING_SECONDS_MIN} s, the pending list of a consumer group has only grown, by \
+             {PENDING_GROWTH_MIN} entries or more.";
+    }
+    MemoryFilling("memory-filling", Cluster, Info | Warning) {
+        /// For how long growth must have been steady, and how soon it must then reach the limit.
+        const GROWTH_WINDOWS: [(Duration, Duration); 3] = [
+            (Duration::from_secs(45), Duration::from_mins(30)),
+            (Duration::from_mins(6), Duration::from_hours(2)),
+            (Duration::from_hours(1), Duration::from_hours(12)),
+        ];
+        /// Below this use, growth is more likely a first import than a leak.
+        const GROWTH_WARNING_PERCENT: u64 = 50;
+        doc "info; warning from {GROWTH_WARNING_PERCENT}% of the limit":
+            "Under `noeviction`, the data grows steadily and will reach its limit: {}.", tests::growth_windows();
+    }
+    DiskFilling("disk-filling", Cluster, Info | Warning) {
+        doc "as `memory-filling`; info or warning": "Files other than the log steadily fill the data volume.";
+    }
+    CpuThrottled("cpu-throttled", Cluster, Warning) {
+        const THROTTLED_PERCENT_MIN: u64 = 25;
+        const THROTTLED_PERIODS_MIN: u64 = 20;
+        doc "warning":
+            "Within {RECENT_SECONDS} s, a node's cgroup was throttled in {THROTTLED_PERCENT_MIN}% of its CPU \
+             periods, and in at least {THROTTLED_PERIODS_MIN}.";
+    }
+    Swapping("swapping", Cluster, Warning) {
+        const MAJOR_FAULTS_MIN: u64 = 200;
+        doc "warning":
+            "A node has memory in swap, and {MAJOR_FAULTS_MIN} major page faults within {RECENT_SECONDS} s.";
     }
     NoQuorum("no-quorum", Cluster, Critical) {
         doc "critical": "No majority of the voters is reachable.";
@@ -319,6 +372,12 @@ findings! {
         doc "warning": "{} differs between the nodes.", tests::compared_settings(true);
         doc "info": "Only {} differs.", tests::compared_settings(false);
         alert QuorateSettingsDiffer Warning [];
+    }
+    DeclaredFileNotApplied("declared-file-not-applied", Cluster, Warning) {
+        doc "warning":
+            "A declared file is invalid, is rejected by the cluster, or has differed from that of most voters for \
+             two minutes.";
+        alert QuorateDeclaredFileNotApplied Warning [];
     }
     OpenPort("open-port", Cluster, Warning) {
         doc "warning": "The default user has no password, and other hosts can use a client port or a Sentinel port.";

@@ -1,19 +1,19 @@
 //! The clients of all nodes. Each node filters and truncates its own list, so the traffic between nodes is bounded.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures_util::FutureExt;
 use quorate_engine::Node;
 use quorate_engine::session::{Backend as _, ServerContext};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::split_reports;
 use super::viewer::{ViewError, page_limit};
+use super::{add_section, collect_section};
 
 const SECTION: &str = "clients";
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const HOST_NAMES_MAX: usize = 3;
+const IDLE_SECONDS_MIN: u64 = 60;
 /// Longer names and filters are truncated or rejected.
 const TEXT_BYTES_MAX: usize = 256;
 
@@ -45,8 +45,25 @@ pub struct ClientList {
     pub(super) total: usize,
     /// The matching clients that use the most memory, in descending order.
     pub(super) clients: Vec<ClientSummary>,
+    /// The hosts with the most matching clients, in descending order.
+    pub(super) hosts: Vec<HostSummary>,
     /// Why a node's clients are missing, by node id.
     missing: BTreeMap<String, String>,
+}
+
+/// The connections from one address.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub(crate) struct HostSummary {
+    /// The address without its port.
+    pub(super) host: String,
+    pub(super) connections: u64,
+    /// Those that have sent no request for a minute.
+    idle: u64,
+    /// The memory of their buffers.
+    memory_bytes: u64,
+    /// The connections of the three most frequent client names.
+    pub(super) names: BTreeMap<String, u64>,
 }
 
 /// One connection. The fields are those of `CLIENT LIST`.
@@ -92,28 +109,18 @@ impl ClientFilter {
     }
 }
 
-/// Lets other nodes request this node's clients.
-pub(crate) fn register(node: &Node) {
-    node.add_report_section(SECTION, |node, argument| {
-        async move {
-            let filter = serde_json::from_value(argument).unwrap_or_default();
-            // Formatting thousands of clients takes milliseconds, and this runs on Raft's runtime.
-            let list = tokio::task::spawn_blocking(move || local(node.context(), &filter)).await;
-            list.ok().and_then(|list| serde_json::to_value(list).ok()).unwrap_or_default()
-        }
-        .boxed()
-    });
+pub(super) fn register(node: &Node) {
+    add_section(node, SECTION, |node, filter: ClientFilter| local(node.context(), &filter));
 }
 
 /// Lists the clients of all nodes that reply in time.
 pub(crate) async fn collect(node: &Node, filter: ClientFilter) -> ClientList {
-    let argument = serde_json::to_value(&filter).expect("a string and a number are always JSON");
-    let (lists, missing) =
-        split_reports(node.collect_reports::<ClientList>(SECTION, argument, REPORT_TIMEOUT).await);
+    let (lists, missing) = collect_section::<ClientList>(node, SECTION, &filter).await;
     let mut merged = ClientList { missing, ..ClientList::default() };
     for (node, list) in lists {
         merged.total += list.total;
         merged.clients.extend(list.clients.into_iter().map(|client| ClientSummary { node, ..client }));
+        merged.hosts.extend(list.hosts);
     }
     merged.truncate(filter.limit);
     merged
@@ -124,15 +131,51 @@ pub(super) fn local(context: &ServerContext, filter: &ClientFilter) -> ClientLis
     let summaries =
         connected.iter().map(|client| ClientSummary::parse(&client.line(&context.stats).to_string()));
     let clients: Vec<_> = summaries.filter(|client| client.contains(&filter.text)).collect();
-    let mut list = ClientList { total: clients.len(), clients, missing: BTreeMap::new() };
+    let hosts = clients.iter().map(HostSummary::of).collect();
+    let mut list = ClientList { total: clients.len(), clients, hosts, missing: BTreeMap::new() };
     list.truncate(filter.limit);
     list
 }
 
 impl ClientList {
+    /// Combines the entries of each host, and keeps the largest of both lists.
     fn truncate(&mut self, limit: usize) {
-        self.clients.sort_by_key(|client| (std::cmp::Reverse(client.memory_bytes), client.id));
+        self.clients.sort_by_key(|client| (Reverse(client.memory_bytes), client.id));
         self.clients.truncate(limit);
+        let mut hosts = BTreeMap::<String, HostSummary>::new();
+        for part in self.hosts.drain(..) {
+            hosts.entry(part.host.clone()).and_modify(|sum| sum.add(&part)).or_insert(part);
+        }
+        self.hosts.extend(hosts.into_values());
+        self.hosts.sort_by_key(|host| Reverse(host.connections));
+        self.hosts.truncate(limit);
+        for host in &mut self.hosts {
+            let mut names = Vec::from_iter(std::mem::take(&mut host.names));
+            names.sort_by_key(|(_, connections)| Reverse(*connections));
+            host.names.extend(names.into_iter().take(HOST_NAMES_MAX));
+        }
+    }
+}
+
+impl HostSummary {
+    fn of(client: &ClientSummary) -> HostSummary {
+        HostSummary {
+            host: client.address.rsplit_once(':').map_or("", |(host, _)| host).to_owned(),
+            connections: 1,
+            idle: u64::from(client.idle_seconds >= IDLE_SECONDS_MIN),
+            memory_bytes: client.memory_bytes,
+            names: (!client.name.is_empty()).then(|| (client.name.clone(), 1)).into_iter().collect(),
+        }
+    }
+
+    fn add(&mut self, other: &HostSummary) {
+        self.connections = self.connections.saturating_add(other.connections);
+        self.idle = self.idle.saturating_add(other.idle);
+        self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
+        for (name, connections) in &other.names {
+            let sum = self.names.entry(name.clone()).or_default();
+            *sum = sum.saturating_add(*connections);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::escape::{escape, unescape, unescape_pattern};
 use super::largest::Search;
-use super::preview::{Preview, read_command};
+use super::preview::{GroupSummary, Page, Preview, groups, read_command};
 use super::viewer::{ViewError, Viewer, page_limit};
 
 /// Listings truncate longer names.
@@ -79,6 +79,10 @@ pub(crate) struct KeyName {
     pub(super) db: Option<u8>,
     /// The name, escaped as in listings. Defaults to the empty name.
     pub(super) name: Option<String>,
+    /// The field `next` of the previous page of the value.
+    pub(super) cursor: Option<String>,
+    /// Whether to show up to 256 KiB of a string, and 8 KiB of each element. Defaults to false.
+    pub(super) long: Option<bool>,
 }
 
 /// A page of keys, in `SCAN` order.
@@ -128,6 +132,8 @@ pub(crate) struct KeyDetail {
     pub(super) key: Option<KeySummary>,
     /// Null if the key does not exist.
     pub(super) value: Option<Preview>,
+    /// Up to 100 consumer groups of a stream, if the caller may run `XINFO GROUPS`.
+    pub(super) groups: Vec<GroupSummary>,
 }
 
 impl KeyBrowser {
@@ -180,11 +186,12 @@ impl KeyBrowser {
         Ok(page)
     }
 
-    /// Returns a key and the start of its value.
+    /// Returns a key and a page of its value.
     pub(crate) async fn detail(&self, viewer: &Viewer, query: KeyName) -> Result<KeyDetail, ViewError> {
         let (db, text) = (query.db.unwrap_or(0), query.name.unwrap_or_default());
         let name = unescape(&text)
             .ok_or_else(|| ViewError::invalid("name", &text, r"a backslash only as part of \\ or \xNN"))?;
+        let page = Page::new(query.cursor.as_deref(), query.long.unwrap_or(false))?;
         viewer.require_database(db)?;
         viewer.require("TYPE", &[&name])?;
 
@@ -195,9 +202,12 @@ impl KeyBrowser {
             let (command, range) = read_command(entry.value());
             let mut args = vec![name.as_slice()];
             args.extend(range.iter().map(|bound| bound.as_bytes()));
+            let stream =
+                entry.value().as_stream().filter(|_| viewer.require("XINFO GROUPS", &[&name]).is_ok());
             result = viewer.require(command, &args).map(|()| KeyDetail {
                 key: Some(KeySummary::new(db, &name, entry, now)),
-                value: Some(Preview::new(entry.value(), now)),
+                value: Some(Preview::new(entry.value(), page, now)),
+                groups: stream.map(|stream| groups(stream, now)).unwrap_or_default(),
             });
         });
         result

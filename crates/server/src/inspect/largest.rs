@@ -1,4 +1,4 @@
-//! The background search for the largest keys.
+//! The background search for the largest keys and key prefixes.
 //!
 //! It scans the live state in short slices with a pause after each, so a write waits for one slice at most. A
 //! copy-on-write snapshot would need no lock, but it would keep overwritten data in memory, and the next write to a
@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 
 use super::escape::unescape;
 use super::keys::{DatabaseSize, KeyBrowser, KeySummary};
+use super::prefixes::{PrefixSummary, Prefixes};
 use super::viewer::{ViewError, Viewer};
 
 const KEYS_MAX: usize = 100;
@@ -35,6 +36,17 @@ pub(crate) struct Search {
     pub(super) total: usize,
     /// The 100 largest keys so far, largest first, without those that the caller's ACL hides.
     pub(super) keys: Vec<KeySummary>,
+    /// The 50 largest prefixes, and then all other keys. Empty until the search ends, and for a caller with an ACL.
+    pub(super) prefixes: Vec<PrefixSummary>,
+}
+
+/// Marks the search as ended, also if its task panics or is dropped.
+struct Running(KeyBrowser);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.search.lock().running = false;
+    }
 }
 
 impl KeyBrowser {
@@ -43,6 +55,7 @@ impl KeyBrowser {
         viewer.require("SCAN", &[b"0"])?;
         let mut search = self.search.lock().clone();
         if !viewer.is_unrestricted() {
+            search.prefixes.clear();
             search.keys.retain(|key| {
                 // A key pattern cannot be checked against a truncated name.
                 !key.name_truncated
@@ -59,15 +72,20 @@ impl KeyBrowser {
         let now = self.source.catch_up().await?;
         let databases = self.databases();
         if self.search.lock().start(now, databases.iter().map(|size| size.keys).sum()) {
-            tokio::spawn(self.clone().run_search(databases, now));
+            let running = Running(self.clone());
+            tokio::spawn(async move {
+                running.0.run_search(databases, now).await;
+                drop(running)
+            });
         }
         self.largest(viewer)
     }
 
-    async fn run_search(self, databases: Vec<DatabaseSize>, now: Millis) {
+    async fn run_search(&self, databases: Vec<DatabaseSize>, now: Millis) {
         let started = Instant::now();
         // The size that a key must exceed, once the list is full.
         let mut threshold = 0;
+        let mut prefixes = Prefixes::default();
         for DatabaseSize { db, .. } in databases {
             let mut cursor = 0;
             loop {
@@ -75,6 +93,7 @@ impl KeyBrowser {
                 cursor = self.scan(db, cursor, SLICE_KEYS, now, |name, entry| {
                     scanned += 1;
                     let bytes = entry.accounted_bytes(name.len());
+                    prefixes.add(name, bytes, entry.expires().is_some());
                     if bytes > threshold {
                         found.push(KeySummary::new(db, name, entry, now));
                     }
@@ -89,7 +108,7 @@ impl KeyBrowser {
                 }
             }
         }
-        self.search.lock().running = false;
+        self.search.lock().prefixes = prefixes.finish();
     }
 }
 

@@ -2,12 +2,18 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use futures_util::future::BoxFuture;
+use quorate_engine::group::Failure;
+use quorate_engine::metrics::HotKey;
 use quorate_engine::session::{Backend, ClientOrigin, InMemoryBackend, Session};
+use quorate_keyspace::{Keyspace, Millis};
 use quorate_resp::Request;
 
 use super::clients::{ClientFilter, local};
-use super::keys::{KeyBrowser, KeyDetail, KeyName, KeyQuery, KeySummary};
+use super::hot_keys::ClusterHotKeys;
+use super::keys::{KeyBrowser, KeyDetail, KeyName, KeyQuery, KeySummary, Source};
 use super::largest::Search;
 use super::viewer::{ViewError, Viewer};
 
@@ -42,7 +48,7 @@ impl Fixture {
     }
 
     async fn detail(&self, viewer: &Viewer, name: &str) -> Result<KeyDetail, ViewError> {
-        self.browser.detail(viewer, KeyName { db: None, name: Some(name.into()) }).await
+        self.browser.detail(viewer, KeyName { name: Some(name.into()), ..KeyName::default() }).await
     }
 
     async fn search(&self) -> Search {
@@ -137,6 +143,7 @@ async fn the_search_finds_the_largest_keys_and_changes_nothing() {
     assert_eq!((search.scanned, search.total, search.keys.len()), (5002, 5002, 100));
     assert_eq!(names(&search.keys[..2]), ["first", "second"]);
     assert_eq!(search.keys[0].db, 3);
+    assert_eq!(search.prefixes.iter().map(|prefix| prefix.keys).sum::<usize>(), 5002);
     assert!(fixture.detail(&Viewer::default(), "second").await.expect("a reply").key.is_some());
     // The digest covers each key's LFU counter.
     assert_eq!(digest(), before);
@@ -166,6 +173,7 @@ async fn the_acl_of_a_user_applies() {
     fixture.search().await;
     let page = fixture.browser.list(&app, KeyQuery::default()).await.expect("a page");
     assert_eq!(page.databases.len(), 1);
+    assert!(fixture.browser.largest(&app).expect("a search").prefixes.is_empty());
     for keys in [page.keys, fixture.browser.largest(&app).expect("a search").keys] {
         assert_eq!(BTreeSet::from_iter(names(&keys)), BTreeSet::from(["app:1", "app:hash"]));
     }
@@ -189,4 +197,118 @@ async fn clients_are_filtered_and_counted() {
     let [client] = &named.clients[..] else { panic!("{named:?}") };
     assert_eq!([&client.name, &client.user, &client.command], ["Web=<b>", "default", "client|setname"]);
     assert!(client.memory_bytes > 0);
+}
+
+#[tokio::test]
+async fn clients_are_grouped_by_host() {
+    let fixture = Fixture::new(&[]).await;
+    let connect = |addr: &str| {
+        fixture
+            .backend
+            .context()
+            .clients
+            .register(ClientOrigin { addr: addr.into(), ..ClientOrigin::default() })
+    };
+    let _clients = ["10.0.0.1:1", "[::1]:1", "[::1]:2", "[::1]:3", "10.0.0.1:2"].map(connect);
+    let list = local(fixture.backend.context(), &ClientFilter::new("", 2));
+    let hosts = Vec::from_iter(list.hosts.iter().map(|host| (host.host.as_str(), host.connections)));
+    assert_eq!(hosts, [("[::1]", 3), ("10.0.0.1", 2)]);
+    assert!(list.hosts[0].names.is_empty());
+}
+
+#[tokio::test]
+async fn the_pages_of_a_collection_hold_every_element_once() {
+    let mut fixture = Fixture::new(&[
+        &numbered("HSET hash", 250, |i| format!("f{i} {i}")),
+        &numbered("RPUSH list", 250, |i| i.to_string()),
+        &numbered("SADD set", 250, |i| i.to_string()),
+        &numbered("ZADD zset", 250, |i| format!("{i} {i}")),
+    ])
+    .await;
+    for i in 0..250 {
+        fixture.run(format!("XADD stream * a {i} b {i} c {i}").as_bytes()).await;
+    }
+    for (name, copies) in [("hash", 1), ("list", 1), ("set", 1), ("zset", 1), ("stream", 3)] {
+        let page = |cursor| async {
+            let query = KeyName { name: Some(name.into()), cursor, ..KeyName::default() };
+            fixture.browser.detail(&Viewer::default(), query).await.expect("a key").value.expect("a value")
+        };
+        let (mut seen, mut cursor) = (Vec::new(), None);
+        loop {
+            let value = page(cursor).await;
+            seen.extend(value.rows.iter().map(|row| row[row.len() - 1].parse::<usize>().expect("a number")));
+            cursor = value.next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        seen.sort_unstable();
+        assert_eq!(seen, Vec::from_iter((0..250).flat_map(|i| vec![i; copies])), "{name}");
+        let beyond = if name == "stream" { 0 } else { u64::MAX };
+        assert!(page(Some(beyond.to_string())).await.rows.is_empty(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_shows_its_groups_to_those_who_may_see_them() {
+    let fixture = Fixture::new(&[
+        "XGROUP CREATE jobs workers 0 MKSTREAM",
+        "XADD jobs * f 1",
+        "XADD jobs * f 2",
+        "XREADGROUP GROUP workers one COUNT 1 STREAMS jobs >",
+        "ACL SETUSER reader on ~* +@all -xinfo",
+    ])
+    .await;
+    let groups = fixture.detail(&Viewer::default(), "jobs").await.expect("a key").groups;
+    let [group] = &groups[..] else { panic!("{groups:?}") };
+    assert_eq!((group.name.as_str(), group.consumers, group.pending, group.lag), ("workers", 1, 1, Some(1)));
+    assert!(fixture.detail(&fixture.user("reader"), "jobs").await.expect("a key").groups.is_empty());
+}
+
+#[tokio::test]
+async fn the_acl_of_a_user_applies_to_hot_keys() {
+    let fixture = Fixture::new(&["ACL SETUSER app on ~app:* +@all -select -client"]).await;
+    let long = format!("app:{}", "x".repeat(HotKey::NAME_BYTES_MAX - 4));
+    let seen_by = |viewer: &Viewer| {
+        let mut hot = ClusterHotKeys::default();
+        for (db, name) in [(0, "app:1"), (1, "app:2"), (0, "secret"), (0, &long)] {
+            hot.all.keys.push(HotKey { db, name: name.into(), ..HotKey::default() });
+        }
+        Vec::from_iter(hot.seen_by(viewer).keys.into_iter().map(|key| (key.name, key.client.is_some())))
+    };
+    assert_eq!(seen_by(&fixture.user("app")), [("app:1".to_owned(), false)]);
+    assert_eq!(seen_by(&Viewer::default()).len(), 4);
+}
+
+#[tokio::test]
+async fn the_error_codes_of_scripts_are_not_shown() {
+    let fixture = Fixture::new(&["SET a 1"]).await;
+    for reply in ["WRONGTYPE x", "SECRET x", "another-value x"] {
+        fixture.backend.context().stats.error(reply.as_bytes());
+    }
+    let table = super::commands::local(fixture.backend.context());
+    assert_eq!(table.errors, [("WRONGTYPE".to_owned(), 1), ("other".to_owned(), 2)].into());
+    assert_eq!((table.commands["set"].calls, table.commands["set"].failed), (1, 0));
+}
+
+#[tokio::test]
+async fn a_search_that_panics_can_be_started_again() {
+    /// Panics in its second read, which is the first of the search's task.
+    struct Faulty(Arc<InMemoryBackend>, AtomicUsize);
+
+    impl Source for Faulty {
+        fn catch_up(&self) -> BoxFuture<'_, Result<Millis, Failure>> {
+            self.0.catch_up()
+        }
+
+        fn read(&self, reader: &mut dyn FnMut(&Keyspace)) {
+            assert_ne!(self.1.fetch_add(1, Relaxed), 1, "a bug for the test");
+            Source::read(self.0.as_ref(), reader);
+        }
+    }
+
+    let mut fixture = Fixture::new(&["SET a 1"]).await;
+    fixture.browser.source = Arc::new(Faulty(Arc::clone(&fixture.backend), AtomicUsize::new(0)));
+    let searches = async { [fixture.search().await.scanned, fixture.search().await.scanned] };
+    assert_eq!(tokio::time::timeout(std::time::Duration::from_secs(60), searches).await, Ok([0, 1]));
 }

@@ -34,7 +34,7 @@ impl Viewer {
         Viewer(Some(Arc::clone(user)))
     }
 
-    pub(super) fn is_unrestricted(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.0.as_ref().is_none_or(|user| user.is_unrestricted())
     }
 

@@ -26,6 +26,11 @@ macro_rules! serve_options {
         }
 
         impl ServeOptions {
+            /// Returns the value of each setting, for people. Secrets are only ever given as the paths of files.
+            pub(crate) fn by_name(&self) -> BTreeMap<&'static str, String> {
+                BTreeMap::from([$(($setting.name, format!("{:?}", self.$field)),)+])
+            }
+
             pub(super) fn check_bounds(&self) -> Result<(), OutOfBounds> {
                 $($setting.check_bounds(&self.$field)?;)+
                 Ok(())

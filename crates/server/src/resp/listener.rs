@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use quorate_engine::CriticalTasks;
-use quorate_engine::session::{Admission, Backend, ClientOrigin, Session, Tunables};
+use quorate_engine::session::{Admission, Backend, ClientOrigin, ServerContext, Session, Tunables};
 use quorate_tls::{Server, Stream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
@@ -281,7 +281,7 @@ async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Shared<B>, acceptor
         match (accepted, &acceptor) {
             (Ok((stream, peer)), None) => shared.spawn_tcp(stream, peer),
             (Ok((stream, peer)), Some(acceptor)) => shared.spawn_tls(stream, peer, acceptor),
-            (Err(error), _) => back_off(&error).await,
+            (Err(error), _) => back_off(shared.backend.context(), &error).await,
         }
     }
 }
@@ -295,15 +295,16 @@ async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Shared<B>) {
         };
         match accepted {
             Ok(stream) => shared.spawn_unix(stream, socket.path()),
-            Err(error) => back_off(&error).await,
+            Err(error) => back_off(shared.backend.context(), &error).await,
         }
     }
 }
 
 /// Backs off unless the client aborted: other errors mean a resource shortage, which an immediate retry would worsen.
-async fn back_off(error: &io::Error) {
+async fn back_off(context: &ServerContext, error: &io::Error) {
     if error.kind() != io::ErrorKind::ConnectionAborted {
         tracing::warn!(%error, "cannot accept a client connection");
+        context.note_connection_limit("a limit of the operating system");
         tokio::time::sleep(ACCEPT_BACKOFF).await;
     }
 }

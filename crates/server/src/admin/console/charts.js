@@ -1,17 +1,17 @@
-// A line chart of the last minutes, with the latest values in its legend.
+// A line chart over time, with the latest values in its legend.
 
 import { el, render, svg, swatch } from "./dom.js";
 import { time } from "./format.js";
 
-export const WINDOW_MS = 5 * 60_000;
 const SPAN_MIN_MS = 60_000;
 const HEIGHT = 150;
 const MARGIN = { top: 10, right: 16, bottom: 24, left: 62 };
 /** Samples that are further apart are not connected. */
-const GAP_MS = 8000;
+const GAP_MS = 25_000;
 
-/** The smallest round number that is at least `value`, and whose half is round too. */
-function roundUp(value) {
+/** The smallest round number that is at least `value`, and whose half is round too. `base` is 1024 for bytes. */
+function roundUp(value, base) {
+  if (base && value >= base) return roundUp(value / base, base) * base;
   const magnitude = 10 ** Math.floor(Math.log10(value));
   return [1, 2, 3, 4, 6, 8, 10].find((step) => step * magnitude >= value) * magnitude;
 }
@@ -22,8 +22,8 @@ export class Chart {
   #pointer = null;
 
   /** A series is `{ key, label, color, hidesZero }`. `top` is the smallest upper end of the axis. */
-  constructor(card, { series, formatValue, formatAxis, top }) {
-    Object.assign(this, { card, series, formatValue, formatAxis, top });
+  constructor(card, { series, formatValue, formatAxis, top, base }) {
+    Object.assign(this, { card, series, formatValue, formatAxis, top, base });
     this.plot = svg("svg", { class: "plot", height: HEIGHT, role: "img" });
     this.plot.onpointermove = (event) => this.#point(event.clientX - this.plot.getBoundingClientRect().left);
     this.plot.onpointerleave = () => this.#point(null);
@@ -47,7 +47,7 @@ export class Chart {
     const end = samples.at(-1)?.time ?? Date.now();
     // The time axis grows until the window is full.
     const span = Math.max(SPAN_MIN_MS, end - (samples[0]?.time ?? end));
-    const top = roundUp(Math.max(this.top, ...samples.flatMap((sample) => this.series.map(({ key }) => sample[key] ?? 0))));
+    const top = roundUp(Math.max(this.top, ...samples.flatMap((sample) => this.series.map(({ key }) => sample[key] ?? 0))), this.base);
     const [left, right, bottom] = [MARGIN.left, width - MARGIN.right, HEIGHT - MARGIN.bottom];
     const x = (at) => right - ((end - at) / span) * (right - left);
     const y = (value) => bottom - (value / top) * (bottom - MARGIN.top);

@@ -1,4 +1,4 @@
-// The clients of all nodes.
+// The clients of all nodes, by address and one by one.
 
 import { get, latestOnly } from "./api.js";
 import { byId, el, empty, failure, render, setText, table } from "./dom.js";
@@ -25,9 +25,20 @@ const COLUMNS = [
   ["Memory", (client) => bytes(client.memory_bytes), "number"],
 ];
 
+const names = (host) => Object.entries(host.names).sort(([, a], [, b]) => b - a).map(([name, total]) => `${name} (${count(total)})`).join(", ");
+
+const HOST_COLUMNS = [
+  ["Address", (host) => el("code", {}, host.host || "in-process")],
+  ["Names", (host) => el("span", { class: "key", title: names(host) }, names(host) || NONE), "wide clipped"],
+  ["Connections", (host) => count(host.connections), "number"],
+  ["Idle for a minute", (host) => count(host.idle), "number optional"],
+  ["Memory", (host) => bytes(host.memory_bytes), "number optional"],
+];
+
 const latest = latestOnly();
 
-function show({ clients, total, missing }) {
+function show({ clients, hosts, total, missing }) {
+  render(byId("host-list"), hosts.length ? table(HOST_COLUMNS, hosts) : []);
   const none = byId("client-filter").value ? "No client matches the filter." : "No client is connected.";
   render(byId("client-list"), clients.length ? table(COLUMNS, clients) : empty(none));
   const shown = clients.length < total ? `; the ${count(clients.length)} that use the most memory are shown` : "";
@@ -35,6 +46,7 @@ function show({ clients, total, missing }) {
 }
 
 function showError(error) {
+  render(byId("host-list"));
   render(byId("client-list"), failure(error));
   setText(byId("client-note"), "");
 }

@@ -63,3 +63,6 @@ export const swatch = (color) => el("i", { class: `swatch ${color}` });
 /** A horizontal bar that is filled to a fraction between 0 and 1. */
 export const meter = (fraction) =>
   el("span", { class: "meter" }, el("i", { style: { width: `${Math.min(100, fraction * 100).toFixed(1)}%` } }));
+
+/** Shows the spans between backticks as code. */
+export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? el("code", {}, part) : part));

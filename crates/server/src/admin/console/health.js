@@ -1,7 +1,41 @@
 // The verdict and the doctor's findings, or the reason why they are unknown.
 
-import { badge, byId, el, render, setText } from "./dom.js";
+import { get } from "./api.js";
+import { badge, byId, el, render, setText, withCode } from "./dom.js";
 import { count, time } from "./format.js";
+import { openRunbook } from "./runbook.js";
+
+/** Each request for the sources is a line in the audit trail, so they are not polled with the verdict. */
+const SOURCES_INTERVAL_MS = 60_000;
+
+/** The clients and keys behind the findings: for which findings they were requested, when, and the result. */
+let sources = null;
+
+const identify = ({ id, node }) => `${id} ${node}`;
+
+export function forgetSources() {
+  sources = null;
+}
+
+async function refreshSources(findings) {
+  const wanted = findings.filter((finding) => finding.sources).map(identify).join();
+  if (!wanted) return forgetSources();
+  if (sources?.wanted === wanted && Date.now() - sources.time < SOURCES_INTERVAL_MS) return;
+  const mine = (sources = { wanted, time: Date.now(), names: sources?.names });
+  try {
+    mine.names = new Map((await get("/v1/doctor/full")).findings.map((finding) => [identify(finding), finding.sources]));
+  } catch (error) {
+    if (error.status === 401 || error.status === 403) mine.names = new Map(findings.map((finding) => [identify(finding), []]));
+    else mine.time = 0;
+  }
+}
+
+function sourceList(finding) {
+  const names = finding.sources && sources?.names?.get(identify(finding));
+  if (!names) return null;
+  if (!names.length) return el("p", { class: "sources muted" }, "The names of the clients and keys need admin rights.");
+  return el("p", { class: "sources" }, names.map((name) => el("code", {}, name)));
+}
 
 function show(status, verdict, summary, findings = []) {
   byId("health").dataset.status = status;
@@ -13,7 +47,12 @@ function show(status, verdict, summary, findings = []) {
   document.title = `${verdict.split(".")[0]} · Quorate`;
 }
 
-function finding({ id, node, severity, summary, evidence, remedy, runbook, sources }) {
+function finding(one) {
+  const { id, node, severity, summary, evidence, remedy, runbook } = one;
+  const open = (event) => {
+    event.preventDefault();
+    openRunbook(runbook);
+  };
   return el(
     "li",
     { "data-id": id, "data-node": node },
@@ -21,14 +60,16 @@ function finding({ id, node, severity, summary, evidence, remedy, runbook, sourc
     el(
       "div",
       {},
-      el("p", {}, el("strong", {}, summary), " ", el("span", { class: "muted" }, evidence)),
-      el("p", {}, remedy, sources ? " `quorate doctor` names the clients and keys." : ""),
+      el("p", {}, el("strong", {}, summary), " ", el("span", { class: "muted" }, withCode(evidence))),
+      sourceList(one),
+      el("p", {}, withCode(remedy)),
     ),
-    el("code", { class: "muted", title: `Documentation: ${runbook}` }, id),
+    el("a", { href: `console/${runbook}`, title: "How to confirm and fix it", onclick: open }, el("code", {}, id)),
   );
 }
 
 export function showHealth(report, cluster) {
+  refreshSources(report.findings);
   const leader = `${cluster.nodes[cluster.leader]?.alive ? "Leader" : "Last known leader"}: node ${cluster.leader}`;
   const facts = [
     !cluster.cluster ? "The cluster has not formed yet" : cluster.leader == null ? "No leader" : leader,

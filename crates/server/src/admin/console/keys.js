@@ -3,6 +3,7 @@
 import { change, get, latestOnly } from "./api.js";
 import { badge, byId, el, empty, failure, meter, render, setText, table } from "./dom.js";
 import { NONE, bytes, compact, count, micros, plural, seconds, time } from "./format.js";
+import { elementValue, stringValue } from "./value.js";
 
 const PAGE_KEYS = 100;
 /** A page ends after this many requests, even if a rare pattern has not filled it. */
@@ -21,7 +22,7 @@ let progressTimer;
 const ttl = (key) => (key.ttl_ms == null ? NONE : seconds(key.ttl_ms / 1000));
 const displayName = (key) => (key.name === "" ? el("em", {}, "empty name") : key.name);
 
-function keyButton(key) {
+export function keyButton(key) {
   if (key.name_truncated) return el("code", { class: "key", title: "The name is too long to open" }, `${key.name}…`);
   const open = (event) => {
     selected?.removeAttribute("aria-current");
@@ -33,7 +34,8 @@ function keyButton(key) {
   return el("button", { type: "button", class: "key", title: key.name, onclick: open }, displayName(key));
 }
 
-function showKey(db, name) {
+/** `cursors` are those of the value's pages after the first, up to the one to show. */
+function showKey(db, name, cursors = []) {
   const show = (...content) => {
     detailCard.replaceChildren(...content.filter(Boolean));
     // The value comes after the whole list, both in the tab order and on a phone.
@@ -42,13 +44,33 @@ function showKey(db, name) {
   };
   const gone = () => show(empty("This key does not exist any more."));
   return latestDetail(
-    get("/v1/key", { db, name }),
-    ({ key, value }) => (key ? show(...detail(key, value)) : gone()),
+    get("/v1/key", { db, name, long: true, cursor: cursors.at(-1) ?? "" }),
+    ({ key, value, groups }) => (key ? show(...detail(key, value, groups), pager(key, value, cursors)) : gone()),
     (error) => show(failure(error)),
   );
 }
 
-function detail(key, value) {
+const GROUP_COLUMNS = [
+  ["Consumer group", (group) => el("code", { class: "key", title: group.name }, group.name), "wide clipped"],
+  ["Consumers", (group) => count(group.consumers), "number optional"],
+  ["Pending", (group) => count(group.pending), "number"],
+  ["Oldest", (group) => (group.oldest_pending_ms == null ? NONE : seconds(group.oldest_pending_ms / 1000)), "number optional"],
+  ["Lag", (group) => count(group.lag), "number"],
+];
+
+function pager({ db, name }, { next }, cursors) {
+  const button = (label, target) => el("button", { type: "button", disabled: !target, onclick: () => showKey(db, name, target) }, label);
+  if (!next && !cursors.length) return null;
+  return el(
+    "footer",
+    {},
+    button("Previous", cursors.length > 0 && cursors.slice(0, -1)),
+    el("p", { class: "muted" }, `Page ${cursors.length + 1}`),
+    button("Next", next && [...cursors, next]),
+  );
+}
+
+function detail(key, value, groups) {
   const isString = key.type === "string";
   const facts = [
     ["Database", key.db],
@@ -59,15 +81,17 @@ function detail(key, value) {
   ];
   const columns = value.columns.map((name, index) => [
     name === "id" ? "ID" : name[0].toUpperCase() + name.slice(1),
-    (row) => el("code", {}, row[index]),
+    (row) => elementValue(row[index]),
     index === value.columns.length - 1 ? "wide value" : "value label",
   ]);
-  const content = isString ? el("pre", {}, value.rows[0][0]) : table(columns, value.rows);
+  const content = isString ? stringValue(value.rows[0][0], !value.truncated) : table(columns, value.rows);
+  const isShortened = value.truncated && value.rows.some((row) => row.some((cell) => cell.endsWith("…")));
   return [
     el("header", {}, el("h2", { class: "name" }, displayName(key)), badge(key.type)),
     el("dl", { class: "facts" }, facts.map(([name, text]) => el("div", {}, el("dt", {}, name), el("dd", {}, text)))),
+    groups.length > 0 && el("div", { id: "groups", class: "scroll summary" }, table(GROUP_COLUMNS, groups)),
     el("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Content" }, content),
-    value.truncated && el("p", { class: "note" }, "The preview shows only part of this value."),
+    isShortened && el("p", { class: "note" }, "The preview shows only part of this value."),
   ];
 }
 
@@ -93,6 +117,13 @@ async function loadName({ query }) {
   return { query, cursor: 0, keys, databases };
 }
 
+/** Lists the matches of a pattern, and first the key that has exactly this name, such as `cart[17]`. */
+async function loadNameAndMatches(position) {
+  const [page, named] = await Promise.all([loadPage(position), loadName(position).catch(() => ({ keys: [] }))]);
+  const isListed = (key) => page.keys.some(({ name }) => name === key.name);
+  return { ...page, exact: named.keys.filter((key) => !isListed(key)) };
+}
+
 function showPage(page) {
   listing = page;
   const db = Number(page.query.db);
@@ -107,7 +138,7 @@ function showPage(page) {
     ["TTL", ttl, "number optional"],
     ["Size", (key) => bytes(key.bytes), "number"],
   ];
-  const keys = page.keys.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  const keys = [...(page.exact ?? []), ...page.keys.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }))];
   const none = page.cursor ? "No match in this part of the database." : "No matching keys.";
   byId("key-list").replaceChildren(keys.length ? table(columns, keys) : empty(none));
   byId("key-list").scrollTop = 0;
@@ -131,7 +162,7 @@ function load(loader, position) {
 function search() {
   const query = { db: byId("key-db").value, pattern: byId("key-pattern").value, type: byId("key-type").value };
   const isName = /^([^*?[\\]|\\\\|\\x[0-9a-f]{2})+$/i.test(query.pattern);
-  return load(isName ? loadName : loadPage, { query, cursor: 0, scanned: 0 });
+  return load(isName ? loadName : query.pattern ? loadNameAndMatches : loadPage, { query, cursor: 0, scanned: 0 });
 }
 
 export const openKeys = () => listing ?? search();
@@ -146,7 +177,20 @@ detailCard.onkeydown = (event) => {
 };
 byId("key-more").onclick = () => load(loadPage, listing);
 
-function showLargest({ running, started_ms: started, elapsed_ms: elapsed, scanned, total, keys }) {
+function showPrefixes(prefixes) {
+  const total = prefixes.reduce((sum, prefix) => sum + prefix.bytes, 0);
+  const columns = [
+    ["Key prefix", ({ prefix }) => (prefix == null ? el("em", {}, "all other keys") : el("code", { class: "key" }, prefix)), "wide clipped"],
+    ["Keys", (prefix) => count(prefix.keys), "number"],
+    ["Without a TTL", (prefix) => count(prefix.keys_without_ttl), "number optional"],
+    ["Size", (prefix) => bytes(prefix.bytes), "number"],
+    ["Share of the data", (prefix) => meter(prefix.bytes / total), "share optional"],
+  ];
+  render(byId("prefix-list"), prefixes.length ? table(columns, prefixes) : []);
+}
+
+function showLargest({ running, started_ms: started, elapsed_ms: elapsed, scanned, total, keys, prefixes }) {
+  showPrefixes(prefixes);
   const columns = [
     ["Name", keyButton, "wide clipped"],
     ["DB", (key) => key.db, "optional"],
@@ -166,6 +210,7 @@ function showLargest({ running, started_ms: started, elapsed_ms: elapsed, scanne
 }
 
 function showLargestError(error) {
+  showPrefixes([]);
   render(byId("largest-list"), failure(error));
   setText(byId("largest-note"), "");
   byId("largest-progress").hidden = true;

@@ -6,12 +6,13 @@ import { refreshSlowRequests, showEvents } from "./activity.js";
 import { get, isSignedIn, signIn, signOut } from "./api.js";
 import { showArchive } from "./archive.js";
 import { refreshClients } from "./clients.js";
+import { openCommands, refreshCommands } from "./commands.js";
 import { byId, setText } from "./dom.js";
 import { time } from "./format.js";
-import { showHealth, showUnknown, showUnreachable } from "./health.js";
+import { forgetSources, showHealth, showUnknown, showUnreachable } from "./health.js";
 import { openKeys, openLargest } from "./keys.js";
 import { showNodes } from "./nodes.js";
-import { interruptTraffic, recordTraffic } from "./traffic.js";
+import { interruptTraffic, recordTraffic, refreshHistory } from "./traffic.js";
 
 const POLL_INTERVAL_MS = 2000;
 const DETAIL_INTERVAL_MS = 5000;
@@ -19,9 +20,12 @@ const WATCHDOG_INTERVAL_MS = 500;
 /** Longer than a poll interval plus the time that a node waits for unreachable peers. */
 const STALE_TIMEOUT_MS = 8000;
 
+const refreshOverview = () => Promise.all([refreshHistory(), refreshSlowRequests()]);
+
 /** `open` runs when a view is shown, and `refresh` periodically while it is visible. */
 const VIEWS = {
-  overview: { open: refreshSlowRequests, refresh: refreshSlowRequests },
+  overview: { open: refreshOverview, refresh: refreshOverview },
+  commands: { open: openCommands, refresh: refreshCommands },
   clients: { open: refreshClients, refresh: refreshClients },
   keys: { open: openKeys },
   largest: { open: openLargest },
@@ -126,11 +130,12 @@ byId("login").onsubmit = async (event) => {
   try {
     await signIn(user, byId("token").value);
   } catch (error) {
-    const rejected = user ? "Invalid user name or password." : "Invalid token. For a password, also enter the user, such as default.";
+    const rejected = user ? "Invalid user name or password." : "Invalid token or password.";
     setText(byId("login-error"), error.status === 401 ? rejected : error.message);
     return byId("token").select();
   }
   byId("login").close();
+  forgetSources();
   showSession();
   showView();
   poll();

@@ -1,21 +1,30 @@
-// Throughput and latency, from the differences between the counters of consecutive polls.
+// The charts. They show the history that the nodes keep. For the last minutes, throughput and latency come from the
+// differences between the counters of consecutive polls, which are closer together.
 
-import { Chart, WINDOW_MS } from "./charts.js";
+import { get, latestOnly } from "./api.js";
+import { Chart } from "./charts.js";
 import { byId, setText } from "./dom.js";
-import { NONE, compact, count, micros, missingNodes } from "./format.js";
+import { NONE, bytes, compact, count, micros, missingNodes } from "./format.js";
 
 /** Bucket i of a latency histogram ends at this many microseconds times 2^i. */
 const FIRST_BUCKET_US = 16;
 
-const charts = [
+const LIVE_WINDOW_MS = 5 * 60_000;
+/** Every request for the history repeats this much, because a node may have been late with its part of a point. */
+const OVERLAP_SECONDS = 20;
+
+const rate = (value) => (value == null ? NONE : `${count(value)}/s`);
+const rateAxis = (value) => `${compact(value)}/s`;
+
+const liveCharts = [
   new Chart(byId("throughput"), {
     series: [
       { key: "commands", label: "All", color: "blue" },
       { key: "writes", label: "Writes", color: "teal" },
       { key: "errors", label: "Errors", color: "red", hidesZero: true },
     ],
-    formatValue: (value) => (value == null ? NONE : `${count(value)}/s`),
-    formatAxis: (value) => `${compact(value)}/s`,
+    formatValue: rate,
+    formatAxis: rateAxis,
     top: 10,
   }),
   new Chart(byId("latency"), {
@@ -29,8 +38,62 @@ const charts = [
   }),
 ];
 
+const historyCharts = [
+  new Chart(byId("memory"), {
+    series: [
+      { key: "data_bytes", label: "Data", color: "blue" },
+      { key: "maxmemory", label: "maxmemory", color: "amber" },
+    ],
+    formatValue: bytes,
+    formatAxis: (value) => bytes(value).replace(".0", ""),
+    top: 1 << 20,
+    base: 1024,
+  }),
+  new Chart(byId("evictions"), { series: [{ key: "evictions", label: "Keys", color: "violet" }], formatValue: rate, formatAxis: rateAxis, top: 10 }),
+  new Chart(byId("connections"), { series: [{ key: "clients", label: "Open", color: "teal" }], formatValue: count, formatAxis: compact, top: 10 }),
+];
+
+const latestHistory = latestOnly();
+
 let samples = [];
 let previous = {};
+/** The points of the nodes, with their `time` by the browser's clock. */
+let history = [];
+/** When they were last loaded, or null to load the whole period. */
+let historyTime = null;
+
+const periodSeconds = () => Number(byId("period").value);
+
+function draw() {
+  const past = history.filter((point) => point.time >= Date.now() - periodSeconds() * 1000);
+  const beforeLive = past.filter((point) => point.time < (samples[0]?.time ?? Infinity));
+  for (const chart of liveCharts) chart.update([...beforeLive, ...samples]);
+  for (const chart of historyCharts) chart.update(past);
+}
+
+export function refreshHistory() {
+  const started = Date.now();
+  const missed = historyTime === null ? Infinity : Math.abs(started - historyTime) / 1000 + OVERLAP_SECONDS;
+  const add = ({ now_ms: now, points }) => {
+    const added = points.map((point) => ({
+      ...point,
+      time: point.time_ms + started - now,
+      p50: point.p50_us,
+      p99: point.p99_us,
+      maxmemory: point.maxmemory_bytes || null,
+    }));
+    const isKept = (point) => point.time_ms < (points[0]?.time_ms ?? Infinity) && point.time >= started - periodSeconds() * 1000;
+    [history, historyTime] = [[...history.filter(isKept), ...added], started];
+    draw();
+  };
+  // The verdict shows why a node does not reply.
+  return latestHistory(get("/v1/history", { seconds: Math.ceil(Math.min(missed, periodSeconds())) }), add, () => {});
+}
+
+byId("period").onchange = () => {
+  historyTime = null;
+  refreshHistory();
+};
 
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
@@ -68,13 +131,13 @@ export function recordTraffic({ nodes, missing }) {
   previous = nodes;
 
   const time = Date.now();
-  const measured = Object.keys(rates).length ? { ...total, p50: quantile(buckets, 0.5), p99: quantile(buckets, 0.99) } : {};
-  samples = [...samples.filter((sample) => sample.time >= time - WINDOW_MS && sample.time < time), { time, ...measured }];
-  for (const chart of charts) chart.update(samples);
+  const measured = Object.keys(rates).length ? { ...total, p50: quantile(buckets, 0.5), p99: quantile(buckets, 0.99) } : null;
+  samples = [...samples.filter((sample) => sample.time >= time - LIVE_WINDOW_MS && sample.time < time), ...(measured ? [{ time, ...measured }] : [])];
+  draw();
   return rates;
 }
 
-/** Makes the next sample a new baseline, so that no rate is an average over an interruption. */
+/** Makes the next sample a new baseline, so that no rate is an average over an interruption. The history fills the gap. */
 export function interruptTraffic() {
-  previous = {};
+  [previous, samples] = [{}, []];
 }

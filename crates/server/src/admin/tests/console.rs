@@ -36,6 +36,9 @@ async fn invalid_queries_are_rejected() {
         "keys?match=a",
         &format!("keys?pattern={long}"),
         "key?name=%5Cq",
+        "key?cursor=a",
+        "key?cursor=1-2-3",
+        "history?seconds=-1",
         "clients?limit=0",
         &format!("clients?filter={long}"),
     ] {
@@ -49,7 +52,14 @@ async fn pages_of_other_origins_cannot_request_keys_or_clients() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     for (site, status) in [("same-origin", 200), ("none", 200), ("same-site", 403), ("cross-site", 403)] {
         let header = format!("Sec-Fetch-Site: {site}");
-        for line in ["GET /v1/clients", "GET /v1/key", "GET /v1/keys?pattern=a*", "GET /v1/largest-keys"] {
+        for line in [
+            "GET /v1/clients",
+            "GET /v1/key",
+            "GET /v1/keys?pattern=a*",
+            "GET /v1/largest-keys",
+            "GET /v1/hot-keys",
+            "GET /v1/doctor/full",
+        ] {
             assert_eq!(send(&api, line, &[&header], "").await.status, status, "{line} {site}");
         }
         assert_eq!(send(&api, "GET /", &[&header], "").await.status, 200, "a link to the console");

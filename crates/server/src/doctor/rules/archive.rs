@@ -1,8 +1,9 @@
 //! Findings about continuous backup.
 
 use quorate_archive::format_time;
+use quorate_settings::{ARCHIVE_INTERVAL, RESTORE_CLUSTER, RESTORE_TO};
 
-use super::text::span;
+use super::text::{join, span};
 use crate::ArchiveStatus;
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
@@ -19,8 +20,8 @@ pub(super) fn status(facts: &Facts) -> Option<(&ArchiveStatus, i64)> {
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let Some((status, now_ms)) = status(facts) else { return Vec::new() };
-    let uploads = failing(status).or_else(|| behind(status));
-    [uploads, gap(status, now_ms), restore_blocked(status)].into_iter().flatten().collect()
+    let uploads = failing(status).or_else(|| behind(facts, status));
+    [uploads, gap(status, now_ms), restore_blocked(facts, status)].into_iter().flatten().collect()
 }
 
 fn describe_lag(status: &ArchiveStatus) -> String {
@@ -39,11 +40,13 @@ fn failing(status: &ArchiveStatus) -> Option<Finding> {
     )
 }
 
-fn behind(status: &ArchiveStatus) -> Option<Finding> {
-    let remedy = if status.archived_by.is_some() {
-        "Check the latency and bandwidth of the store, and that `archive-interval` is below a minute."
-    } else {
+fn behind(facts: &Facts, status: &ArchiveStatus) -> Option<Finding> {
+    let remedy = if status.archived_by.is_none() {
         "Only the leader uploads. Check that the cluster has one, and that `archive` is the same on all nodes."
+    } else if facts.is_given(ARCHIVE_INTERVAL.name) {
+        "Lower `archive-interval`, and check the latency and bandwidth of the store."
+    } else {
+        "Check the latency and bandwidth of the store."
     };
     (status.lag_ms > LAG_MS_MAX).then(|| {
         Finding::new(Kind::ArchiveBehind, Severity::Warning, None, "The archive lacks recent writes.")
@@ -69,13 +72,15 @@ fn gap(status: &ArchiveStatus, now_ms: i64) -> Option<Finding> {
     )
 }
 
-fn restore_blocked(status: &ArchiveStatus) -> Option<Finding> {
+fn restore_blocked(facts: &Facts, status: &ArchiveStatus) -> Option<Finding> {
     // An outage of the store has its own finding.
     let problem = status.restore_problem.as_ref().filter(|_| status.error.is_none())?;
     let summary = "The cluster would not restore itself after the loss of all disks.";
+    let given = [RESTORE_TO.name, RESTORE_CLUSTER.name].into_iter().filter(|name| facts.is_given(name));
+    let removal = join(given.map(|name| format!(" Remove `{name}`.")), "");
     Some(
         Finding::new(Kind::ArchiveRestoreBlocked, Severity::Warning, None, summary)
             .evidence(format!("The check of `restore-from`: {problem}"))
-            .remedy("Move other clusters' subdirectories out of the archive, and remove `restore-to` and `restore-cluster`."),
+            .remedy(format!("Move other clusters' subdirectories out of the archive.{removal}")),
     )
 }

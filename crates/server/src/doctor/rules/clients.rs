@@ -5,10 +5,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use quorate_engine::metrics::{IncidentKind, Incidents};
+use quorate_engine::metrics::{IncidentKind, Incidents, UnreadOutput};
 
-use super::text::{join, latency, nodes, percent};
-use crate::doctor::facts::Facts;
+use super::text::{bytes, join, latency, nodes, percent, span};
+use super::{forecast_evidence, forecast_severity};
+use crate::doctor::facts::{Facts, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{self, Kind};
 
@@ -28,7 +29,8 @@ pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
         clients_disconnected(facts),
         high_latency(facts).filter(|_| !is_explained),
         slow_commands(facts),
-        connections_high(facts),
+        connections_high(facts).or_else(|| connections_growing(facts)),
+        slow_clients(facts),
         failed_logins(facts),
     ];
     findings.into_iter().flatten().collect()
@@ -99,7 +101,7 @@ fn requests_failing(facts: &Facts) -> Option<Finding> {
     let failed = Ongoing::find(facts, IncidentKind::RequestFailed)?;
     let code = failed.causes.iter().max_by_key(|(_, count)| **count).map(|(code, _)| code.as_str());
     let remedy = match code {
-        Some("OOM") if facts.checked().any(|(_, node)| node.memory.evicts) => {
+        Some("OOM") if facts.checked().any(|(_, node)| node.policy.starts_with("volatile-")) => {
             "The eviction policy frees too little memory; a `volatile-` policy evicts only keys with a TTL. Delete \
              data, give keys a TTL, or raise the limit that the error names."
         }
@@ -152,14 +154,80 @@ fn failed_logins(facts: &Facts) -> Option<Finding> {
 }
 
 fn connections_high(facts: &Facts) -> Option<Finding> {
-    let crowded = facts.checked().filter_map(|(id, node)| Some((id, node.connections.as_ref()?)));
-    let (id, connections) = crowded.max_by_key(|(_, node)| percent(node.open, node.limit))?;
+    let crowded = facts.checked().filter_map(|(id, node)| Some((id, node, node.connections.as_ref()?)));
+    let crowded =
+        crowded.filter(|(_, _, all)| percent(all.open, all.limit) >= table::CONNECTIONS_PERCENT_MAX);
+    let (id, node, connections) = crowded.max_by_key(|(_, _, all)| percent(all.open, all.limit))?;
     let summary = format!("Node {id} is close to its connection limit.");
     Some(
         Finding::new(Kind::ConnectionsHigh, Severity::Warning, Some(id), summary)
             .evidence(format!("{} of {} connections are open", connections.open, connections.limit))
-            .with_sources(most_frequent(&connections.sources.iter().cloned().collect()))
-            .remedy("Close the connections that a client has leaked, or raise `maxclients`."),
+            .with_sources(connection_sources(node))
+            .remedy(leak_remedy(node)),
+    )
+}
+
+fn connections_growing(facts: &Facts) -> Option<Finding> {
+    let growing = facts.checked().filter_map(|(id, node)| Some((id, node, node.trends.connections?)));
+    let (id, node, forecast) = growing.min_by_key(|(_, _, forecast)| forecast.seconds_left)?;
+    let summary = format!(
+        "At the current growth, node {id} reaches its connection limit in {}.",
+        span(forecast.seconds_left)
+    );
+    Some(
+        Finding::new(Kind::ConnectionsGrowing, forecast_severity(forecast), Some(id), summary)
+            .evidence(format!("Connections: {}", forecast_evidence(forecast, |count| count.to_string())))
+            .with_sources(connection_sources(node))
+            .remedy(leak_remedy(node)),
+    )
+}
+
+fn connection_sources(node: &NodeFacts) -> Vec<String> {
+    most_frequent(&node.connections.iter().flat_map(|all| &all.sources).cloned().collect())
+}
+
+fn leak_remedy(node: &NodeFacts) -> &'static str {
+    if node.is_limited_by_capacity {
+        "Close the connections that a client has leaked, or raise the node's open file limit."
+    } else {
+        "Close the connections that a client has leaked, or raise `maxclients`."
+    }
+}
+
+/// A client that fetches much data over a slow link lags too, but its requests continue.
+fn slow_clients(facts: &Facts) -> Option<Finding> {
+    let slow = facts
+        .checked()
+        .flat_map(|(id, node)| node.trends.slow_clients.iter().map(move |client| (id, client)));
+    let is_stuck =
+        |client: &UnreadOutput| client.is_subscriber || client.idle_seconds >= table::RECENT_SECONDS;
+    let mut slow = Vec::from_iter(slow);
+    slow.sort_by_key(|(_, client)| Reverse((is_stuck(client), client.bytes)));
+    let (id, worst) = *slow.first()?;
+    let severity = if is_stuck(worst) { Severity::Warning } else { Severity::Info };
+    let (summary, remedy) = if worst.is_subscriber {
+        (
+            "A subscriber reads its messages too slowly.",
+            "Make the subscriber read without waiting for its own work, or publish less.",
+        )
+    } else {
+        (
+            "A client reads its replies too slowly.",
+            "Make the client read while it sends a pipeline, or request less at a time.",
+        )
+    };
+    let source = |(_, client): &(u64, &UnreadOutput)| {
+        format!("{}, client {}: {}", client.client, client.id, bytes(client.bytes))
+    };
+    Some(
+        Finding::new(Kind::SlowClients, severity, None, summary)
+            .evidence(format!(
+                "{} wait for it on node {id}, and it has lagged for at least {} s",
+                bytes(worst.bytes),
+                table::RECENT_SECONDS
+            ))
+            .with_sources(slow.iter().take(LISTED_MAX).map(source).collect())
+            .remedy(remedy),
     )
 }
 
@@ -179,6 +247,6 @@ fn high_latency(facts: &Facts) -> Option<Finding> {
     Some(
         Finding::new(Kind::HighLatency, Severity::Warning, None, "Requests are much slower than usual.")
             .evidence(evidence)
-            .remedy("Run `quorate cluster slow` to see the slow stage. Check the hosts for CPU throttling and swapping."),
+            .remedy("Fix the other findings first. `quorate cluster slow` shows the slow stage."),
     )
 }

@@ -1,27 +1,43 @@
-//! Findings about versions, settings, open ports and unsupported commands.
+//! Findings about versions, settings, open ports, declared files and unsupported commands.
 
 use std::collections::BTreeMap;
 
 use super::text::{join, nodes, subject};
-use crate::doctor::facts::{COMPARED_SETTINGS, Facts};
+use crate::doctor::facts::{COMPARED_SETTINGS, Facts, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::Kind;
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let open_ports = facts.checked().map(|(id, node)| open_port(Some(id), &node.open_ports));
+    let files = facts.checked().map(|(id, node)| declared_files(id, node));
     let cluster = [mixed_versions(facts), different_settings(facts), unsupported_commands(facts)];
-    open_ports.chain(cluster).flatten().collect()
+    open_ports.chain(files).chain(cluster).flatten().collect()
 }
 
 pub(in crate::doctor) fn open_port(node: Option<u64>, ports: &[String]) -> Option<Finding> {
     let summary = format!("Other hosts can use {} without credentials.", subject(node));
+    // `requirepass-file` has no effect on a running cluster.
+    let remedy = match node {
+        Some(_) => "Set a password with CONFIG SET requirepass, or bind the ports to loopback.",
+        None => "Set a password with `requirepass-file`, or bind the ports to loopback.",
+    };
     (!ports.is_empty()).then(|| {
         Finding::new(Kind::OpenPort, Severity::Warning, node, summary)
-            .evidence(format!("The default user has no password, and these ports are open: {}", join(ports, "; ")))
-            .remedy(
-                "Set a password with CONFIG SET requirepass (for a new cluster: `requirepass-file`), or bind the \
-                 ports to loopback.",
-            )
+            .evidence(format!(
+                "The default user has no password, and these ports are open: {}",
+                join(ports, "; ")
+            ))
+            .remedy(remedy)
+    })
+}
+
+fn declared_files(id: u64, node: &NodeFacts) -> Option<Finding> {
+    let problems = node.declared_files.iter().map(|(setting, problem)| format!("Its `{setting}` {problem}"));
+    (!node.declared_files.is_empty()).then(|| {
+        let summary = format!("A declared file of node {id} is not applied.");
+        Finding::new(Kind::DeclaredFileNotApplied, Severity::Warning, Some(id), summary)
+            .evidence(join(problems, ". "))
+            .remedy("Correct the file, and give all nodes the same content. The node's log has the details.")
     })
 }
 

@@ -1,6 +1,7 @@
 //! Findings about `acknowledge = memory`: voters that wait in doubt, and a reported loss of writes.
 
 use quorate_archive::format_time;
+use quorate_engine::admin::Acknowledge;
 
 use super::availability::outage;
 use super::text::nodes;
@@ -44,12 +45,14 @@ fn write_loss(facts: &Facts) -> Option<Finding> {
         format_time(loss.after_ms),
         format_time(loss.reported_ms)
     );
+    let mut remedy =
+        "Check the application's data from that moment, then run `CONFIG SET loss-reported-ms 0`.".to_owned();
+    if facts.checked().any(|(_, node)| node.durability.acknowledge == Acknowledge::Memory) {
+        remedy += " If the voters can fail together, set `acknowledge` to `disk`.";
+    }
     Some(
         Finding::new(Kind::WriteLoss, Severity::Warning, None, "Acknowledged writes may have been lost.")
             .evidence(evidence)
-            .remedy(
-                "Check the application's data from that moment, then run `CONFIG SET loss-reported-ms 0`. If the \
-                 voters can fail together, set `acknowledge` to `disk`.",
-            ),
+            .remedy(remedy),
     )
 }

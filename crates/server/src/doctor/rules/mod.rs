@@ -7,6 +7,7 @@ mod archive;
 mod availability;
 mod clients;
 mod configuration;
+mod data;
 mod durability;
 mod network;
 pub(super) mod resources;
@@ -18,7 +19,8 @@ pub(super) use self::configuration::open_port;
 pub(super) use self::network::{slow_dns, slow_link};
 use super::facts::{Facts, Latency};
 use super::report::{Report, Severity, Status};
-use super::table::{SLOW_FRACTION, SLOW_MEDIAN_FRACTION};
+use super::table::{GROWTH_WARNING_PERCENT, SLOW_FRACTION, SLOW_MEDIAN_FRACTION};
+use super::trends::Forecast;
 
 /// One observation may be an outlier.
 const OBSERVATIONS_MIN: u64 = 2;
@@ -30,6 +32,7 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
     let mut findings = clients::findings(facts, &causes);
     let symptom = findings.iter().find(|finding| clients::SYMPTOMS.iter().any(|kind| finding.is(*kind)));
     let symptom = symptom.map(|finding| format!(" {}", finding.summary)).unwrap_or_default();
+    findings.extend(data::findings(facts, &findings));
     findings.extend(availability::findings(facts, &causes));
     findings.extend(causes);
     findings.extend(durability::findings(facts));
@@ -80,6 +83,24 @@ pub(super) fn slowness(latency: Latency, election_ms: u64) -> Option<Severity> {
         return None;
     }
     Some(if exceeds(election_us) { Severity::Critical } else { Severity::Warning })
+}
+
+fn forecast_severity(Forecast { level, .. }: Forecast) -> Severity {
+    if text::percent(level.used, level.limit) >= GROWTH_WARNING_PERCENT {
+        Severity::Warning
+    } else {
+        Severity::Info
+    }
+}
+
+/// `unit` formats an amount.
+fn forecast_evidence(Forecast { level, per_minute, .. }: Forecast, unit: fn(u64) -> String) -> String {
+    format!(
+        "{} of {} are in use, and {} more every minute",
+        unit(level.used),
+        unit(level.limit),
+        unit(per_minute)
+    )
 }
 
 /// Describes the limit that [`slowness`] applies.

@@ -1,7 +1,9 @@
-//! Findings about disks, memory, clocks and certificates.
+//! Findings about disks, memory, CPU, clocks and certificates.
+
+use quorate_engine::metrics::HostPressure;
 
 use super::text::{bytes, join, latency, percent, span, subject};
-use super::{latency_limit, slowness};
+use super::{forecast_evidence, forecast_severity, latency_limit, slowness};
 use crate::doctor::facts::{Certificate, Disk, Facts, Memory, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{self, Kind};
@@ -10,7 +12,7 @@ const MEMORY_PERCENTS: (u64, u64) = (table::MEMORY_WARNING_PERCENT, table::MEMOR
 const CACHE_MEMORY_PERCENTS: (u64, u64) = (table::CACHE_WARNING_PERCENT, table::CACHE_CRITICAL_PERCENT);
 const DATA_PERCENTS: (u64, u64) = (table::DATA_WARNING_PERCENT, table::DATA_CRITICAL_PERCENT);
 /// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
-const USED_MEMORY_BASE_BYTES: u64 = 1 << 20;
+pub(in crate::doctor) const USED_MEMORY_BASE_BYTES: u64 = 1 << 20;
 const DAY_SECONDS: i64 = 86_400;
 const CERTIFICATE_WARNING_SECONDS: i64 = table::CERTIFICATE_WARNING_DAYS * DAY_SECONDS;
 const CERTIFICATE_CRITICAL_SECONDS: i64 = table::CERTIFICATE_CRITICAL_DAYS * DAY_SECONDS;
@@ -29,7 +31,10 @@ pub(in crate::doctor) fn of_host(node: Option<u64>, facts: &NodeFacts) -> Vec<Fi
     let findings = [
         slow_fsync(node, facts),
         disk_space(node, facts.disk),
+        disk_filling(node, facts),
         process_memory(node, facts.memory),
+        throttling(node, facts.trends.host),
+        swapping(node, facts.trends.host),
         expiring_certificates(node, &facts.certificates),
     ];
     findings.into_iter().flatten().collect()
@@ -77,6 +82,57 @@ fn disk_space(node: Option<u64>, disk: Disk) -> Option<Finding> {
     )
 }
 
+fn disk_filling(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
+    let forecast = facts.trends.disk.filter(|_| !facts.disk.is_full)?;
+    let summary = format!(
+        "At the current growth, the disk of {} is full in {}.",
+        subject(node),
+        span(forecast.seconds_left)
+    );
+    Some(
+        Finding::new(Kind::DiskFilling, forecast_severity(forecast), node, summary)
+            .evidence(format!("Without the log, {}", forecast_evidence(forecast, bytes)))
+            .remedy("Find the files that grow on the volume and move them elsewhere, or grow the volume."),
+    )
+}
+
+fn throttling(node: Option<u64>, host: HostPressure) -> Option<Finding> {
+    let share = percent(host.throttled_periods, host.cpu_periods);
+    (host.throttled_periods >= table::THROTTLED_PERIODS_MIN && share >= table::THROTTLED_PERCENT_MIN).then(
+        || {
+            Finding::new(
+                Kind::CpuThrottled,
+                Severity::Warning,
+                node,
+                format!("A CPU quota throttles {}.", subject(node)),
+            )
+            .evidence(format!(
+                "Its cgroup was throttled in {} of the last {} periods ({share}%)",
+                host.throttled_periods, host.cpu_periods
+            ))
+            .remedy("Raise or remove the CPU limit of the container, or `CPUQuota` of the service.")
+        },
+    )
+}
+
+fn swapping(node: Option<u64>, host: HostPressure) -> Option<Finding> {
+    (host.swapped_bytes > 0 && host.major_faults >= table::MAJOR_FAULTS_MIN).then(|| {
+        Finding::new(
+            Kind::Swapping,
+            Severity::Warning,
+            node,
+            format!("The memory of {} is swapped.", subject(node)),
+        )
+        .evidence(format!(
+            "{} are in swap, and {} pages were read from disk within {} s",
+            bytes(host.swapped_bytes),
+            host.major_faults,
+            table::RECENT_SECONDS
+        ))
+        .remedy("Free memory on the host or add some, and then turn swap off for the node.")
+    })
+}
+
 /// Returns the severity of using `used` of `limit`, given the percentages for a warning and for a critical finding.
 fn fill_level(used: u64, limit: u64, (warning, critical): (u64, u64)) -> Option<Severity> {
     let percent = percent(used, limit);
@@ -87,7 +143,10 @@ fn fill_level(used: u64, limit: u64, (warning, critical): (u64, u64)) -> Option<
     })
 }
 
-fn process_memory(node: Option<u64>, Memory { used, limit, evicts, .. }: Memory) -> Option<Finding> {
+fn process_memory(
+    node: Option<u64>,
+    Memory { used, limit, evicts, has_maxmemory, .. }: Memory,
+) -> Option<Finding> {
     let severity = fill_level(used, limit, if evicts { CACHE_MEMORY_PERCENTS } else { MEMORY_PERCENTS })?;
     let summary = format!("The memory usage of {} is close to its limit.", subject(node));
     let evidence = format!(
@@ -97,8 +156,10 @@ fn process_memory(node: Option<u64>, Memory { used, limit, evicts, .. }: Memory)
         percent(used, limit),
         MEMORY_PERCENTS.1
     );
-    let remedy =
-        "`INFO memory` shows what uses it. Delete data, lower `maxmemory`, or give the node more memory.";
+    let limit = if has_maxmemory { "lower" } else { "set" };
+    let remedy = format!(
+        "`INFO memory` shows what uses it. Delete data, {limit} `maxmemory`, or give the node more memory."
+    );
     Some(Finding::new(Kind::MemoryHigh, severity, node, summary).evidence(evidence).remedy(remedy))
 }
 

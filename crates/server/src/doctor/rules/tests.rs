@@ -1,5 +1,7 @@
 //! Each row changes the facts of a healthy cluster, and lists all findings that result.
 
+mod causes;
+
 use quorate_engine::metrics::Incidents;
 
 use super::diagnose;

@@ -18,7 +18,7 @@ pub(in crate::doctor) fn latency(micros: u64) -> String {
     }
 }
 
-pub(super) fn span(seconds: u64) -> String {
+pub(in crate::doctor) fn span(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
         120..7200 => format!("{} minutes", seconds / 60),
@@ -33,6 +33,18 @@ pub(super) fn percent(part: u64, whole: u64) -> u64 {
 
 pub(in crate::doctor) fn join(items: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// A name that a client has chosen, as printable ASCII in quotes.
+pub(in crate::doctor) fn quoted(name: &[u8]) -> String {
+    const BYTES_MAX: usize = 100;
+    let (shown, rest) = name.split_at(name.len().min(BYTES_MAX));
+    format!("\"{}\"{}", shown.escape_ascii(), if rest.is_empty() { "" } else { "..." })
+}
+
+/// A key's name, with its database unless that is 0.
+pub(in crate::doctor) fn key(db: u8, name: &[u8]) -> String {
+    if db == 0 { quoted(name) } else { format!("{} in database {db}", quoted(name)) }
 }
 
 /// `node 1`, or `nodes 1, 2 and 3`.

@@ -10,8 +10,7 @@ use crate::doctor::facts::COMPARED_SETTINGS;
 
 const TABLE_HEADER: &str = "| finding | severity | condition |\n|---|---|---|\n";
 /// Causes that have an alert and a section in the runbook, and that the doctor does not report.
-const ONLY_ALERTS: [&str; 4] =
-    ["declared-file-not-applied", "frequent-elections", "log-lines-dropped", "scrape-failing"];
+const ONLY_ALERTS: [&str; 3] = ["frequent-elections", "log-lines-dropped", "scrape-failing"];
 
 pub(super) struct Row {
     pub(super) kind: Kind,
@@ -32,6 +31,14 @@ pub(super) fn compared_settings(must_match: bool) -> String {
     let names = Vec::from_iter(settings.map(|setting| format!("`{}`", setting.name)));
     let (last, others) = names.split_last().unwrap();
     format!("{} or {last}", others.join(", "))
+}
+
+pub(super) fn growth_windows() -> String {
+    let span = |time: &std::time::Duration| crate::doctor::rules::text::span(time.as_secs());
+    let windows = super::GROWTH_WINDOWS.iter();
+    let texts =
+        windows.map(|(window, horizon)| format!("within {} after {} of growth", span(horizon), span(window)));
+    Vec::from_iter(texts).join(", or ")
 }
 
 fn path(file: &str) -> PathBuf {
