@@ -17,7 +17,7 @@ SCREENSHOTS = pathlib.Path(sys.argv[2]) if len(sys.argv) > 2 else None
 TOKEN, READ_TOKEN = "the-admin-token-of-the-suite", "the-read-token-of-the-suite"
 MARKUP = "<img/src=x/onerror=alert(1)><script>alert(2)</script>"
 PHONE = {"viewport": {"width": 375, "height": 740}, "device_scale_factor": 2, "is_mobile": True, "has_touch": True}
-VIEWS = ["Overview", "Clients", "Keys", "Largest keys"]
+VIEWS = ["Overview", "Commands", "Clients", "Keys", "Largest keys"]
 
 
 def url(number):
@@ -177,7 +177,7 @@ class Suite:
         for name, text in {
             f"demo:{MARKUP}": MARKUP,
             "demo:\\xff\\x00 &#+%\\\\": "\\xfe binary",
-            "demo:list": "only part of this value",
+            "demo:list": "job-99",
             "demo:set": "member",
             "demo:zset": "1.5",
             "demo:stream": "7-1",
@@ -229,6 +229,7 @@ class Suite:
             screenshot(page, "clients")
             page.locator("#client-filter").fill("ONERROR")
             expect(page.locator("#client-list tbody tr")).to_have_count(1)
+            expect(page.locator("#host-list tbody td").nth(1)).to_have_text(f"{MARKUP} (1)")
             expect(page.locator("#client-list td").nth(1)).to_have_text("3")
             expect(page.locator("#client-list td").nth(2)).to_have_text(MARKUP)
             assert page.locator("main img, main script").count() == 0
@@ -350,15 +351,20 @@ class Suite:
             page.keyboard.press("Enter")
             expect(page.locator("#key-list")).to_contain_text("ACL of this Redis user")
 
+    def test_the_password_alone_signs_in(self):
+        with self.browser.open(url(2) + "#keys", "the-default-password") as page:
+            expect(page.locator("#key-list .key").first).to_be_visible()
+            assert page.evaluate("sessionStorage.length") == 0
 
-def main():
+
+def run(suite_class):
     if SCREENSHOTS:
         SCREENSHOTS.mkdir(parents=True, exist_ok=True)
     with Servers() as servers, Browser() as browser:
-        suite = Suite(servers, browser)
+        suite = suite_class(servers, browser)
         try:
             suite.set_up()
-            for name, test in vars(Suite).items():
+            for name, test in vars(suite_class).items():
                 if name.startswith("test_"):
                     started = time.monotonic()
                     test(suite)
@@ -370,4 +376,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    run(Suite)

@@ -116,6 +116,8 @@ class HighMemory(Fault):
     """One node has less memory than the others, and the data grows to 84 % of it."""
 
     finding = "memory-high"
+    # On a busy machine, the data grows slowly enough for a forecast.
+    transients = ("memory-filling",)
     LIMIT, VALUE_BYTES = 256 << 20, 500_000
 
     def __init__(self, host):

@@ -1,10 +1,10 @@
-"""The files under test, and helpers for both modes of the suite."""
+"""The files under test, and helpers for all modes of the suite."""
 
 import json
 import pathlib
 import subprocess
 
-from harness import Failed
+from harness import QUORATE, Cluster, Failed, Ports
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 RULES = ROOT / "packaging/prometheus/quorate.rules.yml"
@@ -16,6 +16,18 @@ def shell(lines):
     if done.returncode != 0:
         raise Failed(f"{lines}\n{done.stdout}{done.stderr}")
     return done.stdout
+
+
+def start_cluster(servers, name, index, *flags, volume="512m"):
+    """Starts three nodes on ports of their own. Each has a tmpfs, so that the machine's disk causes no finding."""
+    for number in (1, 2, 3):
+        data = servers.directory / f"{name}-{number}"
+        shell(f"mkdir {data} && mount -t tmpfs -o size={volume},mode=700 none {data}")
+
+    def ports(number):
+        return Ports(*(base + 10 * index + number for base in (20000, 21000, 22000)))
+
+    return Cluster(servers, QUORATE, "--segment-bytes=4mb", *flags, name=name, ports=ports)
 
 
 def issue_certificate(directory, days):

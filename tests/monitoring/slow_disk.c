@@ -1,5 +1,8 @@
 /* A slow disk for one process, loaded with LD_PRELOAD: while the file in SLOW_DISK_SWITCH exists, every fsync and every
- * write to a file opened with O_DSYNC takes 300 ms longer. Unlike a throttled block device, it needs no cgroup. */
+ * write to a file opened with O_DSYNC takes DELAY_MS longer. Unlike a throttled block device, it needs no cgroup. */
+#ifndef DELAY_MS
+#define DELAY_MS 300
+#endif
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdlib.h>
@@ -9,7 +12,7 @@
 static void delay(void) {
     const char *path = getenv("SLOW_DISK_SWITCH");
     if (path && access(path, F_OK) == 0)
-        usleep(300 * 1000);
+        usleep(DELAY_MS * 1000);
 }
 
 int fsync(int file) {

@@ -1,0 +1,98 @@
+"""Injects faults of clients, data, hosts and set-up. The doctor must name each in time, and then fall silent.
+
+Each case has a cluster and a thread of its own. Faults hit node 2, and the doctor is that of node 1.
+"""
+
+import argparse
+import concurrent.futures
+import json
+import signal
+import sys
+import threading
+import time
+
+from cause_cases import CAUSES
+from common import start_cluster
+from harness import UNAVAILABLE, Failed, Node, Servers, until
+
+# The time in which the doctor must name a cause, and must fall silent after its repair.
+REPORT_TIMEOUT = 60
+POLL_INTERVAL = 1
+TICK_INTERVAL = 0.25
+
+
+def watch(cause, what, condition):
+    """Polls the doctor until `condition` accepts its report. Returns the time that this took."""
+    start = time.monotonic()
+    while not condition(report := cause.cluster[1].api("/v1/doctor/full")):
+        if time.monotonic() - start > REPORT_TIMEOUT:
+            raise Failed(f"timed out waiting for {what}: {json.dumps(report)}")
+        if cause.keeps_readiness and (unready := [n.name for n in cause.cluster if not n.api("/v1/node")["ready"]]):
+            raise Failed(f"a client's fault has made {unready} not ready")
+        time.sleep(POLL_INTERVAL)
+    return time.monotonic() - start
+
+
+def keep_injecting(cause, is_done):
+    while not is_done.wait(TICK_INTERVAL):
+        cause.tick()
+
+
+def run(cause):
+    cluster = cause.cluster
+    cluster.wait_until_ready()
+
+    def leads():
+        return cluster[1].api("/v1/leader/transfer", "POST", {"to": 1}) and cluster.leader().number == 1
+
+    until("node 1 to lead", leads, retry=UNAVAILABLE)
+    watch(cause, "a healthy cluster", lambda report: not report["findings"])
+    cause.inject()
+    is_done = threading.Event()
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        ticks = thread.submit(keep_injecting, cause, is_done)
+        try:
+            named = watch(cause, "the cause", cause.is_named)
+            public = json.dumps(cluster[1].api("/v1/doctor"))
+        finally:
+            is_done.set()
+            ticks.result()
+    if leaked := [name for name in cause.sources if name in public]:
+        raise Failed(f"{leaked} appear without admin rights: {public}")
+    cause.repair()
+    silent = watch(cause, "silence", lambda report: not report["findings"])
+    return f"{cause.reported} in {named:.0f} s, silent in {silent:.0f} s"
+
+
+def run_case(servers, name, index):
+    """Returns whether the case has passed."""
+    cause = CAUSES[name](servers.directory / f"{name}.files")
+    cause.cluster = start_cluster(servers, name, index, *cause.flags)
+    try:
+        print(f"ok {name}: {run(cause)}")
+    except (Failed, *UNAVAILABLE) as error:
+        print(f"FAILED {name}: {error!r}", *(f"--- {n.name}\n{n.last_lines()}" for n in cause.cluster), sep="\n")
+        return False
+    finally:
+        for node in cause.cluster:
+            node.stop(signal.SIGKILL)
+        cause.cleanup.close()
+    return True
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="tests/monitoring/run causes", description=__doc__)
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=f"default: all of {', '.join(CAUSES)}")
+    parser.add_argument("--jobs", type=int, default=5, help="how many cases run at once")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.cases) - set(CAUSES):
+        parser.error(f"unknown cases {sorted(unknown)}: expected some of {list(CAUSES)}")
+    with Servers("/run/causes") as servers, concurrent.futures.ThreadPoolExecutor(arguments.jobs) as threads:
+        Node.secret_file(servers)
+        runs = [threads.submit(run_case, servers, name, index) for index, name in enumerate(arguments.cases or CAUSES)]
+        passed = [one.result() for one in runs]
+    return 0 if all(passed) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
