@@ -67,6 +67,8 @@ class Incident(Suite):
             box, plot = page.locator(line).bounding_box(), page.locator(line).locator("..").bounding_box()
             assert box["width"] > plot["width"] / 3, line
         expect(page.locator("#memory [data-id=maxmemory] b")).to_have_text("5.0 MiB")
+        expect(page.locator("#memory [data-id=used_memory_bytes] b")).to_have_text(re.compile(r"^(5\.9|6\.0) MiB$"))
+        expect(page.locator("#errors [data-id=errors] b")).to_have_text(re.compile(r"^[1-9]"))
         expect(page.locator("#verdict")).to_contain_text("Requests are failing")
 
     def test_a_finding_names_its_key_and_links_to_its_remedy(self):

@@ -65,8 +65,8 @@ struct Point {
     p99_us: Option<u64>,
     /// Open connections.
     clients: u64,
-    /// The size of the data.
-    data_bytes: u64,
+    /// `used_memory`, which `maxmemory` limits.
+    used_memory_bytes: u64,
     /// The setting `maxmemory`, or 0.
     maxmemory_bytes: u64,
 }
@@ -138,7 +138,7 @@ fn measure(node: &Node) -> (Totals, Point) {
     };
     let gauges = Point {
         clients: metrics.report.clients,
-        data_bytes: metrics.report.memory_bytes,
+        used_memory_bytes: metrics.memory.parts.data,
         maxmemory_bytes: metrics.memory.maxmemory_bytes,
         ..Point::default()
     };
@@ -172,7 +172,7 @@ fn merge(samples: impl Iterator<Item = Sample>) -> Vec<Point> {
         sum.errors += point.errors;
         sum.clients = sum.clients.saturating_add(point.clients);
         sum.evictions = sum.evictions.max(point.evictions);
-        sum.data_bytes = sum.data_bytes.max(point.data_bytes);
+        sum.used_memory_bytes = sum.used_memory_bytes.max(point.used_memory_bytes);
         sum.maxmemory_bytes = sum.maxmemory_bytes.max(point.maxmemory_bytes);
         *all = all.plus(&latency);
     }
@@ -192,7 +192,7 @@ mod tests {
         let mut latency = Histogram::default();
         latency.counts = counts.to_vec();
         let point =
-            Point { time_ms, commands: 5.0, evictions: 2.0, clients: 3, data_bytes: 70, ..Point::default() };
+            Point { time_ms, commands: 5.0, evictions: 2.0, clients: 3, used_memory_bytes: 70, ..Point::default() };
         Sample { point, latency }
     }
 

@@ -60,7 +60,7 @@ function finding(one) {
     el(
       "div",
       {},
-      el("p", {}, el("strong", {}, summary), " ", el("span", { class: "muted" }, withCode(evidence))),
+      el("p", {}, el("strong", {}, withCode(summary)), " ", el("span", { class: "muted" }, withCode(evidence))),
       sourceList(one),
       el("p", {}, withCode(remedy)),
     ),

@@ -1,5 +1,5 @@
-// The charts. They show the history that the nodes keep. For the last minutes, throughput and latency come from the
-// differences between the counters of consecutive polls, which are closer together.
+// The charts. They show the history that the nodes keep. For the last minutes, throughput, latency and errors come
+// from the differences between the counters of consecutive polls, which are closer together.
 
 import { get, latestOnly } from "./api.js";
 import { Chart } from "./charts.js";
@@ -21,7 +21,6 @@ const liveCharts = [
     series: [
       { key: "commands", label: "All", color: "blue" },
       { key: "writes", label: "Writes", color: "teal" },
-      { key: "errors", label: "Errors", color: "red", hidesZero: true },
     ],
     formatValue: rate,
     formatAxis: rateAxis,
@@ -36,12 +35,18 @@ const liveCharts = [
     formatAxis: micros,
     top: 100,
   }),
+  new Chart(byId("errors"), {
+    series: [{ key: "errors", label: "Replies", color: "red", hidesZero: true }],
+    formatValue: rate,
+    formatAxis: rateAxis,
+    top: 10,
+  }),
 ];
 
 const historyCharts = [
   new Chart(byId("memory"), {
     series: [
-      { key: "data_bytes", label: "Data", color: "blue" },
+      { key: "used_memory_bytes", label: "Used", color: "blue" },
       { key: "maxmemory", label: "maxmemory", color: "amber" },
     ],
     formatValue: bytes,
