@@ -78,6 +78,7 @@ class Incident(Suite):
         screenshot(page, "incident")
         finding(page, "requests-failing").get_by_role("link").click()
         expect(page.locator("#runbook")).to_contain_text("INFO errorstats")
+        expect(page.locator("#runbook")).not_to_contain_text("generated")
         screenshot(page, "incident-remedy")
         page.locator("#runbook").get_by_role("link", name="memory-high").first.click()
         expect(page.locator("#runbook-title")).to_have_text("memory-high")

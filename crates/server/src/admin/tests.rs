@@ -454,6 +454,10 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /v1/settings",
         "patch /v1/settings",
         "get /v1/slow",
+        "get /v1/bug-report",
+        "get /v1/commands",
+        "get /v1/history",
+        "get /v1/hot-keys",
         "post /v1/snapshots",
         "post /v1/voters",
     ];

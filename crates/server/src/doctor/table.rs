@@ -122,7 +122,8 @@ findings! {
         doc "warning": "A node has {CONNECTIONS_PERCENT_MAX}% of the connections that it accepts.";
     }
     ConnectionsGrowing("connections-growing", Cluster, Info | Warning) {
-        doc "as `memory-filling`; info or warning": "The connections of a node grow steadily towards its limit.";
+        doc "info; warning from {GROWTH_WARNING_PERCENT}% of the limit":
+            "The connections of a node grow towards its limit, as in [memory-filling](#memory-filling).";
     }
     SlowClients("slow-clients", Cluster, Info | Warning) {
         /// The window of the facts in `trends`.
@@ -164,7 +165,8 @@ findings! {
             "Under `noeviction`, the data grows steadily and will reach its limit: {}.", tests::growth_windows();
     }
     DiskFilling("disk-filling", Cluster, Info | Warning) {
-        doc "as `memory-filling`; info or warning": "Files other than the log steadily fill the data volume.";
+        doc "info; warning from {GROWTH_WARNING_PERCENT}% of the volume":
+            "Files other than the log fill the data volume, as in [memory-filling](#memory-filling).";
     }
     CpuThrottled("cpu-throttled", Cluster, Warning) {
         const THROTTLED_PERCENT_MIN: u64 = 25;

@@ -191,8 +191,14 @@ mod tests {
     fn sample(time_ms: i64, counts: &[u64]) -> Sample {
         let mut latency = Histogram::default();
         latency.counts = counts.to_vec();
-        let point =
-            Point { time_ms, commands: 5.0, evictions: 2.0, clients: 3, used_memory_bytes: 70, ..Point::default() };
+        let point = Point {
+            time_ms,
+            commands: 5.0,
+            evictions: 2.0,
+            clients: 3,
+            used_memory_bytes: 70,
+            ..Point::default()
+        };
         Sample { point, latency }
     }
 

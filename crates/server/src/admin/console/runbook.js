@@ -1,11 +1,11 @@
 // Shows a finding's section of the runbook, which the node serves. It reads only the Markdown that those sections use.
 
 import { send } from "./api.js";
-import { byId, el, empty, failure, setText, withCode } from "./dom.js";
+import { byId, el, empty, failure, setText, table, withCode } from "./dom.js";
 
 const HEADING = /^#+ (.*)\n/m;
-/** Bold text, or a link. */
-const MARKUP = /\*\*(.+?)\*\*|\[([^\]]+)\]\(([^)]+)\)/g;
+/** A severity in italics, or a link. */
+const MARKUP = /\*(\(.+?\))\*|\[([^\]]+)\]\(([^)]+)\)/g;
 
 /** A link within the page opens its section. A link to another page is named, because the node does not serve it. */
 function link(label, target, page) {
@@ -20,15 +20,23 @@ function link(label, target, page) {
 function inline(text, page) {
   const parts = [];
   let position = 0;
-  for (const { 0: whole, 1: bold, 2: label, 3: target, index } of text.matchAll(MARKUP)) {
-    parts.push(...withCode(text.slice(position, index)), bold ? el("strong", {}, bold) : link(label, target, page));
+  for (const { 0: whole, 1: severity, 2: label, 3: target, index } of text.matchAll(MARKUP)) {
+    parts.push(...withCode(text.slice(position, index)), severity ? el("em", {}, withCode(severity)) : link(label, target, page));
     position = index + whole.length;
   }
   return [...parts, ...withCode(text.slice(position))];
 }
 
 function blocks(section, page) {
-  const paragraphs = (text) => text.split("\n").filter(Boolean).map((line) => el("p", {}, inline(line.replace(/^- /, ""), page)));
+  const block = (text) => {
+    const lines = text.split("\n").filter((line) => !/^(>?|<!--.*-->)$/.test(line));
+    if (!lines[0]?.startsWith("|")) {
+      return lines.map((line) => el("p", { class: line.startsWith(">") && "muted" }, inline(line.replace(/^> /, ""), page)));
+    }
+    const [headings, , ...rows] = lines.map((line) => line.split("|").slice(1, -1));
+    return table(headings.map((heading, index) => [heading, (row) => inline(row[index] ?? "", page), "wrap"]), rows);
+  };
+  const paragraphs = (text) => text.split("\n\n").flatMap(block);
   return section.split(/^```.*\n/m).flatMap((part, index) => (index % 2 ? el("pre", {}, part) : paragraphs(part)));
 }
 
@@ -38,7 +46,7 @@ export async function openRunbook(reference) {
   let content;
   try {
     const parts = (await (await send("GET", `/console/${page}`)).text()).split(HEADING);
-    const heading = parts.findIndex((part, index) => index % 2 && part.replaceAll("`", "") === id);
+    const heading = parts.findIndex((part, index) => index % 2 && part.toLowerCase().replaceAll(" ", "-") === id);
     content = heading < 0 ? [empty(`See docs/${reference}.`)] : blocks(parts[heading + 1], page);
   } catch (error) {
     content = [failure(error)];
