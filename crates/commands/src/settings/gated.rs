@@ -16,7 +16,8 @@ pub(super) const SETTINGS: &[Gated] = &[Setting::new(
     Integer(1000, 10_000_000_000),
     "100000000",
     "Budget of one script or function call, in steps of about one Lua instruction. A script that exceeds it is aborted \
-     and has no effect. All nodes are busy while a script runs. Needs feature level 5.",
+     and has no effect. Library calls and long replies can add a reserve of up to eight times as much. \
+     All nodes are busy while a script runs. Needs feature level 5.",
 )
 .since(State::SCRIPT_ROLLBACK),
 Setting::new("databases", Cluster, Integer(1, i32::MAX as i64), "16",

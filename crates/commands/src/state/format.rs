@@ -575,7 +575,7 @@ mod tests {
         assert!(matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot)));
         assert!(matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_))));
         let mut later = blocks;
-        later[0][5] = 4;
+        later[0][5] = 5;
         assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 5 })));
     }
 

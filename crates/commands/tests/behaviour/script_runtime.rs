@@ -66,7 +66,7 @@ fn entries_of_runtime_v2_keep_their_results() {
             "false false",
             "true true",
         ),
-        ("for i = 1, 1e3 do for _ in ipairs(KEYS) do end end return os.clock() * 1e8 + 0.5", "8014", "6007"),
+        ("for i = 1, 1e3 do for _ in ipairs(KEYS) do end end return os.clock() * 1e8 + 0.5", "8014", "6008"),
         ("return redis.pcall('CLUSTER', 'keyslot', '{foo}bar')", not_allowed, "12182"),
         (
             "return redis.pcall('CLUSTER', 'KEYSLOT')",

@@ -96,5 +96,5 @@ fn counts_are_fixed() {
                 end";
     run_within(Limits { runtime: V3, steps_max: 1_000_000, ..Limits::RUN }, &mut host, code, &[], &[]);
     let last = host.commands.last().expect("a command").join(&b' ');
-    assert_eq!(String::from_utf8_lossy(&last), "OK 694 998828 1764561");
+    assert_eq!(String::from_utf8_lossy(&last), "OK 694 998990 1764561");
 }
