@@ -274,6 +274,10 @@ impl Cluster {
     pub fn pause(&self, i: usize, paused: bool) {
         let Some(child) = &self.nodes[i].child else { return };
         signal(child, if paused { "-STOP" } else { "-CONT" });
+        if paused {
+            // The other threads keep running until the one that received the signal is scheduled.
+            until("all threads have stopped", STARTUP_TIMEOUT, || is_stopped(child).then_some(()));
+        }
     }
 
     /// Waits until every running node is ready.
@@ -402,6 +406,14 @@ impl Node {
 fn signal(child: &Child, signal: &str) {
     let sent = Command::new("kill").args([signal, &child.id().to_string()]).status();
     assert!(sent.is_ok_and(|status| status.success()), "a signal to our own child");
+}
+
+/// Whether no thread of the process can run.
+fn is_stopped(child: &Child) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", child.id())).into_iter().flatten().flatten();
+    threads
+        .filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok())
+        .all(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['T', 'Z', 'X'])))
 }
 
 /// The tests' port range. It is below the ephemeral range, so no outgoing connection takes the port of a dead node.
