@@ -101,7 +101,7 @@ levels! {
         /// [ACL rules](migration.md#rules-for-commands-that-quorate-lacks) that name commands and categories which
         /// Quorate lacks, or deny a subcommand of `CLUSTER` or `MODULE`.
         ABSENT_ACL_NAMES;
-        /// [Script runtime V3](decisions/0061-script-runtime-v3.md): sorted `pairs`, a reserve of steps, and correctly
+        /// [Script runtime V3](decisions/0051-script-runtime-v3.md): sorted `pairs`, a reserve of steps, and correctly
         /// rounded powers. `XPENDING` costs fewer steps.
         SCRIPT_RUNTIME_V3;
         /// `CLUSTER KEYSLOT` in scripts.

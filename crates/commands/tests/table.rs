@@ -194,7 +194,7 @@ fn commands_that_scale_with_their_values_are_unbounded() {
     }
 }
 
-/// Dapr stores its state with JSON commands unless it gets this error (decision 0060).
+/// Dapr stores its state with JSON commands unless it gets this error (decision 0050).
 #[test]
 fn json_get_is_an_unknown_command() {
     for args in [&[&b"JSON.GET"[..]][..], &[b"JSON.GET", b"key"]] {

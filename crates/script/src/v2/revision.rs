@@ -1,4 +1,4 @@
-//! The differences between runtimes V2 and V3 (decision 0061).
+//! The differences between runtimes V2 and V3 (decision 0051).
 
 use quorate_lua::KeyOrder;
 
