@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_commands::{Args, Flag, Route, Work, all_commands, resolve};
+use quorate_commands::{Args, Flag, Route, State, Work, all_commands, resolve};
 
 use crate::node::Node;
 
@@ -108,9 +108,13 @@ fn call(node: &mut Node, line: &str) -> Option<String> {
 fn cheap_calls_on_large_keys_fit_a_small_budget_and_expensive_ones_do_not() {
     let mut node = with_large_keys();
     let mut wrong = Vec::new();
-    for line in lines(CHEAP) {
-        let error = call(&mut node, line).filter(|error| !error.contains("DUMP payload"));
-        wrong.extend(error.map(|error| format!("{line}: {error}")));
+    // Runtime V2 has no reserve, so the budget alone limits the charges.
+    for level in [State::SCRIPT_RUNTIME_V3, State::SCRIPT_ROLLBACK] {
+        node.state.feature_level = level;
+        for line in lines(CHEAP) {
+            let error = call(&mut node, line).filter(|error| !error.contains("DUMP payload"));
+            wrong.extend(error.map(|error| format!("{line}, at level {level}: {error}")));
+        }
     }
     for line in lines(EXPENSIVE) {
         let error = call(&mut node, line);
