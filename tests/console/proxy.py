@@ -33,6 +33,7 @@ http {{
     }}
     server {{
         listen 127.0.0.1:18081;
+        access_log off;
         default_type text/html;
         return 200 "<!doctype html><title>Another site</title>";
     }}

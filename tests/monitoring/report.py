@@ -79,8 +79,8 @@ def main():
         [file] = servers.directory.glob("quorate-bug-report-*.json")
         text = file.read_text()
         compact = "".join(text.lower().split())
-        forms = [MARKER, MARKER.encode().hex(), ",".join(map(str, MARKER.encode())), SECRET, f'127.0.0.1:{client_port}"']
-        for form in [*forms, hashlib.sha256(PASSWORD.encode()).hexdigest()]:
+        forms = [MARKER, MARKER.encode().hex(), ",".join(map(str, MARKER.encode())), f'127.0.0.1:{client_port}"']
+        for form in [*forms, SECRET, hashlib.sha256(PASSWORD.encode()).hexdigest()]:
             if (at := compact.find(form)) >= 0:
                 raise Failed(f"the report holds {form}: {compact[max(0, at - 200) : at + 100]}")
 
