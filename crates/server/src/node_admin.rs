@@ -185,7 +185,7 @@ impl AdminBackend for NodeAdmin {
         hot_keys::collect(&self.node).boxed()
     }
 
-    fn history(&self, seconds: Option<u32>) -> BoxFuture<'_, History> {
+    fn history(&self, seconds: Option<u16>) -> BoxFuture<'_, History> {
         history::collect(&self.node, seconds).boxed()
     }
 

@@ -179,7 +179,7 @@ pub trait AdminBackend: Send + Sync + 'static {
     }
 
     /// The main series of the nodes that respond in time, optionally only for the last seconds.
-    fn history(&self, _seconds: Option<u32>) -> BoxFuture<'_, History> {
+    fn history(&self, _seconds: Option<u16>) -> BoxFuture<'_, History> {
         Box::pin(async { History::default() })
     }
 

@@ -28,8 +28,8 @@ const SAMPLES_MAX: usize = 1080;
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HistoryQuery {
-    /// Only the points of this many seconds before now. Defaults to all.
-    pub(crate) seconds: Option<u32>,
+    /// Only the points of this many seconds before now, up to 65,535. Defaults to all.
+    pub(crate) seconds: Option<u16>,
 }
 
 /// The main series of the last three hours. A node's part begins when the node starts.
@@ -101,7 +101,7 @@ pub(super) fn register(node: &Node) -> impl Future<Output = ()> + use<> {
 }
 
 /// Sums the samples of the nodes that reply in time.
-pub(crate) async fn collect(node: &Node, seconds: Option<u32>) -> History {
+pub(crate) async fn collect(node: &Node, seconds: Option<u16>) -> History {
     let now_ms = node.cluster_time_ms();
     let since_ms = seconds.map_or(0, |seconds| now_ms.saturating_sub(i64::from(seconds) * 1000));
     let (samples, missing) = collect_section::<Vec<Sample>>(node, SECTION, since_ms).await;
