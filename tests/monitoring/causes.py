@@ -43,7 +43,9 @@ def run(cause):
     cluster.wait_until_ready()
 
     def leads():
-        return cluster[1].api("/v1/leader/transfer", "POST", {"to": 1}) and cluster.leader().number == 1
+        # `Cluster.leader` would also check the processes of other cases, which may be stopping.
+        cluster[1].api("/v1/leader/transfer", "POST", {"to": 1})
+        return all(node.api("/v1/node")["leader"] == 1 for node in cluster)
 
     until("node 1 to lead", leads, retry=UNAVAILABLE)
     watch(cause, "a healthy cluster", lambda report: not report["findings"])
