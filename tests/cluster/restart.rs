@@ -75,6 +75,39 @@ fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
     cluster.wait_logged(node, "the data directory is an older copy");
 }
 
+/// Its writes would be skipped as those of an earlier start.
+#[test]
+fn a_rolled_back_node_that_met_no_peer_at_startup_exits_and_recovers_at_its_next_start() {
+    let mut cluster = start_cluster(3, &[]);
+    let node = cluster.follower();
+    let image = cluster.dir().join("image");
+    cluster.stop(node);
+    copy(&cluster.nodes[node].data, &image);
+    for n in 1..=2 {
+        cluster.start_node(node);
+        assert_eq!(cluster.client(node).integer(&["INCR", "n"]), n);
+        cluster.stop(node);
+    }
+    let others: Vec<_> = (0..3).filter(|i| *i != node).collect();
+    // After this write, both have all entries.
+    others.iter().for_each(|other| call_ok(&mut cluster.client(*other), &["SET", "k", "v"]));
+    cluster.kill_all();
+    cluster.lose_disk(node);
+    copy(&image, &cluster.nodes[node].data);
+    cluster.add_args(node, &["--hold-max", "3s"]);
+    cluster.spawn(node);
+    cluster.wait_logged(node, "no contact with a leader since startup");
+    others.iter().for_each(|other| cluster.spawn(*other));
+    wait_until("the node has ended", || cluster.has_exited(node));
+    cluster.wait_logged(node, "the log holds writes from a later start of this node");
+    cluster.kill(node);
+    cluster.start_node(node);
+    let count = until("the node writes", STARTUP_TIMEOUT, || {
+        cluster.client(node).call(&["INCR", "n"]).ok()?.as_integer()
+    });
+    assert_eq!(count, 3);
+}
+
 /// The disk dropped writes that it had acknowledged, and the ledger that would reveal this is gone.
 #[test]
 fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {

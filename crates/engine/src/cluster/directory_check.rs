@@ -18,7 +18,8 @@
 //! Limit: peers remember only what they have seen since they started, and the incarnations that have written to the
 //! log. If all nodes restart at once or are rolled back together, none knows more. A start that ends before this check
 //! still counts as an incarnation, so later starts may be caught only by the length of their log. Version 0.1.0 does
-//! not answer the query.
+//! not answer the query. A node that passes for lack of replies stops once the log reveals the later start
+//! (`node::readiness`).
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

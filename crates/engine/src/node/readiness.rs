@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::node::{Inner, memory_limit};
+use crate::node::{Error, Inner, memory_limit, supervision};
 use crate::replication::read_index::{ReadIndex, ReadIndexSource};
 use quorate_machine::level;
 
@@ -64,8 +64,9 @@ async fn first_read_index(inner: &Inner, source: &ReadIndexSource) -> ReadIndex 
     }
 }
 
-async fn apply_up_to(inner: &Inner, source: &ReadIndexSource, read_index: ReadIndex) {
+async fn apply_up_to(inner: &Arc<Inner>, source: &ReadIndexSource, read_index: ReadIndex) {
     source.shared.wait_applied(read_index.index).await;
+    stop_if_superseded(inner, source).await;
     let mut applied = source.shared.applied.subscribe();
     let has_level = applied.wait_for(|_| source.shared.level() > level::NEW);
     if tokio::time::timeout(FEATURE_LEVEL_TIMEOUT, has_level).await.is_err() {
@@ -77,4 +78,17 @@ async fn apply_up_to(inner: &Inner, source: &ReadIndexSource, read_index: ReadIn
     // Refresh before setting the flag, because sessions read a copy of the settings.
     source.shared.read_async(|replicated| inner.context.refresh(&replicated.state)).await;
     inner.is_caught_up.store(true, Ordering::Release);
+}
+
+/// Catches an old copy of the data directory that has passed the [startup check](crate::cluster::directory_check)
+/// because no peer replied. The next start has a higher incarnation, and repeats that check.
+async fn stop_if_superseded(inner: &Arc<Inner>, source: &ReadIndexSource) {
+    let batcher = &inner.running.get().expect("consensus has started").batcher;
+    if source.shared.read_async(|replicated| batcher.is_superseded(&replicated.origins)).await {
+        let why = std::io::Error::other("the log holds writes from a later start of this node; restart it");
+        let error = Error::System { what: "the data directory is an older copy", source: Arc::new(why) };
+        inner.tasks.spawn(supervision::fail(inner.clone(), error));
+        // The stop cancels this task.
+        std::future::pending::<()>().await;
+    }
 }

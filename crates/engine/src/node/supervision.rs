@@ -53,6 +53,11 @@ pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
             source: Arc::new(std::io::Error::other(ended)),
         },
     };
+    fail(inner, error).await;
+}
+
+/// Stops the node because of `error`.
+pub(crate) async fn fail(inner: Arc<Inner>, error: Error) {
     tracing::error!(%error, "fatal error; stopping the node");
     inner.set_phase(Phase::Failed(error));
     inner.blocked_clients.close();

@@ -46,6 +46,7 @@ use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::pacing::Pacing;
 use quorate_machine::log::batch::{self, Origin, REQUESTS_MAX};
+use quorate_machine::log::origins::Origins;
 use quorate_machine::state::internal;
 
 /// The limits of a node's write queues.
@@ -459,6 +460,13 @@ impl Batcher {
     /// no lock, because a link may call it.
     pub(crate) fn resend(&self) {
         self.resend_needed.notify_one();
+    }
+
+    /// Returns whether `origins` has admitted batches of this or a later incarnation that this batcher has not sealed.
+    /// All its own would then be skipped.
+    pub(crate) fn is_superseded(&self, origins: &Origins) -> bool {
+        origins.incarnation(self.origin.node) > self.origin.incarnation
+            || origins.last(self.origin) > self.lock().sequence
     }
 
     /// Returns when the oldest batch in flight was sealed.

@@ -379,6 +379,7 @@ impl Run {
             let id = host.identity().map(|identity| identity.node_id);
             host.disk.restore_image(&image);
             host.has_lost_data = true;
+            host.was_rolled_back |= !image.is_empty();
             // Peers forget an id that the node has given up since the image was taken.
             restored = host.identity().filter(|identity| Some(identity.node_id) == id);
         }

@@ -39,6 +39,8 @@ pub(crate) struct Host {
     pub(crate) is_full: bool,
     /// The disk was rolled back, wiped or corrupted since the last start.
     pub(crate) has_lost_data: bool,
+    /// The disk was rolled back at some time.
+    pub(crate) was_rolled_back: bool,
     /// How long it stays down after its next graceful shutdown.
     pub(crate) stays_down: Duration,
     /// The disk's content at its next start.
@@ -99,6 +101,7 @@ impl Host {
             disk_is_healthy: true,
             is_full: false,
             has_lost_data: false,
+            was_rolled_back: false,
             stays_down: Duration::from_millis(300),
             image: None,
             older: None,

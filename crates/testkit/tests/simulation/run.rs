@@ -488,6 +488,9 @@ impl Run {
                 // It may have applied entries that the others have given up.
                 Some(Phase::Failed(_))
                     if self.invariants.losses.is_absent(*number) || self.forked == Some(*number) => {}
+                // No peer replied at its start, and the log has revealed the old image.
+                Some(Phase::Failed(Error::System { what, .. }))
+                    if host.was_rolled_back && what.contains("older copy") => {}
                 Some(Phase::Failed(error)) if host.disk_is_healthy => {
                     return Err(format!("node {number} failed without a fault of its disk: {error}"));
                 }
