@@ -25,6 +25,9 @@ const SLOW_PEER_FACTOR: u32 = 10;
 const HUNG_DISK_FACTOR: u32 = 3;
 /// A suspension lasts this many election timeouts. A follower's failure detector waits for at most four.
 pub(crate) const SUSPENSION_FACTOR: u32 = 6;
+/// The same if nothing has been committed since the last one, although the followers are a quorum. Their disks may be
+/// too slow to elect in time.
+pub(crate) const REPEATED_SUSPENSION_FACTOR: u32 = 18;
 /// A voter is responsive if it has replied to a message that was sent within this many election timeouts.
 const RESPONSIVE_FACTOR: u32 = 2;
 

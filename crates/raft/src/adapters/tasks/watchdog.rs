@@ -13,7 +13,9 @@ use tokio::{
 use crate::{
     Leadership, Members, Transport,
     adapters::Consensus,
-    protocol::watchdog::{Detector, HungDisk, SUSPENSION_FACTOR, SlowDisk, Stall, View},
+    protocol::watchdog::{
+        Detector, HungDisk, REPEATED_SUSPENSION_FACTOR, SUSPENSION_FACTOR, SlowDisk, Stall, View,
+    },
     transport::Path,
 };
 
@@ -27,17 +29,19 @@ pub(crate) struct Watchdog {
 impl Watchdog {
     /// Runs until it is dropped, or Raft has stopped.
     pub(crate) async fn run(self, mut leadership: watch::Receiver<Leadership>) {
+        let mut suspended_at = None;
         loop {
             let leads = leadership.borrow_and_update().leader_is_me && !Mutation::StalledLeaderStays.is_on();
             tokio::select! {
                 biased;
                 changed = leadership.changed() => if changed.is_err() { return },
-                () = self.watch_term(), if leads => {}
+                () = self.watch_term(&mut suspended_at), if leads => {}
             }
         }
     }
 
-    async fn watch_term(&self) {
+    /// `suspended_at` is the commit index at the last suspension, in any term.
+    async fn watch_term(&self, suspended_at: &mut Option<u64>) {
         let election = self.raft.options.election_max;
         let mut ticks = self.transport.ticker().every(election);
         let (mut detector, mut disk) = (Detector::default(), HungDisk::default());
@@ -69,11 +73,13 @@ impl Watchdog {
             };
             let Some(stall) = stall else { continue };
             // A stall that lasts is logged once.
-            let episode = Some((stall, self.raft.replication.committed_index()));
+            let committed = self.raft.replication.committed_index();
+            let episode = Some((stall, committed));
             if std::mem::replace(&mut logged_stall, episode) != episode {
                 tracing::warn!(cause = %stall, "the leader cannot commit; suspending heartbeats so that another node can be elected");
             }
-            self.suspend(stall).await;
+            let is_repeated = suspended_at.replace(committed) == Some(committed);
+            self.suspend(stall, is_repeated).await;
             detector = Detector::default();
         }
     }
@@ -106,10 +112,12 @@ impl Watchdog {
     }
 
     /// Withholds all messages from the responsive voters, until the stall has ended or they have had time to elect.
-    async fn suspend(&self, stall: Stall) {
+    async fn suspend(&self, stall: Stall, is_repeated: bool) {
         let (options, before) = (&self.raft.options, self.view());
         let _suspension = self.raft.replication.outflow.suspend(&before.responsive);
-        let deadline = Instant::now() + options.election_max * SUSPENSION_FACTOR;
+        let can_elect = self.members().is_quorum(&before.responsive);
+        let factor = if is_repeated && can_elect { REPEATED_SUSPENSION_FACTOR } else { SUSPENSION_FACTOR };
+        let deadline = Instant::now() + options.election_max * factor;
         while Instant::now() < deadline {
             sleep(options.heartbeat).await;
             if self.view().has_recovered(stall, &before) {
