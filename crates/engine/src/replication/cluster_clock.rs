@@ -275,14 +275,31 @@ impl ClusterClock {
         // A voter may be dead, so a quorum is enough. Only `legacy` needs one particular reply.
         let mut missing = rules::others_in_quorum(&members.borrow());
         let mut has_report = takeover.expiry_by_log;
+        // A lagging voter may still follow an earlier leader that was ahead. So its time counts only if a live
+        // predecessor cannot report its own.
+        let mut awaits_predecessor = takeover.is_transfer && takeover.expiry_by_log;
+        let mut deferred = None;
         while let Some((node, word)) = answers.next().await {
-            let Some(word) = word else { continue };
-            has_report |= takeover.last == LeaderId { term: word.led, node };
-            self.observe(word.time);
-            missing = missing.saturating_sub(1);
-            if missing == 0 && takeover.expiry_by_log {
+            if let Some(word) = word {
+                let is_predecessor = takeover.last == LeaderId { term: word.led, node };
+                has_report |= is_predecessor;
+                missing = missing.saturating_sub(1);
+                if !awaits_predecessor {
+                    self.observe(word.time);
+                } else if is_predecessor {
+                    deferred = Some(word.time);
+                    break;
+                } else {
+                    deferred = deferred.max(Some(word.time));
+                }
+            }
+            awaits_predecessor &= node != takeover.last.node;
+            if missing == 0 && takeover.expiry_by_log && !awaits_predecessor {
                 break;
             }
+        }
+        if let Some(time) = deferred {
+            self.observe(time);
         }
         if self.now().is_none() {
             let others = (rules::others_in_quorum(&members.borrow()), voters.len().saturating_sub(1));

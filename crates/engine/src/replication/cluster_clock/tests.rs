@@ -474,3 +474,15 @@ async fn the_reported_time_is_that_of_correct_wall_clocks() {
         assert_eq!(time.now().expect("it goes on").0 - EPOCH, told + 30);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_continues_the_time_of_the_predecessor_although_another_voter_is_ahead() {
+    let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
+    cluster.ping();
+    cluster.led_by(2).await;
+    cluster.run(Duration::from_millis(500)).await;
+    let before = cluster.of(2).time.estimate().expect("it leads");
+    cluster.of(1).time.observe(Millis(before.0 + 50));
+    cluster.led_by(3).await;
+    assert!(cluster.applied.0 <= before.0 + 1, "time leapt from {before:?} to {:?}", cluster.applied);
+}
