@@ -126,7 +126,8 @@ class Application:
             return list(itertools.chain.from_iterable(threads.map(contend, range(CONTENDERS))))
 
     def celery(self) -> list[float]:
-        subprocess.run([ROOT / "tests/python-packages", PACKAGES / "venv", "celery>=5.4", "packaging", "redis>=5"], check=True)
+        packages = ("celery>=5.4", "packaging", "redis>=5")
+        subprocess.run([ROOT / "tests/python-packages", PACKAGES / "venv", *packages], check=True)
         return self.program(PACKAGES / "venv/bin/python", "-B", HERE / "celery_tasks.py")
 
     def bullmq(self, concurrency: str) -> list[float]:
