@@ -186,6 +186,7 @@ impl StateMachine for Applier {
             replicated.set_members(members);
             Ok::<_, Fault>(replicated)
         };
+        self.memory_gate.before_replacing_state();
         {
             let old_dbs = self.shared.read(|old| old.state.keyspace.indexes_to_flush());
             let mut replicated = self.shared.replace(load)?;

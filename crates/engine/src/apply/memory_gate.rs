@@ -27,9 +27,11 @@ const COMMAND_BYTES_MAX: usize = 512 << 20;
 const GROWTH_BYTES_PER_MS_MAX: usize = 4 << 20;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(250);
-/// How long apply waits for memory to be freed. It has to outlast a large snapshot, because the alternative is the OOM
-/// killer.
+/// How long apply waits for compaction, for removed values to be freed, or for a streamed backup, which is then aborted.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long apply waits for other captures. It has to outlast a large snapshot on a slow host, because the alternative
+/// is the OOM killer. Only a hung file system should reach it.
+const CAPTURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// How long apply waits for the capture of a Redis replica, which can sync again.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -95,10 +97,17 @@ impl MemoryGate {
         }
     }
 
+    /// Before a snapshot replaces the state, without the state lock. A capture would keep the old state in memory beside
+    /// the new one.
+    pub(crate) fn before_replacing_state(&self) {
+        self.wait_for_captures(self.context.memory.lasting_bytes(), &|| true);
+    }
+
     /// Measures if that is due, and frees memory if the node is full. `unlocked` allows compaction.
     fn check(&self, unlocked: Option<&SharedState>) {
         let memory = &self.context.memory;
         let mut checks = self.checks.lock();
+        checks.has_given_up &= memory.captures.get() > 0;
         if !is_measured(&self.context) || checks.next.is_some_and(|next| Instant::now() < next) {
             return;
         }
@@ -133,8 +142,9 @@ impl MemoryGate {
             parts.snapshot_copies + fragmented > worth_bytes
         });
         if let Some(shared) = unlocked {
+            let compaction_began = Instant::now();
             while !fits(context, needed)
-                && began.elapsed() < PAUSE_TIMEOUT
+                && compaction_began.elapsed() < PAUSE_TIMEOUT
                 && self.compactor.run(shared, &context.memory, Urgency::Full)
             {
                 context.release_memory();
@@ -161,7 +171,10 @@ impl MemoryGate {
             if began.elapsed() >= REPLICA_TIMEOUT {
                 context.abort_full_syncs();
             }
-            self.checks.lock().has_given_up = began.elapsed() >= PAUSE_TIMEOUT;
+            if began.elapsed() >= PAUSE_TIMEOUT {
+                context.memory.abort_backups.notify_waiters();
+            }
+            self.checks.lock().has_given_up = began.elapsed() >= CAPTURE_TIMEOUT;
             std::thread::sleep(POLL_INTERVAL);
             context.release_memory();
         }
@@ -230,4 +243,48 @@ fn fits(context: &ServerContext, bytes: usize) -> bool {
 /// The present use of the tightest limit, with what the log and the archiver may still take while apply waits.
 fn used_bytes(context: &ServerContext) -> usize {
     context.measure_claimed_bytes(process::resident_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_commands::Settings;
+
+    use super::*;
+
+    /// A gate whose limit this process has exceeded.
+    fn full_gate() -> Arc<MemoryGate> {
+        let context = Arc::new(ServerContext::new(Settings::default()));
+        context.memory.measured.limit_bytes.store(1 << 20, Relaxed);
+        MemoryGate::new(context)
+    }
+
+    /// Returns whether `wait` lasts until a capture that another thread holds for a moment has ended.
+    fn outlasts_a_capture(gate: &MemoryGate, wait: impl FnOnce()) -> bool {
+        let (capture, (sender, returned)) =
+            (gate.context.memory.captures.count(1, ()), std::sync::mpsc::channel());
+        let holder = std::thread::spawn(move || (returned.recv_timeout(50 * POLL_INTERVAL), drop(capture)).0);
+        wait();
+        let has_ended = gate.context.memory.captures.get() == 0;
+        let _ended = sender.send(());
+        let _timeout = holder.join().expect("the thread does not panic");
+        has_ended
+    }
+
+    #[test]
+    fn giving_up_on_one_capture_does_not_extend_to_the_next() {
+        let gate = full_gate();
+        *gate.checks.lock() =
+            Checks { has_given_up: true, next: Some(Instant::now() + CAPTURE_TIMEOUT), stuck: None };
+        gate.before_changes();
+        assert!(outlasts_a_capture(&gate, || gate.before_copy(1, &|| true)));
+    }
+
+    #[test]
+    fn a_received_snapshot_is_not_loaded_beside_a_capture_unless_both_fit() {
+        let gate = full_gate();
+        assert!(outlasts_a_capture(&gate, || gate.before_replacing_state()));
+        gate.context.memory.measured.limit_bytes.store(1 << 40, Relaxed);
+        let _capture = gate.context.memory.captures.count(1, ());
+        gate.before_replacing_state();
+    }
 }

@@ -15,6 +15,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_commands::State;
+use tokio::sync::Notify;
 
 use super::context::ServerContext;
 use crate::host::allocator::{Allocator, ProcessMemory};
@@ -48,6 +49,8 @@ pub(crate) struct NodeMemory {
     pub(crate) garbage: Counter,
     /// Captures of the state, which keep every value alive that has changed since.
     pub(crate) captures: Counter,
+    /// Notified while apply waits for a streamed backup to give up its capture.
+    pub(crate) abort_backups: Notify,
     /// Bytes that the archiver's uploads hold.
     pub(crate) archiver: Counter,
     /// The memory limit of this process; 0 if it is unknown.
@@ -129,6 +132,7 @@ impl Default for NodeMemory {
             replies: Counter::default(),
             garbage: Counter::default(),
             captures: Counter::default(),
+            abort_backups: Notify::new(),
             archiver: Counter::default(),
             limit_bytes: AtomicU64::new(0),
             measured: Measured::default(),
@@ -174,6 +178,12 @@ impl NodeMemory {
     /// The share of all client buffers.
     pub(crate) fn clients_bytes_max(&self) -> usize {
         self.budget().clients_bytes(self.lasting_bytes(), self.measured.taken_bytes.load(Relaxed))
+    }
+
+    /// Whether snapshot copies and other passing uses have taken half of the memory that is free for them.
+    pub(crate) fn is_headroom_half_used(&self) -> bool {
+        let (budget, taken) = (self.budget(), self.measured.taken_bytes.load(Relaxed));
+        budget.headroom_bytes(taken) <= budget.headroom_bytes(self.lasting_bytes()) / 2
     }
 
     /// The unused part of the archiver's share.

@@ -1,12 +1,14 @@
 //! A backup that is encoded from memory while it is read, for a node whose volume cannot hold a snapshot.
 //!
-//! Its capture keeps replaced values in memory. So a task owns the capture, and drops it when the reader stalls.
+//! Its capture keeps replaced values in memory. So a task owns the capture, and drops it when the reader stalls,
+//! or when writes have waited too long for that memory.
 
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 
 use super::reject;
@@ -29,13 +31,16 @@ impl BackupStream {
     /// Returns the next bytes, or `None` once the file is complete.
     ///
     /// # Errors
-    /// The node is stopping, or the caller has not read for 15 s. The bytes so far are useless.
+    /// The node is stopping or out of memory, or the caller has not read for 15 s. The bytes so far are useless.
     pub async fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
         if self.is_complete {
             return Ok(None);
         }
-        let aborted =
-            || Err(io::Error::other("the backup was aborted: its reader stalled, or the node is stopping"));
+        let aborted = || {
+            Err(io::Error::other(
+                "the backup was aborted: its reader stalled, or the node is stopping or out of memory",
+            ))
+        };
         let chunk = self.chunks.recv().await.unwrap_or_else(aborted)?;
         self.is_complete = chunk.is_none();
         Ok(chunk)
@@ -54,7 +59,8 @@ impl Node {
         let captured = running.raft.capture_snapshot().await;
         let captured = captured.map_err(|error| reject(RefusalKind::Unavailable, error.to_string()))?;
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-        self.inner.spawn(encode(captured, sender));
+        let context = self.inner.context.clone();
+        self.inner.spawn(async move { encode(captured, sender, &context.memory.abort_backups).await });
         Ok(BackupStream { chunks, is_complete: false })
     }
 }
@@ -62,16 +68,27 @@ impl Node {
 async fn encode(
     mut captured: impl Iterator<Item = Result<Bytes, quorate_storage::Error>> + Send + 'static,
     chunks: mpsc::Sender<io::Result<Option<Bytes>>>,
+    abort: &Notify,
 ) {
+    let mut aborted = pin!(abort.notified());
     loop {
         let Ok((chunk, rest)) = spawn_blocking(move || (captured.next(), captured)).await else { return };
         captured = rest;
         let is_last = !matches!(chunk, Some(Ok(_)));
-        let sent = chunks.send_timeout(chunk.transpose().map_err(io::Error::other), STALL_TIMEOUT).await;
-        if matches!(sent, Err(mpsc::error::SendTimeoutError::Timeout(_))) {
-            tracing::warn!("a streamed backup was aborted, because its download stalled");
-        }
-        if is_last || sent.is_err() {
+        let is_sent = tokio::select! {
+            biased;
+            () = &mut aborted => {
+                tracing::warn!("a streamed backup was aborted, because writes need the memory that it holds");
+                false
+            }
+            sent = chunks.send_timeout(chunk.transpose().map_err(io::Error::other), STALL_TIMEOUT) => {
+                if matches!(sent, Err(mpsc::error::SendTimeoutError::Timeout(_))) {
+                    tracing::warn!("a streamed backup was aborted, because its download stalled");
+                }
+                sent.is_ok()
+            }
+        };
+        if is_last || !is_sent {
             // Freeing the replaced values must not stall the consensus thread.
             spawn_blocking(move || drop(captured));
             return;
@@ -86,11 +103,25 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_stalled_reader_gets_an_error_instead_of_a_short_file() {
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-        encode(std::iter::repeat_with(|| Ok(Bytes::from_static(b"chunk"))), sender).await;
+        encode(std::iter::repeat_with(|| Ok(Bytes::from_static(b"chunk"))), sender, &Notify::new()).await;
         let mut stream = BackupStream { chunks, is_complete: false };
         for _ in 0..CHUNKS_MAX {
             assert!(stream.next_chunk().await.expect("it was queued").is_some());
         }
         assert!(stream.next_chunk().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_backup_that_holds_up_writes_ends_with_an_error() {
+        let ((sender, chunks), abort) = (mpsc::channel(CHUNKS_MAX), Notify::new());
+        let mut stream = BackupStream { chunks, is_complete: false };
+        let reader = async {
+            stream.next_chunk().await.expect("the backup has begun");
+            abort.notify_waiters();
+            while stream.next_chunk().await.is_ok() {}
+        };
+        let endless = std::iter::repeat_with(|| Ok(Bytes::from_static(b"chunk")));
+        let both = async { tokio::join!(encode(endless, sender, &abort), reader) };
+        tokio::time::timeout(STALL_TIMEOUT, both).await.expect("the backup ends");
     }
 }
