@@ -41,6 +41,11 @@ pub trait Capture: Send {
     fn cluster_time_ms(&self) -> u64 {
         0
     }
+
+    /// Returns whether the memory that it holds is needed soon, so that the snapshot must not be paced.
+    fn is_urgent(&self) -> bool {
+        false
+    }
 }
 
 /// A fatal error of the state machine or the log: a broken invariant, corruption or an I/O error. It stops the node.

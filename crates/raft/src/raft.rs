@@ -49,6 +49,7 @@ mod durability;
 mod full_disk;
 mod membership;
 pub(crate) mod read_index;
+mod snapshot_turns;
 
 /// How long a shutdown waits for the removal of the marker. The node allows Raft 2 s to stop.
 const MARKER_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -424,6 +425,7 @@ impl Raft {
                     }
                     // A snapshot that was already running may be too old: trigger again after it.
                     if asked_after != Some(newest) {
+                        self.raft.storage.is_snapshot_paced.store(false, Relaxed);
                         self.raft.trigger().snapshot().await.map_err(|fatal| self.stopped(&fatal))?;
                         asked_after = Some(newest);
                     }

@@ -160,6 +160,7 @@ impl StateMachine for Applier {
         Box::new(self.shared.read(|replicated| Captured {
             head: Some(encode_head(replicated).into()),
             time: replicated.state.clock,
+            context: self.context.clone(),
             state: self.context.memory.captures.count(1, replicated.state.encode_live()),
         }))
     }
@@ -183,6 +184,7 @@ impl StateMachine for Applier {
             }
             replicated.state = decoder.finish().map_err(Fault::new)?;
             replicated.state.feature_level = replicated.level;
+            replicated.index = last.index;
             replicated.set_members(members);
             Ok::<_, Fault>(replicated)
         };
@@ -213,6 +215,7 @@ impl StateMachine for Applier {
 struct Captured {
     head: Option<Bytes>,
     time: Millis,
+    context: Arc<ServerContext>,
     state: Counted<StateEncoder>,
 }
 
@@ -227,5 +230,9 @@ impl Capture for Captured {
 
     fn cluster_time_ms(&self) -> u64 {
         self.time.0.unsigned_abs()
+    }
+
+    fn is_urgent(&self) -> bool {
+        self.context.memory.is_headroom_half_used()
     }
 }

@@ -121,6 +121,10 @@ impl PeerService for Service {
                             .running
                             .get()
                             .map_or(0, |running| running.cluster.unreachable_voters()),
+                        snapshot_ticket: node
+                            .running
+                            .get()
+                            .and_then(|running| running.raft.snapshot_ticket()),
                     }))
                 }
                 SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),

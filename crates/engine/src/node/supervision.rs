@@ -306,7 +306,12 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
     if !pong.sender_is_member {
         results.removals.record(node, pong.applied);
     }
-    inner.peers.poll_readiness(node, PING_INTERVAL).await;
+    let requested = Instant::now();
+    let Some(report) = inner.peers.peer_report(node, PING_INTERVAL).await else { return };
+    inner.peers.note_readiness(node, &report.node);
+    if let Some(running) = inner.running.get() {
+        running.raft.record_snapshot_ticket(node, report.snapshot_ticket, requested);
+    }
 }
 
 #[derive(Debug, Default)]

@@ -213,7 +213,7 @@ pub(crate) struct Invitation {
 }
 
 /// A node's report to its peers: the public report, and further fields that older versions neither send nor read.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PeerReport {
     #[serde(flatten)]
     pub(crate) node: NodeReport,
@@ -224,6 +224,8 @@ pub(crate) struct PeerReport {
     /// How many voters do not answer its pings.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) unreachable_voters: usize,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot_ticket: Option<u64>,
 }
 
 fn is_zero(count: &usize) -> bool {
@@ -356,9 +358,8 @@ impl Peers {
         !self.unready.lock().contains(&node)
     }
 
-    /// Fetches a node's report, and records its readiness and, if it leads, the end of its log.
-    pub(crate) async fn poll_readiness(&self, node: NodeId, within: Duration) {
-        let Some(report) = self.report(node, within).await else { return };
+    /// Records a node's readiness and, if it leads, the end of its log.
+    pub(crate) fn note_readiness(&self, node: NodeId, report: &NodeReport) {
         if report.leader == Some(node.0) {
             let mut known = self.leader_log.lock();
             // A deposed leader may not know it yet.
@@ -584,7 +585,7 @@ mod tests {
         let node = NodeReport { applied: 7, leader: Some(2), ..NodeReport::default() };
         let from_older: PeerReport = parse(&json(&node)).expect("a report");
         assert_eq!((from_older.node.applied, from_older.leader_priority), (7, 0));
-        let sent = json(&PeerReport { node, leader_priority: 50, disk: None, unreachable_voters: 0 });
+        let sent = json(&PeerReport { node, leader_priority: 50, ..PeerReport::default() });
         assert_eq!(parse::<PeerReport>(&sent).expect("a report").leader_priority, 50);
         assert_eq!(parse::<NodeReport>(&sent).expect("a report").leader, Some(2));
     }

@@ -8,4 +8,5 @@ mod idle;
 mod leases;
 mod levels;
 mod site;
+mod snapshots;
 mod stopping;

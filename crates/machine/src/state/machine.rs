@@ -44,6 +44,8 @@ pub struct Replicated {
     pub seeded: bool,
     /// The memory limits of the members.
     pub memory: VoterMemory,
+    /// The last entry that has changed this state, or a later one that it includes. The node sets it after a snapshot.
+    pub index: u64,
 }
 
 impl Default for Replicated {
@@ -61,6 +63,7 @@ impl Replicated {
             level: 0,
             seeded: false,
             memory: VoterMemory::default(),
+            index: 0,
         }
     }
 
@@ -146,6 +149,7 @@ struct Entry<'a, F> {
 
 impl<'a, F: Frontend> Entry<'a, F> {
     fn new(replicated: &'a mut Replicated, index: u64, seed: u64, frontend: &'a mut F) -> Self {
+        replicated.index = index;
         Entry { replicated, frontend, index, seed, stats: EntryStats::default() }
     }
 
@@ -315,5 +319,13 @@ pub fn decode_head(head: &[u8]) -> Option<Replicated> {
     }
     let level = u16::from_le_bytes([fixed[2], fixed[3]]).into();
     let (seeded, memory) = (fixed[1] == 1, VoterMemory::decode(level, rest)?);
-    Some(Replicated { state: State::new(Seed([0; 16])), origins, highest_ids, level, seeded, memory })
+    Some(Replicated {
+        state: State::new(Seed([0; 16])),
+        origins,
+        highest_ids,
+        level,
+        seeded,
+        memory,
+        index: 0,
+    })
 }

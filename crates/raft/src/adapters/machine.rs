@@ -28,7 +28,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Replication, Storage, blocking, runtime};
+use super::{Replication, Storage, blocking, runtime, snapshot_pacing::Pacer};
 use crate::{
     Capture, CapturedSnapshot, Committed, Fault, Members, Payload, StateMachine,
     types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
@@ -362,9 +362,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             stats.written += u64::from(written.is_ok());
         }
         match written {
-            Ok(reader) => {
+            Ok((reader, paused)) => {
                 let took = started.elapsed();
-                self.storage.replay.lock().covered(self.apply_time, took);
+                self.storage.replay.lock().covered(self.apply_time, took.saturating_sub(paused));
                 self.storage.instruments.snapshot_write.record(took);
                 open_snapshot(reader)
             }
@@ -413,16 +413,18 @@ fn empty_snapshot() -> OSnapshot {
     Snapshot { meta: OSnapshotMeta::default(), snapshot: SnapshotFile(None) }
 }
 
+/// Returns the snapshot, and for how long it was paused.
 fn write(
     storage: &Storage,
     replication: &Replication,
     mut capture: Box<dyn Capture>,
     last: Option<quorate_storage::LogId>,
     membership: Vec<u8>,
-) -> Result<SnapshotReader, quorate_storage::Error> {
-    let mut writer = storage.snapshots.create()?;
+) -> Result<(SnapshotReader, Duration), quorate_storage::Error> {
+    let (mut writer, mut pacer) = (storage.snapshots.create()?, Pacer::new(storage));
     while let Some(block) = capture.next_block() {
         writer.write_block(&block)?;
+        pacer.pace(&mut writer, &*capture, block.len())?;
     }
     let cluster_time_ms = capture.cluster_time_ms();
     // The capture holds memory that the state machine has since replaced.
@@ -432,5 +434,5 @@ fn write(
     let reader = storage.snapshots.open_snapshot(&info.id)?;
     storage.snapshots.delete_older(storage.options.snapshots_kept)?;
     tracing::info!(id = %info.id, bytes = info.file_bytes, "snapshot written");
-    Ok(reader)
+    Ok((reader, pacer.paused))
 }

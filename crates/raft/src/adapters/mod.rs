@@ -21,6 +21,7 @@ mod replay;
 mod replication;
 pub(crate) mod runtime;
 pub(crate) mod service;
+mod snapshot_pacing;
 pub(crate) mod snapshot_stream;
 mod snapshot_transfer;
 mod space;

@@ -33,9 +33,9 @@ impl ReplayTime {
         *self = Self { covered: self.covered.max(so_far), written_in, ..*self };
     }
 
-    /// Returns whether replay would take longer than `max`, and than writing two snapshots.
-    pub(crate) fn is_long(&self, max: Duration) -> bool {
-        self.applied - self.covered > max.max(self.written_in * 2)
+    /// Returns whether replay would take `times` longer than `max`, and than writing two snapshots.
+    pub(crate) fn is_long(&self, max: Duration, times: u32) -> bool {
+        self.applied - self.covered > max.max(self.written_in * 2).saturating_mul(times)
     }
 }
 
@@ -48,17 +48,18 @@ mod tests {
         let seconds = Duration::from_secs;
         let mut replay = ReplayTime::default();
         replay.applied(seconds(2));
-        assert!(!replay.is_long(seconds(2)));
+        assert!(!replay.is_long(seconds(2), 1));
         replay.applied(seconds(1));
-        assert!(replay.is_long(seconds(2)));
+        assert!(replay.is_long(seconds(2), 1));
+        assert!(!replay.is_long(seconds(2), 2));
         let captured = replay.total();
         replay.applied(seconds(4));
         replay.covered(captured, seconds(2));
-        assert!(!replay.is_long(seconds(2)), "the snapshot took half of that to write");
+        assert!(!replay.is_long(seconds(2), 1), "the snapshot took half of that to write");
         replay.applied(seconds(1));
-        assert!(replay.is_long(seconds(2)));
+        assert!(replay.is_long(seconds(2), 1));
         // A received snapshot covers everything, and cost no write here.
         replay.covered(replay.total(), Duration::ZERO);
-        assert!(!replay.is_long(Duration::ZERO));
+        assert!(!replay.is_long(Duration::ZERO, 1));
     }
 }

@@ -3,7 +3,10 @@
 use std::{
     fmt::Display,
     io,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
 };
 
 use parking_lot::Mutex;
@@ -12,7 +15,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{backlog::Backlog, replay::ReplayTime, snapshot_stream::STREAMS_MAX, space::Space};
-use crate::{Fault, Instruments, RaftOptions, SnapshotStats};
+use crate::{Fault, Instruments, RaftOptions, SnapshotStats, protocol::snapshot_turns::Turns};
 
 pub(crate) struct Storage {
     pub(crate) options: RaftOptions,
@@ -32,6 +35,9 @@ pub(crate) struct Storage {
     pub(crate) snapshot_failed: watch::Sender<(u64, String)>,
     /// Limits the snapshots that are streamed from a capture.
     pub(crate) streamed_snapshots: Arc<Semaphore>,
+    pub(crate) snapshot_turns: Mutex<Turns>,
+    /// Whether the current snapshot is an automatic one that nothing waits for.
+    pub(crate) is_snapshot_paced: AtomicBool,
     /// Snapshot statistics, except `newest_ms`, which comes from the store.
     pub(super) snapshot_stats: Mutex<SnapshotStats>,
     pub(super) replay: Mutex<ReplayTime>,
@@ -56,6 +62,8 @@ impl Storage {
             stopped: CancellationToken::new(),
             snapshot_failed: watch::Sender::default(),
             streamed_snapshots: Arc::new(Semaphore::new(STREAMS_MAX)),
+            snapshot_turns: Mutex::default(),
+            is_snapshot_paced: AtomicBool::new(false),
             snapshot_stats: Mutex::default(),
             replay: Mutex::default(),
             applied: Mutex::default(),
@@ -72,6 +80,10 @@ impl Storage {
     /// Returns the fault behind an error of openraft, which keeps only the text.
     pub(crate) fn cause_of(&self, error: &impl Display) -> Fault {
         self.fault.lock().clone().unwrap_or_else(|| Fault::new(error.to_string()))
+    }
+
+    pub(crate) fn is_snapshot_running(&self) -> bool {
+        self.snapshot_stats.lock().is_running
     }
 
     pub(super) fn snapshot_stats(&self) -> SnapshotStats {

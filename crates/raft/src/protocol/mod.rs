@@ -5,7 +5,7 @@
 //!
 //! Safety rests on [`votes`], [`read_index`], [`lease`] and [`lease_holders`], and with `acknowledge = memory` on
 //! [`memory_rule`], [`doubt`] and [`commit_index`]. The other modules only affect availability: they
-//! decide when to send heartbeats and when to start an election.
+//! decide when to send heartbeats, and when to start an election or a snapshot.
 
 pub(crate) mod commit_index;
 pub(crate) mod doubt;
@@ -17,6 +17,7 @@ pub(crate) mod lease;
 pub(crate) mod lease_holders;
 pub(crate) mod memory_rule;
 pub(crate) mod read_index;
+pub(crate) mod snapshot_turns;
 pub(crate) mod votes;
 pub(crate) mod watchdog;
 

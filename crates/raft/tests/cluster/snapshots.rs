@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_raft::RaftOptions;
 
-use crate::harness::{Cluster, test_options};
+use crate::harness::{Cluster, TEST_TIMEOUT, test_options};
 
 fn small_logs() -> RaftOptions {
     RaftOptions {
@@ -178,5 +178,29 @@ async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_goes
     }
     assert!(slowest < test_options().election_max, "the quorum answered only after {slowest:?}");
     cluster.agree(500).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_automatic_snapshot_waits_for_a_peer_until_it_is_overdue() {
+    let cluster =
+        Cluster::formed(1, RaftOptions { snapshot_replay_max: Duration::MAX, ..small_logs() }).await;
+    let node = cluster.node(1);
+    // A peer that is writing one. A report from the future stays recent.
+    let requested = tokio::time::Instant::now() + Duration::from_secs(3600);
+    node.raft.record_snapshot_ticket(quorate_raft::NodeId(2), Some(0), requested);
+    // More than makes a snapshot due, and less than twice that.
+    const ENTRIES: u64 = 2400;
+    node.propose(0, ENTRIES).await;
+    node.until_count(ENTRIES).await;
+    let ticket = async {
+        while node.raft.snapshot_ticket().is_none_or(|ticket| ticket == 0) {
+            assert_eq!(node.raft.metrics().snapshots.written, 0, "the peer has not finished");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, ticket).await.expect("the node takes a ticket");
+    node.propose(ENTRIES, ENTRIES).await;
+    node.until("the overdue snapshot", |metrics| metrics.snapshots.written > 0).await;
     cluster.shutdown().await;
 }

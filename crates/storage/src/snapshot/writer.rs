@@ -68,7 +68,11 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    fn sync(&mut self) -> Result<(), Error> {
+    /// Fsyncs the blocks so far.
+    ///
+    /// # Errors
+    /// As for [`Self::write_block`].
+    pub fn sync(&mut self) -> Result<(), Error> {
         self.unsynced_bytes = 0;
         self.file.sync_data().map_err(|error| Error::io("sync", self.path.as_str(), error))
     }

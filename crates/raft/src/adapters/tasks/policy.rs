@@ -5,6 +5,9 @@
 //! lagging followers; one that lags further gets the snapshot. More are kept for the archive and after a flush
 //! ([`holds`]).
 //!
+//! A snapshot that is due waits for this node's [turn](crate::protocol::snapshot_turns), and is then paced. Both end once
+//! it is overdue.
+//!
 //! Free space overrides these rules ([`reclaim`], [`followers`]). The task reserves space for the next snapshot, which
 //! the log cannot use. It runs on a timer, and whenever a share of the remaining space has been appended. On a full
 //! disk it lends that space to the log, for deletions ([`lender`]).
@@ -46,6 +49,8 @@ const FULL_INTERVAL: Duration = Duration::from_millis(200);
 const MEASUREMENTS_MIN: u64 = 16;
 /// The same in bytes, at most: other processes may take the space.
 const UNMEASURED_BYTES_MAX: u64 = 4 << 20;
+/// A snapshot is overdue at this multiple of the log at which it is due.
+const OVERDUE_FACTOR: u32 = 2;
 /// Proposals wait when this many bytes of entries wait in memory for disk space.
 const WAITING_BYTES_MAX: u64 = 32 << 20;
 
@@ -105,8 +110,14 @@ impl Policy {
         };
         let log = storage.log.state();
         let usage = measure(&storage, &log, applied, &self.lender);
-        let is_due = is_tick && (is_snapshot_due(&storage, &usage) || self.is_purge_stranded(&log, now));
+        let is_overdue = is_snapshot_due(&storage, &usage, OVERDUE_FACTOR);
+        let is_turn = is_tick && self.is_turn(&usage, applied, now);
+        let is_due = is_turn || is_tick && (is_overdue || self.is_purge_stranded(&log, now));
         let snapshots = self.reclaimer.update(&usage, is_due, now);
+        let is_urgent = is_overdue || usage.is_short();
+        if snapshots || is_urgent {
+            storage.is_snapshot_paced.store(is_turn && !is_urgent, Relaxed);
+        }
         let is_full = self.reclaimer.is_full() || Mutation::FreeSpaceIgnored.is_on() && log.disk_full;
         let unmeasured_max = self.publish(&usage, &log, is_full, now);
 
@@ -140,6 +151,19 @@ impl Policy {
         let is_busy =
             usage.is_exhausted() || usage.is_short() && is_reclaiming || log.unsynced_bytes > unmeasured_max;
         Ok(if is_full { Some(FULL_INTERVAL) } else { is_busy.then_some(RECLAIM_INTERVAL) })
+    }
+
+    /// Whether a snapshot is due, and it is this node's turn.
+    fn is_turn(&self, usage: &Usage, applied: Option<u64>, now: Instant) -> bool {
+        let storage = &self.raft.storage;
+        let is_waiting = !usage.is_snapshot_running && is_snapshot_due(storage, usage, 1);
+        let mut turns = storage.snapshot_turns.lock();
+        let is_turn = is_waiting && turns.wait(self.raft.node, applied.unwrap_or(0), now.into_std());
+        // A node whose snapshot does not start goes to the end of the queue.
+        if is_turn || !is_waiting {
+            turns.leave();
+        }
+        is_turn
     }
 
     /// Whether a quorum of other voters has free space and the entry at `index`. Without one a successor could not commit
@@ -286,11 +310,12 @@ fn newest_bytes(snapshots: &[SnapshotInfo]) -> u64 {
     snapshots.first().map_or(0, |info| info.file_bytes)
 }
 
-fn is_snapshot_due(storage: &Storage, usage: &Usage) -> bool {
+/// Whether the log since the last snapshot is `times` what makes another one due.
+fn is_snapshot_due(storage: &Storage, usage: &Usage, times: u32) -> bool {
     let options = &storage.options;
     let share = newest_bytes(&storage.snapshots.list()).saturating_mul(options.snapshot_log_percent) / 100;
-    storage.replay.lock().is_long(options.snapshot_replay_max)
-        || usage.uncovered_bytes > options.snapshot_log_bytes.max(share)
+    storage.replay.lock().is_long(options.snapshot_replay_max, times)
+        || usage.uncovered_bytes > options.snapshot_log_bytes.max(share).saturating_mul(times.into())
 }
 
 /// Deletes the snapshots whose holds have ended. While space is short, also deletes all others but the newest, and what

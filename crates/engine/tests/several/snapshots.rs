@@ -1,0 +1,45 @@
+//! Automatic snapshots of several nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_engine::NodeOptions;
+use quorate_engine::session::Backend;
+
+use crate::site::{Site, in_memory};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_whose_snapshots_are_due_together_take_them_one_after_the_other() {
+    let (site, mut nodes) = (Site::new("snapshot-turns"), Vec::new());
+    for number in 1..=3 {
+        let options = NodeOptions { snapshot_log_bytes: 1 << 20, ..site.options(number) };
+        nodes.push(in_memory(options, number).await.0);
+    }
+    for node in &nodes {
+        node.serving().await.expect("it serves");
+    }
+    let client = nodes[0].client();
+    // How many nodes have a snapshot, at each moment.
+    let mut counts = BTreeSet::new();
+    let observing = async {
+        // A stalled host can make reports stale, and the nodes then rightly stop waiting. So it gets more rounds.
+        while counts.len() < 4 {
+            let written = || nodes.iter().map(|node| node.facts().snapshots);
+            let before: Vec<u64> = written().collect();
+            counts.clear();
+            client.execute(&["SET", "large", &"x".repeat(1200 << 10)]).await.expect("it is set");
+            client.execute(&["DEL", "large"]).await.expect("it is deleted");
+            let mut ticks = tokio::time::interval(Duration::from_millis(400));
+            while !counts.contains(&3) {
+                ticks.tick().await;
+                counts.insert(written().zip(&before).filter(|(now, before)| now > before).count());
+            }
+        }
+    };
+    tokio::time::timeout(TIMEOUT, observing).await.expect("the nodes take their snapshots at three times");
+    for node in nodes {
+        node.kill().await;
+    }
+}
