@@ -6,21 +6,24 @@ Clients connect to `port`. Subscribers and workers connect to `other`, which for
 import concurrent.futures
 import itertools
 import json
+import multiprocessing
 import os
 import pathlib
 import shutil
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from harness import Client
+from workloads import BACKGROUND_RATE
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 PACKAGES = pathlib.Path(os.environ.get("QUORATE_CACHE", ROOT / "target")) / "bench-applications"
 WARM_UP = 0.1
 CONTENDERS = 8
+CACHED_KEYS = 5000
 SESSIONS, SESSION_BYTES, REQUESTS_PER_CHANGE = 1000, 512, 10
 
 RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
@@ -51,6 +54,14 @@ class Application:
             sha = client("SCRIPT", "LOAD", source)
             return self.repeat(lambda: client("EVALSHA", sha, 1, "app:counter"))
 
+    def get(self) -> list[float]:
+        with Client(self.port) as client:
+            return self.repeat(lambda: client("GET", "app:value"))
+
+    def set(self) -> list[float]:
+        with Client(self.port) as client:
+            return self.repeat(lambda: client("SET", "app:value", "value"))
+
     def reading_script(self) -> list[float]:
         return self.script("return redis.call('GET', KEYS[1])")
 
@@ -60,6 +71,48 @@ class Application:
     def empty_pop(self) -> list[float]:
         with Client(self.port) as client:
             return self.repeat(lambda: client("RPOP", "app:empty"))
+
+    def reads_during(self, write: Callable[[int], Sequence[object]]) -> list[float]:
+        """`GET`, while another process sends numbered writes to the other node."""
+
+        def keep_writing() -> None:
+            with Client(self.other) as writer:
+                for number in itertools.count(CACHED_KEYS):
+                    due = time.perf_counter() + 1 / BACKGROUND_RATE
+                    writer(*write(number))
+                    time.sleep(max(0, due - time.perf_counter()))
+
+        process = multiprocessing.get_context("fork").Process(target=keep_writing)
+        with Client(self.port) as client:
+            client("SET", "app:read", bytes(128), "EX", 600)
+            process.start()
+            try:
+                latencies = self.repeat(lambda: client("GET", "app:read"))
+                if not process.is_alive():
+                    raise SystemExit("the background writes have failed")
+                return latencies
+            finally:
+                process.terminate()
+                process.join()
+
+    def reads_during_scripts(self) -> list[float]:
+        return self.reads_during(lambda _: ("EVAL", COUNT, 1, "app:counter"))
+
+    def reads_in_cache(self) -> list[float]:
+        """Each write evicts. Only this workload's keys and short-lived ones have an expiry."""
+
+        def write(number: int) -> Sequence[object]:
+            return "SET", f"app:cached:{number}", bytes(128), "EX", 600
+
+        with Client(self.port) as client:
+            client.pipeline([write(number) for number in range(CACHED_KEYS)])
+            used = client("INFO", "memory").split(b"used_memory:")[1].split()[0]
+            client("CONFIG", "SET", "maxmemory-policy", "volatile-lru", "maxmemory", used)
+            try:
+                return self.reads_during(write)
+            finally:
+                client("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory", 0)
+                client("DEL", *client("KEYS", "app:cached:*"))
 
     def publish(self) -> list[float]:
         with Client(self.port) as client, Client(self.other) as subscriber:

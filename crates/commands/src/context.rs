@@ -238,6 +238,9 @@ impl Write<'_> {
     /// are rejected. So are `denyoom` commands once the enclosing request, transaction or script has added too much
     /// data.
     pub fn run(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+        if self.state.keyspace.is_fork() {
+            self.state.admit_on_fork(self.db, command, args)?;
+        }
         if command.flags.has(Flag::DenyOom) {
             if self.bytes_max != usize::MAX && self.state.used_bytes() > self.bytes_max {
                 return Err(Error::OutOfMemory);

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The awaited keys of one database.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct AwaitedKeys {
     keys: BTreeMap<Arc<[u8]>, KeyState>,
     changed: Vec<Arc<[u8]>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct KeyState {
     /// The number of blocked clients.
     count: usize,

@@ -71,6 +71,20 @@ impl Db {
         }
     }
 
+    pub(crate) fn fork(&self) -> Db {
+        Db {
+            map: self.map.clone(),
+            expiries: self.expiries.clone(),
+            field_expiries: self.field_expiries.clone(),
+            removals: self.removals.clone(),
+            awaited_keys: self.awaited_keys.clone(),
+            garbage: GarbageBin::default(),
+            changed_keys: ChangedKeys::default(),
+            journal: None,
+            ..*self
+        }
+    }
+
     pub(crate) fn set_access_clock(&mut self, clock: AccessClock) {
         self.access = clock;
     }

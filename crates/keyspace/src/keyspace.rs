@@ -4,6 +4,7 @@ use smallvec::SmallVec;
 
 use crate::compact::{Compact, Compaction, STEP_WORK};
 use crate::copy_gate::Gate;
+use crate::fork::ForkBudget;
 use crate::{
     AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
 };
@@ -25,6 +26,7 @@ pub struct Keyspace {
     /// While changes can be rolled back: the databases that have a journal.
     journaled: Option<SmallVec<[DbIndex; 4]>>,
     pub(crate) gate: Option<Gate>,
+    pub(crate) fork_budget: Option<ForkBudget>,
 }
 
 impl Keyspace {
@@ -39,6 +41,27 @@ impl Keyspace {
             is_feeding: false,
             journaled: None,
             gate: None,
+            fork_budget: None,
+        }
+    }
+
+    /// Returns a copy-on-write copy with a budget of `work_max`. It copies the keys that clients are blocked on, and takes
+    /// constant time otherwise. It records no changes yet, and has no gate.
+    ///
+    /// # Panics
+    /// If a journal is open.
+    pub fn fork(&self, work_max: usize) -> Keyspace {
+        assert!(self.journaled.is_none(), "a keyspace is forked between entries");
+        Keyspace {
+            seed: self.seed,
+            dbs: self.dbs.iter().map(Db::fork).collect(),
+            indexes: self.indexes.clone(),
+            unallocated: self.unallocated.fork(),
+            is_tracking: false,
+            is_feeding: false,
+            journaled: None,
+            gate: None,
+            fork_budget: Some(ForkBudget::Left(work_max)),
         }
     }
 

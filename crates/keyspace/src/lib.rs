@@ -23,6 +23,7 @@ mod cow_map;
 mod cow_tree;
 mod db;
 mod error;
+mod fork;
 mod format;
 mod garbage;
 mod hash;

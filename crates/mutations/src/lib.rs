@@ -51,6 +51,7 @@ mutations! {
     PromiseBroken "promise-broken" "a node votes for a candidate during the vote embargo"
     ReaderOverlooked "reader-overlooked" "a write is acknowledged before a lease holder has received it"
     PendingWriteIgnored "pending-write-ignored" "a lease read does not wait for a received write to its key"
+    DryRunIgnored "dry-run-ignored" "a lease read does not wait for a received script that writes its key"
     NoOpUnconfirmed "no-op-unconfirmed" "a write that changes nothing in the local state is answered without a read index"
 
     // Votes and the log.

@@ -56,7 +56,7 @@ pub(crate) struct DeliveryItem {
 impl TreeItem for DeliveryItem {}
 
 /// All pending deliveries.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct PendingDeliveries {
     items: CowTree<DeliveryItem>,
     /// The sequence number of each ticket. Derived from `items`.

@@ -62,7 +62,7 @@ pub(crate) struct QueuedWaiter {
 impl TreeItem for QueuedWaiter {}
 
 /// All blocked requests.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Waiters {
     queue: CowTree<QueuedWaiter>,
     /// This and the following indexes are derived from `queue`.

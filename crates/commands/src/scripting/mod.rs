@@ -75,14 +75,21 @@ fn run(
 
 fn run_writing(
     write: &mut Write<'_>,
-    call: Call<'_>,
+    mut call: Call<'_>,
     function: Option<&str>,
     flags: Option<Flags>,
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let feature_level = write.state.feature_level;
+    if write.state.keyspace.is_fork() {
+        call.limits.steps_max = call.limits.steps_max.min(trial::STEPS_MAX);
+    }
     let mut host = WriteHost::new(write, flags)?;
-    run(feature_level, call, function, &mut host, reply).map_err(|abort| host.roll_back(abort, call.limits))
+    let Err(abort) = run(feature_level, call, function, &mut host, reply) else { return Ok(()) };
+    let error = host.roll_back(abort, call.limits);
+    // On the original, the script would have had more steps.
+    write.state.keyspace.charge_fork(usize::MAX);
+    Err(error)
 }
 
 fn run_reading(

@@ -3,16 +3,17 @@
 //! A trial runs on a state that is only read. It is abandoned at anything that a run through the log could do differently:
 //! a real write, an error, a log line, a command that shows the time or the node, and much work.
 
+use quorate_keyspace::DbIndex;
 use quorate_resp::{Reply, Value};
 use quorate_script::{Call, Flag, Flags, Host, Limits, LogLevel};
 
 use super::host::ReadHost;
 use super::{digest, function, function_arguments, keys_and_arguments, limits, run, value_steps};
 use crate::key_search::all_keys;
-use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, resolve, work_bytes};
+use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, State, resolve};
 
 /// A longer script goes through the log, so that a wasted trial is short.
-const STEPS_MAX: u64 = 10_000;
+pub(super) const STEPS_MAX: u64 = 10_000;
 
 /// `EVAL`. A script that is not cached yet changes the cache.
 pub(crate) fn eval(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
@@ -71,20 +72,26 @@ impl TrialHost<'_> {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let args = Args::new(&slices);
         resolve(args).is_ok_and(|command| match command.route {
-            Route::Read(_) => !command.stateless && !command.keys.is_empty() && self.is_short(command, args),
+            Route::Read(_) => {
+                !command.stateless
+                    && !command.keys.is_empty()
+                    && work_bytes(self.read.state, self.read.db, command, args) <= SHORT_WORK_BYTES_MAX
+            }
             _ => command.no_op.is_some(),
         })
     }
+}
 
-    /// A command is charged after it has run, which is too late for one that reads a large value.
-    fn is_short(&self, command: &Command, args: Args<'_>) -> bool {
-        if command.is_bounded() {
-            return work_bytes(self.read.state, self.read.db, command, args) <= SHORT_WORK_BYTES_MAX;
-        }
-        let keys = all_keys(command, args);
-        let values = keys.iter().filter_map(|key| self.read.db().stored(&args[key.index]));
-        values.map(|entry| value_steps(entry.value()) as u64).sum::<u64>() <= STEPS_MAX
+/// Like [`crate::work_bytes`], but bounds a command that visits whole values by their size. A script is charged after a
+/// command has run, which is too late for one that reads a large value.
+pub(crate) fn work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
+    if command.is_bounded() || command.cost.short_if.is_some() || command.keys.is_empty() {
+        return crate::work_bytes(state, db, command, args);
     }
+    let keys = all_keys(command, args);
+    let values = keys.iter().filter_map(|key| state.keyspace.db(db).stored(&args[key.index]));
+    let steps: usize = values.map(|entry| value_steps(entry.value())).sum();
+    steps.saturating_mul(SHORT_WORK_BYTES_MAX / STEPS_MAX as usize)
 }
 
 impl Host for TrialHost<'_> {

@@ -5,6 +5,7 @@
 //! [`StateSnapshot`].
 
 mod databases;
+mod fork;
 mod format;
 #[cfg(test)]
 pub(crate) mod released;

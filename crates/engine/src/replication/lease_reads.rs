@@ -5,7 +5,8 @@
 //! `crates/raft/src/protocol/lease.rs` has the full argument.
 //!
 //! The first read that meets an entry derives its [footprint](quorate_machine::state::footprint) and caches it, so a node without
-//! lease reads does no work for them.
+//! lease reads does no work for them. If the footprints cannot tell, the first such read makes a
+//! [dry run](quorate_machine::state::dry_run), and caches that too.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,7 +22,9 @@ use smallvec::SmallVec;
 use crate::apply::shared::SharedState;
 use crate::requests::group::Slot;
 use quorate_machine::log::batch::RequestArgs;
-use quorate_machine::state::footprint::{self, Footprint};
+use quorate_machine::state::dry_run;
+use quorate_machine::state::footprint::{self, Exposure, Footprint};
+use quorate_machine::state::machine::Replicated;
 
 /// Beyond these bounds on the pending entries and on the keys of a pipeline, reads request a read index.
 const ENTRIES_MAX: usize = 128;
@@ -34,10 +37,19 @@ type Keys<'a> = SmallVec<[(DbIndex, &'a [u8]); 4]>;
 #[derive(Default)]
 pub(crate) struct LeaseReads {
     pending: Mutex<PendingEntries>,
+    /// Locked after the state.
+    dry_run: Mutex<Option<DryRun>>,
     /// Reads that needed no read index.
     pub(crate) local: AtomicU64,
     /// Reads that requested one.
     pub(crate) fallback: AtomicU64,
+}
+
+/// The last dry run.
+struct DryRun {
+    last: LogId,
+    /// The keys that the entries up to `last` change, or `None` if that is unknown.
+    changed: Option<Vec<u64>>,
 }
 
 impl LeaseReads {
@@ -54,21 +66,53 @@ impl LeaseReads {
         let hashes: SmallVec<[u64; 4]> = keys.iter().map(|(_, key)| footprint::hash(key)).collect();
         // Loaded before the state is read, so that every entry that the state lacks has a footprint.
         let applied = shared.applied();
-        let latest = self
+        let effects = self
             .pending
             .lock()
             .footprints(applied, last, |range, bytes_max| raft.recent_entries(range, bytes_max))
-            .and_then(|footprints| footprint::latest_time_if_disjoint(footprints, &hashes));
-        let Some(by) = latest else { return false };
+            .and_then(|footprints| footprint::side_effects_if_disjoint(footprints, &hashes));
+        let Some(effects) = effects else { return false };
         // Behind a long command, a read index waits without blocking a thread, and has a timeout.
         if shared.is_busy() || shared.is_loading() {
             return false;
         }
         shared.read(|replicated| {
-            !keys
-                .iter()
-                .any(|(db, key)| footprint::is_exposed_to_side_effects(&replicated.state, *db, key, by))
+            let exposures =
+                keys.iter().map(|(db, key)| footprint::exposure(&replicated.state, *db, key, effects));
+            match exposures.max().unwrap_or(Exposure::Unaffected) {
+                Exposure::Unaffected => true,
+                Exposure::Unknown => self.survive_dry_run(raft, replicated, applied, last, &hashes),
+                Exposure::Expires => false,
+            }
         })
+    }
+
+    /// Returns whether a dry run of the entries up to `last` changes none of these keys. The state includes `applied`.
+    fn survive_dry_run(
+        &self,
+        raft: &Raft,
+        replicated: &Replicated,
+        applied: u64,
+        last: LogId,
+        keys: &[u64],
+    ) -> bool {
+        let next = applied.max(replicated.index) + 1;
+        if next > last.index {
+            return true;
+        }
+        let mut cached = self.dry_run.lock();
+        // An earlier run began at an earlier state, so it covers all entries that are still pending.
+        let covers = |run: &DryRun| run.last.leader == last.leader && run.last.index >= last.index;
+        let run = cached.take().filter(covers).unwrap_or_else(|| {
+            let entries = raft.recent_entries(next..last.index + 1, dry_run::BYTES_MAX);
+            let is_complete = entries.first().map(|(id, _)| id.index) == Some(next)
+                && entries.last().map(|(id, _)| *id) == Some(last);
+            DryRun {
+                last,
+                changed: is_complete.then(|| dry_run::changed_keys(replicated, &entries)).flatten(),
+            }
+        });
+        cached.insert(run).changed.as_ref().is_some_and(|changed| !footprint::includes_any(changed, keys))
     }
 }
 

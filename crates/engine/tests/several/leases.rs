@@ -17,11 +17,11 @@ async fn lease_client(node: &Node) -> Client {
     client
 }
 
-/// Writes to one key until dropped.
-async fn keep_writing(node: &Node, key: &str) {
+/// Repeats a write until dropped.
+async fn keep_writing(node: &Node, request: Vec<&str>) {
     let client = node.client();
     loop {
-        client.execute(&["INCR", key]).await.expect("a reply");
+        client.execute(&request).await.expect("a reply");
     }
 }
 
@@ -45,9 +45,10 @@ async fn read_ahead_of_a_pending_entry(follower: &Node) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_read_stays_local_during_writes_to_other_keys_and_sees_writes_to_its_own() {
-    let nodes = cluster("lease-by-key", ReadMode::Lease).await;
+/// `other` followed by a key is a write to that key, and `own` appends to `k`.
+async fn stays_local_and_sees_its_key(name: &str, policy: &str, other: &[&str], own: &[&str]) {
+    let nodes = cluster(name, ReadMode::Lease).await;
+    nodes[0].client().execute(&["CONFIG", "SET", "maxmemory-policy", policy]).await.expect("it is set");
     nodes[0].client().execute(&["SET", "k", "x"]).await.expect("it is set");
     let leads = |node: &&Node| node.facts().leader == Some(node.facts().node);
     let leader = nodes.iter().find(leads).unwrap_or(&nodes[0]);
@@ -56,16 +57,33 @@ async fn a_read_stays_local_during_writes_to_other_keys_and_sees_writes_to_its_o
         read_ahead_of_a_pending_entry(follower).await;
         let (writer, reader) = (leader.client(), lease_client(follower).await);
         for _ in 0..100 {
-            let written = writer.execute(&["APPEND", "k", "x"]).await.expect("a reply");
+            let written = writer.execute(own).await.expect("a reply");
             let read = reader.execute(&["STRLEN", "k"]).await.expect("a reply");
             assert_eq!(format!("{read:?}"), format!("{written:?}"));
         }
     };
     tokio::select! {
-        _ = join_all(["a", "b", "c", "d"].map(|key| keep_writing(leader, key))) => unreachable!("writers do not end"),
+        _ = join_all(["a", "b", "c", "d"].map(|key| keep_writing(leader, [other, &[key]].concat()))) => unreachable!("writers do not end"),
         result = tokio::time::timeout(TIMEOUT, reads) => result.expect("a read is local while an entry is pending"),
     }
     for node in nodes {
         node.kill().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_stays_local_during_writes_to_other_keys_and_sees_writes_to_its_own() {
+    stays_local_and_sees_its_key("lease-by-key", "noeviction", &["INCR"], &["APPEND", "k", "x"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_stays_local_during_scripts_and_sees_their_writes_to_undeclared_keys() {
+    let other = ["EVAL", "return redis.call('INCR', ARGV[1])", "0"];
+    let own = ["EVAL", "return redis.call('APPEND', 'k', 'x')", "0"];
+    stays_local_and_sees_its_key("lease-scripts", "noeviction", &other, &own).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_of_an_evictable_key_stays_local() {
+    stays_local_and_sees_its_key("lease-cache", "allkeys-random", &["INCR"], &["APPEND", "k", "x"]).await;
 }

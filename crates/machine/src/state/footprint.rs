@@ -3,10 +3,10 @@
 //!
 //! An entry changes a key in one of three ways:
 //! - A request names the key. Only the name counts, in any database, because `MOVE` and `COPY` write to another one.
-//! - It does something whose keys are unknown: a script, a flush, a change of settings, users or members, or the return
-//!   of pending deliveries. Its footprint is then [everything](Footprint::Everything).
-//! - As a side effect: its timestamp expires the key, it evicts the key, or it serves a blocked client that names the
-//!   key. That depends on the state ([`is_exposed_to_side_effects`]).
+//! - It does something whose keys are unknown: a flush, a change of settings, users or members, or the return of pending
+//!   deliveries. Its footprint is then [everything](Footprint::Everything).
+//! - Depending on the state ([`exposure`]): its timestamp expires the key, a script writes it, it evicts the key, or it
+//!   serves a blocked client that names the key.
 //!
 //! Invariant: every answer errs on the side of a change. What is not known to be harmless can change everything.
 
@@ -28,14 +28,34 @@ pub enum Footprint {
         hashes: Vec<u64>,
         /// The entry's timestamp.
         time: Millis,
+        runs_script: bool,
     },
     Everything,
+}
+
+/// What pending entries do apart from changing the keys that they name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SideEffects {
+    /// Their latest timestamp.
+    pub time: Millis,
+    pub runs_script: bool,
+}
+
+/// Whether side effects change a key. The greatest applies to several keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Exposure {
+    Unaffected,
+    /// Only a [dry run](super::dry_run) can tell.
+    Unknown,
+    Expires,
 }
 
 impl Footprint {
     pub fn of(payload: &Payload) -> Footprint {
         match payload {
-            Payload::Blank => Footprint::Keys { hashes: Vec::new(), time: Millis(i64::MIN) },
+            Payload::Blank => {
+                Footprint::Keys { hashes: Vec::new(), time: Millis(i64::MIN), runs_script: false }
+            }
             Payload::Members(_) => Footprint::Everything,
             Payload::Data(data) => Footprint::of_data(data).unwrap_or(Footprint::Everything),
         }
@@ -43,7 +63,7 @@ impl Footprint {
 
     fn of_data(data: &[u8]) -> Option<Footprint> {
         let entry = EntryData::decode(data).ok()?;
-        let (time, mut hashes) = (entry.timestamp().time, Vec::new());
+        let (time, mut hashes, mut runs_script) = (entry.timestamp().time, Vec::new(), false);
         match entry {
             EntryData::Tick(_) | EntryData::Check(_) => {}
             // Like a node timeout, the first batch after a restart returns the node's pending deliveries.
@@ -55,34 +75,34 @@ impl Footprint {
             }
             EntryData::Batch { requests, .. } => {
                 for item in requests {
-                    add_item(&item.ok()?, &mut hashes)?;
+                    runs_script |= add_item(&item.ok()?, &mut hashes)?;
                 }
             }
         }
         hashes.sort_unstable();
-        Some(Footprint::Keys { hashes, time })
+        Some(Footprint::Keys { hashes, time, runs_script })
     }
 }
 
-/// Adds the keys of an item. `None` if they are unknown.
-fn add_item(item: &BatchItem<'_>, hashes: &mut Vec<u64>) -> Option<()> {
+/// Adds the keys of an item, and returns whether it runs a script. `None` if its other keys are unknown.
+fn add_item(item: &BatchItem<'_>, hashes: &mut Vec<u64>) -> Option<bool> {
     match item {
         BatchItem::Request(request, _) => add_request(request, hashes),
         BatchItem::Transaction { requests, .. } => {
-            requests.iter().try_for_each(|request| add_request(request, hashes))
+            requests.iter().try_fold(false, |earlier, request| Some(earlier | add_request(request, hashes)?))
         }
-        BatchItem::Internal(args) => internal::leaves_keys_unchanged(args).then_some(()),
-        BatchItem::Unblock { .. } => Some(()),
+        BatchItem::Internal(args) => internal::leaves_keys_unchanged(args).then_some(false),
+        BatchItem::Unblock { .. } => Some(false),
     }
 }
 
-fn add_request(request: &BatchRequest<'_>, hashes: &mut Vec<u64>) -> Option<()> {
+fn add_request(request: &BatchRequest<'_>, hashes: &mut Vec<u64>) -> Option<bool> {
     let command = request.command?;
-    if !command.flags.has(Flag::Pubsub) {
+    if !command.flags.has(Flag::Pubsub) && !command.runs_script {
         let keys = named_keys(command, &request.args)?;
         hashes.extend(keys.iter().map(|key| hash(request.args[key.index])));
     }
-    Some(())
+    Some(command.runs_script)
 }
 
 /// Returns the keys that a request accesses, or `None` if its arguments do not determine them.
@@ -104,27 +124,38 @@ pub fn hash(key: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Returns the latest timestamp of the entries, provided that no footprint includes a key with one of these hashes.
-pub fn latest_time_if_disjoint<'a>(
+/// Returns the side effects of the entries, provided that no footprint includes a key with one of these hashes.
+pub fn side_effects_if_disjoint<'a>(
     footprints: impl IntoIterator<Item = &'a Footprint>,
     keys: &[u64],
-) -> Option<Millis> {
-    let mut latest = Millis(i64::MIN);
+) -> Option<SideEffects> {
+    let mut all = SideEffects { time: Millis(i64::MIN), runs_script: false };
     for footprint in footprints {
-        let Footprint::Keys { hashes, time } = footprint else { return None };
-        if keys.iter().any(|key| hashes.binary_search(key).is_ok()) && !Mutation::PendingWriteIgnored.is_on()
-        {
+        let Footprint::Keys { hashes, time, runs_script } = footprint else { return None };
+        if includes_any(hashes, keys) && !Mutation::PendingWriteIgnored.is_on() {
             return None;
         }
-        latest = latest.max(*time);
+        all = SideEffects { time: all.time.max(*time), runs_script: all.runs_script | runs_script };
     }
-    Some(latest)
+    Some(all)
 }
 
-/// Returns whether a key can change through entries that follow `state`, have timestamps up to `by`, and do not include
-/// it in their footprints.
-pub fn is_exposed_to_side_effects(state: &State, db: DbIndex, key: &[u8], by: Millis) -> bool {
+/// Whether one of `keys` is among the `sorted` hashes.
+pub fn includes_any(sorted: &[u64], keys: &[u64]) -> bool {
+    keys.iter().any(|key| sorted.binary_search(key).is_ok())
+}
+
+/// Returns whether a key changes through entries that follow `state` and do not include it in their footprints.
+pub fn exposure(state: &State, db: DbIndex, key: &[u8], effects: SideEffects) -> Exposure {
     let entry = state.keyspace.db(db).get(key, state.clock);
-    entry.is_some_and(|entry| entry.expires_between(state.clock, by) || state.may_evict(entry))
+    if entry.is_some_and(|entry| entry.expires_between(state.clock, effects.time)) {
+        Exposure::Expires
+    } else if effects.runs_script
+        || entry.is_some_and(|entry| state.may_evict(entry))
         || state.waiters.may_change(key, entry)
+    {
+        Exposure::Unknown
+    } else {
+        Exposure::Unaffected
+    }
 }

@@ -1,6 +1,7 @@
 //! The replicated state, and how each kind of entry changes it.
 
 pub mod cost;
+pub mod dry_run;
 pub mod effects;
 pub mod execution;
 mod expiry;

@@ -11,6 +11,7 @@ use super::machine::Replicated;
 use crate::level::LEVEL;
 use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 
+mod dry_run;
 mod footprint;
 mod memory;
 

@@ -9,20 +9,21 @@ use quorate_resp::Request;
 use super::{Machine, ORIGIN, batch};
 use crate::log::batch::{BatchBuilder, Origin, Timestamp, level, node_timeout, set_timestamp, tick};
 use crate::state::effects::Audience;
-use crate::state::footprint::{Footprint, hash, is_exposed_to_side_effects, latest_time_if_disjoint};
+use crate::state::footprint::{Exposure, Footprint, exposure, hash, side_effects_if_disjoint};
 use crate::state::internal;
 
 /// The timestamp of the pending entry. The setup runs at 1.
 const PENDING_TIME: Millis = Millis(100);
 
-/// Returns whether a read of `k` must wait for `pending`. If it need not, checks that the entry leaves `k` unchanged.
+/// Returns whether a read of `k` must wait for `pending`, or needs a dry run. If it need not, checks that the entry leaves `k` unchanged.
 fn conflicts(setup: &[&str], mut pending: BytesMut) -> bool {
     let mut machine = Machine::new(Audience::default());
     machine.apply(1, batch(ORIGIN, 1, setup));
     set_timestamp(&mut pending, Timestamp { time: PENDING_TIME, seed: 0 }).unwrap();
     let footprint = Footprint::of(&Payload::Data(pending.clone().freeze()));
-    let is_conflict = latest_time_if_disjoint([&footprint], &[hash(b"k")])
-        .is_none_or(|by| is_exposed_to_side_effects(&machine.replicated.state, DbIndex::ZERO, b"k", by));
+    let is_conflict = side_effects_if_disjoint([&footprint], &[hash(b"k")]).is_none_or(|effects| {
+        exposure(&machine.replicated.state, DbIndex::ZERO, b"k", effects) != Exposure::Unaffected
+    });
     let version = |machine: &Machine| {
         let state = &machine.replicated.state;
         state.keyspace.db(DbIndex::ZERO).key_version(b"k", state.clock)
@@ -110,11 +111,12 @@ fn a_timestamp_conflicts_with_the_keys_and_fields_that_it_expires() {
     assert!(!conflicts(&["SET k v PX 5000", "SET a v PX 50"], write("SET other v")));
     let ticks = [7, 9, 8].map(|time| Payload::Data(tick(Timestamp { time: Millis(time), seed: 0 })));
     let footprints: Vec<_> = ticks.iter().chain([&Payload::Blank]).map(Footprint::of).collect();
-    assert_eq!(latest_time_if_disjoint(&footprints, &[hash(b"k")]), Some(Millis(9)));
+    let effects = side_effects_if_disjoint(&footprints, &[hash(b"k")]);
+    assert_eq!(effects.map(|effects| effects.time), Some(Millis(9)));
 }
 
 #[test]
-fn a_key_that_can_be_evicted_conflicts_with_every_entry() {
+fn a_key_that_can_be_evicted_is_exposed_to_every_entry() {
     let cases = [
         ("allkeys-lru", "SET k v", true),
         ("allkeys-lru", "SET a v", false),
@@ -131,7 +133,7 @@ fn a_key_that_can_be_evicted_conflicts_with_every_entry() {
 }
 
 #[test]
-fn a_key_that_a_blocked_client_names_conflicts_with_every_entry() {
+fn a_key_that_a_blocked_client_names_is_exposed_to_every_entry() {
     let chain = ["BLMOVE a b LEFT LEFT 0", "BLMOVE b k LEFT LEFT 0"];
     assert!(conflicts(&chain, write("RPUSH a x")));
     assert!(conflicts(&["RPUSH k x", chain[0], chain[1]], write("RPUSH a x")));
