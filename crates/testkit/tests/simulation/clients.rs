@@ -17,7 +17,7 @@ use quorate_chaos::{
     read_all,
 };
 use quorate_client::{AsyncConnection, Codec, checked};
-use quorate_history::{Action, Outcome, Reply};
+use quorate_history::{Action, KeyOp, Outcome, Reply};
 use quorate_resp::Value;
 use tokio::io::{Join, join};
 use tokio::sync::Notify;
@@ -96,6 +96,10 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
         load.running.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(work(Arc::clone(&load), kind));
     }
+    if load.has_leases {
+        load.running.fetch_add(1, Ordering::Relaxed);
+        tokio::spawn(read_after_writes(Arc::clone(&load)));
+    }
     tokio::spawn(listen(Arc::clone(&load)));
     for _ in 0..2 {
         tokio::spawn(write_large_values(Arc::clone(&load)));
@@ -131,6 +135,25 @@ async fn work(load: Arc<Clients>, kind: Workload) {
             }
         }
         load.pause(load.pause_max).await;
+    }
+    load.running.fetch_sub(1, Ordering::Relaxed);
+}
+
+/// Reads a key under a lease as soon as a script or a command has written it, often before the reader's node knows of the
+/// commit. Random clients rarely hit that moment.
+async fn read_after_writes(load: Arc<Clients>) {
+    let (mut reader, mut writer) = (Client { wants_leases: true, ..Client::new(&load) }, Client::new(&load));
+    let action = |ask| Action::Key { key: "leased".to_owned(), ask };
+    while !load.should_stop.load(Ordering::Relaxed) {
+        // This read obtains the lease.
+        if let Some(old) = reader.perform(action(KeyOp::Get)).await {
+            // A value that ends with an even digit is compared and set by a script.
+            let (old, new) = (old.as_text().map(str::to_owned), format!("{}-0", load.common.unique()));
+            let write = if load.seeds.below(2) == 0 { KeyOp::Compare(old, new) } else { KeyOp::Set(new) };
+            writer.perform(action(write)).await;
+            reader.perform(action(KeyOp::Get)).await;
+        }
+        load.pause(100).await;
     }
     load.running.fetch_sub(1, Ordering::Relaxed);
 }
