@@ -163,6 +163,46 @@ fn durable_operations_survive_power_cuts() {
     }
 }
 
+/// The first group of a segment is torn, and the group that takes its place needs a larger segment.
+#[test]
+fn a_segment_that_stays_empty_does_not_end_the_log() {
+    let mut empty_segments = 0;
+    // Without recycling, a purge deletes segments at once.
+    let small = || LogOptions { recycled_segments_max: 0, ..small() };
+    for seed in 0..200 {
+        let disk = SimDisk::new(seed);
+        let (log, _) = open_sim(&disk, small()).unwrap();
+        append(&log, vec![entry_of(1, 0, 3000)]).unwrap();
+        disk.cut_power_after(seed % 10);
+        let _torn = append(&log, entries(1, 1..20));
+        drop(log);
+        disk.restart();
+        disk.clear_faults();
+        let (log, recovered) = open_sim(&disk, small()).unwrap();
+        let next = next_index(&recovered);
+        append(&log, vec![entry_of(1, next, 20_000)]).unwrap();
+        append(&log, vec![entry(1, next + 1)]).unwrap();
+        let (mut expected, segments) = (read_all(&log), disk.image());
+        empty_segments += usize::from(next == 1 && segments.contains_key("log/0000000000000003.log"));
+        drop(log);
+        disk.restart();
+        let (log, _) = open_sim(&disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert_eq!(read_all(&log), expected, "seed {seed}");
+        // A crash undoes the deletion of the purged segments, but for the first.
+        purge(&log, id(1, next - 1)).unwrap();
+        drop(log);
+        disk.restart();
+        for (path, content) in segments.iter().filter(|(path, _)| path.ends_with("2.log") && next == 1) {
+            if disk.content(path).is_none() {
+                disk.put(path, content);
+            }
+        }
+        let (log, _) = open_sim(&disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert_eq!(read_all(&log), expected.split_off(next as usize), "seed {seed}");
+    }
+    assert!(empty_segments > 0, "the scenario never occurred");
+}
+
 /// With group commit on the writer thread, the surviving operations are a prefix of the submitted ones.
 #[test]
 fn queued_operations_survive_as_a_prefix() {

@@ -137,30 +137,36 @@ impl Replay {
     }
 
     fn run(&mut self, disk: &dyn Disk, chain: &[u64]) -> Result<(), Error> {
-        let mut numbers = chain.iter().copied();
-        let Some(first) = numbers.next() else { return Ok(()) };
-        let mut current = Scanner::open(disk, first)?;
-        loop {
+        for (position, number) in chain.iter().enumerate() {
+            let (mut current, later) =
+                (Scanner::open(disk, *number)?, chain.get(position + 1..).unwrap_or_default());
             self.index.segments.push_back(current.segment.clone());
             let end = self.replay_segment(&mut current)?;
-            let mut next = numbers.next().map(|number| Scanner::open(disk, number)).transpose()?;
-            if let Some(mut following) = next.take() {
-                let first = following.record_at(SEGMENT_HEADER_BYTES)?;
-                if first.is_some_and(|first| first.header.group == self.next_group()) {
-                    self.reject_later_records(&mut current, end.offset, &end)?;
-                    current = following;
-                    continue;
-                }
-                next = Some(following);
+            if self.continues_in(disk, later)? {
+                self.reject_later_records(&mut current, end.offset, &end)?;
+                continue;
             }
             self.check_tail(&mut current, end.offset, &end)?;
-            for after in next.map(Ok).into_iter().chain(numbers.map(|number| Scanner::open(disk, number))) {
-                let mut after = after?;
+            for number in later {
+                let mut after = Scanner::open(disk, *number)?;
                 self.check_tail(&mut after, SEGMENT_HEADER_BYTES, &end)?;
                 self.after.push(after.segment);
             }
-            return Ok(());
+            break;
         }
+        Ok(())
+    }
+
+    /// Returns whether the first of these segments that begins with a record begins with the next group.
+    ///
+    /// A segment stays empty if its first group was torn or found no space, and the group that replaced it was too large.
+    fn continues_in(&self, disk: &dyn Disk, later: &[u64]) -> Result<bool, Error> {
+        for number in later {
+            if let Some(first) = Scanner::open(disk, *number)?.record_at(SEGMENT_HEADER_BYTES)? {
+                return Ok(self.group.is_none() || first.header.group == self.next_group());
+            }
+        }
+        Ok(false)
     }
 
     fn next_group(&self) -> u64 {
