@@ -49,6 +49,8 @@ pub(crate) enum Repair {
     Promote(u64),
     /// Restores an old disk image once another node is up to date, or after this many tries.
     PutBack(u32, u32),
+    /// Injects a fault of the witness from which this node should have learned of its lost data.
+    AfterContact(u32, Fault),
     /// Injects another fault.
     Then(Fault),
 }
@@ -253,7 +255,9 @@ impl Run {
                 self.schedule(FIRST_CONTACT_MAX / 2, Repair::PutBack(number, tries - 1));
             }
             Repair::PutBack(number, _) => self.restore_old_image(number),
-            Repair::Then(fault) => self.begin(fault),
+            // Its services may wait for other peers first, and so delay its query.
+            Repair::AfterContact(number, _) if self.site.is_some() && self.id(number).is_none() => {}
+            Repair::AfterContact(_, fault) | Repair::Then(fault) => self.begin(fault),
         }
     }
 
@@ -393,7 +397,7 @@ impl Run {
                 // The remaining nodes must not proceed without the entries that the witness reported.
                 let fault =
                     Fault::Pause { victim: Victim::Node(other), length: between(&self.seeds, 500, 2_500) };
-                self.schedule(FIRST_CONTACT_MAX, Repair::Then(fault));
+                self.schedule(FIRST_CONTACT_MAX, Repair::AfterContact(number, fault));
             }
         }
         if decays {
