@@ -23,6 +23,11 @@ const REQUESTS_MAX: usize = 16;
 const BYTES_MAX: usize = 64 * 1024;
 /// After this many failed predictions in a row, the pause between two attempts no longer doubles.
 const MISSES_MAX: u8 = 6;
+/// A stale prediction adds this much to the contention, and a correct one takes 1 from it.
+const STALE_WEIGHT: u8 = 16;
+/// Above this contention, a stale prediction is followed by [`CONTENDED_SKIPS`] requests without one.
+const CONTENTION_MAX: u8 = 3 * STALE_WEIGHT;
+const CONTENDED_SKIPS: u8 = 128;
 
 /// Spares the commands and scripts of a connection that keep writing most of the predictions.
 #[derive(Debug, Default)]
@@ -32,6 +37,7 @@ pub(super) struct Backoffs([Backoff; 16]);
 struct Backoff {
     misses: u8,
     skips: u8,
+    contention: u8,
 }
 
 impl Backoffs {
@@ -55,6 +61,17 @@ impl Backoff {
     fn record(&mut self, is_hit: bool) {
         self.misses = if is_hit { 0 } else { (self.misses + 1).min(MISSES_MAX) };
         self.skips = (1 << self.misses.saturating_sub(1)) - 1;
+    }
+
+    /// A lock that keeps changing hands does so sooner in the log, where a request can follow the release in one entry.
+    fn record_confirmation(&mut self, is_stale: bool) {
+        if !is_stale {
+            self.contention = self.contention.saturating_sub(1);
+        } else if self.contention + STALE_WEIGHT > CONTENTION_MAX {
+            self.skips = CONTENDED_SKIPS;
+        } else {
+            self.contention += STALE_WEIGHT;
+        }
     }
 }
 
@@ -95,6 +112,9 @@ impl<B: Backend> Session<B> {
         };
         let done = self.run_no_ops(Some(now));
         self.backend.context().requests.record(&count_classes(&self.pending[..done]), started.elapsed());
+        if let Some(Slot::Write { command, request, .. }) = self.pending.first() {
+            self.backoffs.of(command, request).record_confirmation(done < self.pending.len());
+        }
         self.pending.drain(..done);
         Ok(arrival)
     }
@@ -142,5 +162,29 @@ impl<B: Backend> Session<B> {
             pending.iter().take_while(is_no_op).count()
         });
         done.unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many of 1,000 requests get a prediction, if every `period`th prediction is stale.
+    fn predictions(period: usize) -> usize {
+        let (mut backoff, mut count) = (Backoff::default(), 0);
+        for _ in 0..1000 {
+            if backoff.is_due() {
+                count += 1;
+                backoff.record(true);
+                backoff.record_confirmation(count % period == 0);
+            }
+        }
+        count
+    }
+
+    #[test]
+    fn only_frequent_stale_predictions_send_requests_to_the_log() {
+        assert_eq!(predictions(20), 1000);
+        assert!(predictions(4) < 60, "{}", predictions(4));
     }
 }
