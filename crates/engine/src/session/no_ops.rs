@@ -31,7 +31,7 @@ const CONTENDED_SKIPS: u8 = 128;
 
 /// Spares the commands and scripts of a connection that keep writing most of the predictions.
 #[derive(Debug, Default)]
-pub(super) struct Backoffs([Backoff; 16]);
+pub(super) struct Backoffs(Box<[Backoff; 16]>);
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Backoff {
