@@ -38,7 +38,7 @@ use crate::{
         network::Network,
         now,
         service::Service,
-        tasks::{fast_election, heartbeat, marker, missing, observe, policy, watchdog::Watchdog},
+        tasks::{arrivals, fast_election, heartbeat, marker, missing, observe, policy, watchdog::Watchdog},
     },
     protocol::{doubt::Marker, votes::Votes},
     raft::read_index::ReadState,
@@ -179,6 +179,8 @@ impl Raft {
         );
         tasks.spawn("leadership", publish);
         tasks.spawn("pulse", until_stopped(heartbeat::run(raft.clone(), ticker, leadership.clone()).boxed()));
+        let arriving = arrivals::run(raft.clone(), transport.clone(), members.clone());
+        tasks.spawn("arrivals", until_stopped(arriving.boxed()));
         let watchdog =
             Watchdog { raft: raft.clone(), transport: transport.clone(), members: members.clone() };
         tasks.spawn("watchdog", until_stopped(watchdog.run(leadership.clone()).boxed()));

@@ -20,6 +20,8 @@ struct Nodes {
     peers: Mutex<BTreeMap<NodeId, PeerRecord>>,
     /// Notified when a peer's last connection closes.
     departures: watch::Sender<()>,
+    /// Notified when a peer opens its first connection.
+    arrivals: watch::Sender<()>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,6 +44,9 @@ impl Incarnations {
         record.incarnation = record.incarnation.max(peer.incarnation);
         record.connections += 1;
         record.source = Some(source);
+        if record.connections == 1 {
+            self.0.arrivals.send_replace(());
+        }
         Some(Connected { incarnations: self.clone(), node: peer.node })
     }
 
@@ -91,6 +96,20 @@ impl Transport {
     #[must_use]
     pub fn departures(&self) -> watch::Receiver<()> {
         self.inner.incarnations.0.departures.subscribe()
+    }
+
+    /// Subscribes to the opening of any peer's first connection.
+    pub(crate) fn arrivals(&self) -> watch::Receiver<()> {
+        self.inner.incarnations.0.arrivals.subscribe()
+    }
+
+    /// Lets the next call to a node connect at once.
+    pub(crate) fn end_backoff(&self, node: NodeId) {
+        let links = self.inner.links.lock();
+        for (_, slot) in links.iter().filter(|((to, _), _)| *to == node) {
+            let mut state = slot.state.lock();
+            (state.failures, state.not_before) = (0, None);
+        }
     }
 
     /// Returns whether all addresses of the node refuse connections.

@@ -1,5 +1,6 @@
 //! The background tasks of consensus. They own the timers and RPCs, and leave the decisions to [`crate::protocol`].
 
+pub(crate) mod arrivals;
 pub(crate) mod fast_election;
 pub(crate) mod heartbeat;
 pub(crate) mod marker;
