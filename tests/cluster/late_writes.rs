@@ -1,7 +1,10 @@
 //! Writes whose clients have left. Partitions are covered by the simulation.
 
+use std::time::{Duration, Instant};
+
 use quorate_testkit::wait_until;
 
+use crate::metrics::sample;
 use crate::{call_ok, start_cluster, wait_until_info};
 
 #[test]
@@ -22,12 +25,39 @@ fn a_node_that_was_frozen_drops_the_writes_of_departed_clients() {
         }
         cluster.wait_logged(other, &format!("peer unreachable for 3 s node={}", frozen + 1));
         call_ok(&mut cluster.client(other), &["SET", "status", "done"]);
+        // The freeze must be longer than a failover, which is four election timeouts.
+        cluster.client(other).call(&["BLPOP", "nothing", "2"]).unwrap();
         cluster.pause(frozen, false);
 
         assert!(matches!(waits.receive().unwrap(), quorate_resp::Value::Integer(_)));
         wait_until_info(&mut waits, "errorstat_CLUSTERDOWN:count=2");
         assert_eq!(waits.text(&["GET", "status"]).as_deref(), Some("done"));
+        cluster.wait_logged(frozen, "dropped writes that could not be replicated in time");
+        let dropped = sample(&cluster, frozen, "quorate_client_incidents_total{kind=\"write-dropped\"}");
+        assert!(dropped >= Some(2.0), "{dropped:?}");
     }
+}
+
+#[test]
+fn fire_and_forget_writes_survive_a_short_pause() {
+    const PAUSE: Duration = Duration::from_millis(700);
+    let cluster = start_cluster(3, &[]);
+    let (node, mut attempt) = (cluster.follower(), 0);
+    // A busy machine may make the pause too long.
+    wait_until("the writes have run after a short pause", || {
+        attempt += 1;
+        let (key, mut logger, began) = (format!("lines:{attempt}"), cluster.client(node), Instant::now());
+        cluster.pause(node, true);
+        logger.send(&[&["CLIENT", "REPLY", "OFF"], &["RPUSH", &key, "a"], &["RPUSH", &key, "b"]]).unwrap();
+        drop(logger);
+        // The length of the pause is the subject of the test.
+        std::thread::park_timeout(PAUSE);
+        cluster.pause(node, false);
+        let popped = cluster.client(node).call(&["BLPOP", &key, "2"]).unwrap();
+        let has_run = popped != quorate_resp::Value::Null;
+        assert!(has_run || began.elapsed() > Duration::from_secs(5), "the writes were dropped");
+        has_run
+    });
 }
 
 #[test]

@@ -52,6 +52,7 @@ mod supervisors;
 mod support;
 mod tls;
 mod transactions;
+mod unavailable;
 mod undo;
 mod unix_socket;
 mod users;

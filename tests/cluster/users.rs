@@ -132,7 +132,8 @@ fn a_restarted_node_accepts_no_stale_credentials() {
     };
     wait_until("the node has waited for a leader long enough", || {
         for args in [&["AUTH", "ann", "a-password"][..], &["HELLO", "3", "AUTH", "ann", "a-password"]] {
-            refused(&mut early, args);
+            let reply = cluster.client(late).call(args);
+            assert!(reply.is_err(), "the connection is closed: {reply:?}");
         }
         // The node had no password when it was stopped.
         let mut client = cluster.client(late);
@@ -145,8 +146,10 @@ fn a_restarted_node_accepts_no_stale_credentials() {
 
     others.iter().for_each(|node| cluster.pause(*node, false));
     wait_until("the node has heard from a leader", || {
-        let text = error(&mut cluster.client(late), &["AUTH", "ann", "a-password"]);
-        text.starts_with("WRONGPASS ")
+        let reply = cluster.client(late).call(&["AUTH", "ann", "a-password"]);
+        reply
+            .map(|reply| assert!(matches!(reply, Value::Error(text) if text.starts_with(b"WRONGPASS "))))
+            .is_ok()
     });
     cluster.wait_ready();
     // A client that connected early must authenticate like any other.

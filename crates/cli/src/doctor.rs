@@ -19,7 +19,7 @@ use crate::account::{Account, SERVICE_USER};
 use crate::credentials::CredentialArgs;
 use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::Failure;
-use crate::http::CallError;
+use crate::http::{AdminClient, CallError};
 use crate::local_node::PACKAGED_CONFIG;
 use crate::settings::{ServeArgs, duration, environment, load};
 use crate::tls::TlsArgs;
@@ -95,7 +95,23 @@ fn exit_status(status: Status) -> u8 {
 fn query(args: &DoctorArgs) -> Result<Report, Failure> {
     let endpoint =
         Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::dev_cluster(args.json))?;
-    let client = endpoint.client(args.timeout);
+    let (nodes, mut client) = (endpoint.urls.len(), endpoint.client(args.timeout));
+    let mut report = fetch(&client)?;
+    // A node that is starting knows nothing of the cluster yet.
+    for _ in 1..nodes {
+        if report.answered_by != Some(0) {
+            break;
+        }
+        client.rotate();
+        report = fetch(&client).ok().filter(|next| next.answered_by != Some(0)).unwrap_or(report);
+    }
+    // The names of clients and keys need admin rights, which the caller may lack.
+    let has_sources = report.findings.iter().any(|finding| finding.sources.is_some());
+    let full = has_sources.then(|| client.get_text("/v1/doctor/full").ok()).flatten();
+    Ok(full.and_then(|body| serde_json::from_str(&body).ok()).unwrap_or(report))
+}
+
+fn fetch(client: &AdminClient) -> Result<Report, Failure> {
     // A node that is paused or runs an older version must not hide the diagnosis of the next one.
     let body = client.get_text("/v1/doctor").map_err(|error| match error {
         CallError::Problem(problem) if problem.kind == ProblemKind::NotFound => {
@@ -103,12 +119,8 @@ fn query(args: &DoctorArgs) -> Result<Report, Failure> {
         }
         error => Failure::from(error),
     })?;
-    let report: Report = serde_json::from_str(&body)
-        .context("unexpected response; check that the URL is a node's admin API")?;
-    // The names of clients and keys need admin rights, which the caller may lack.
-    let has_sources = report.findings.iter().any(|finding| finding.sources.is_some());
-    let full = has_sources.then(|| client.get_text("/v1/doctor/full").ok()).flatten();
-    Ok(full.and_then(|body| serde_json::from_str(&body).ok()).unwrap_or(report))
+    Ok(serde_json::from_str(&body)
+        .context("unexpected response; check that the URL is a node's admin API")?)
 }
 
 fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {

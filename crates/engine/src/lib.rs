@@ -34,7 +34,7 @@ pub use self::node::binding::{BindAddress, Unbound, listen_at};
 pub use self::node::client::{Client, ClientError, Watch};
 pub use self::node::formats::FORMATS;
 pub use self::node::options::{Components, Extensions, Membership, NodeOptions, belongs_to_cluster};
-pub use self::node::{Error, LogStats, Node, Phase, backup, cluster_log, retained};
+pub use self::node::{Error, LogStats, Node, Phase, Stage, backup, cluster_log, retained};
 pub use self::replication::health::{Bottleneck, NotReady};
 pub use self::requests::batcher::{Gauges, Limits};
 pub use self::requests::group;

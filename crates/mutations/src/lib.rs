@@ -96,6 +96,10 @@ mutations! {
     RepliesSwapped "replies-swapped" "clients whose requests share a batch get each other's replies"
     FalseRefusal "false-refusal" "a request is rejected although it may take effect"
 
+    // Connections.
+    SetupRejected "setup-rejected" "a node that cannot serve rejects WATCH or a login, and keeps the connection"
+    SilentRejected "silent-rejected" "a write without a reply is rejected, and its connection stays open"
+
     // Transactions.
     WatchBlind "watch-blind" "a transaction runs although a watched key has changed"
     WriteDropped "write-dropped" "some transactions get a reply, but their writes are dropped"

@@ -235,7 +235,7 @@ impl AdminBackend for NodeAdmin {
             if self.node.admission().is_unsettled() {
                 return Err(unknown());
             }
-            let users = || self.node.with_state(|state| state.users.clone());
+            let users = || self.node.context().tunables().users.clone();
             let read_index = self.node.confirm_read(ReadMode::Index);
             if is_open(&users()) {
                 // A lagging or partitioned node may have missed the first password.

@@ -42,6 +42,8 @@ const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node may take to stop. It has no clients to wait for, and reading a large log or snapshot cannot
 /// be interrupted. Exiting instead is as safe as any crash.
 const STARTING_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a node waits for a long command, which cannot be interrupted, once its clients have gone.
+const BUSY_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a node failed to start, or stopped unexpectedly. Each variant needs a different action from the operator.
 /// Messages do not repeat their source, so the whole chain can be printed.
@@ -271,7 +273,13 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         if !has_failed && !is_starting {
             node.notify_peers_of_shutdown().await;
         }
-        node.stop().await;
+        if node.long_command().is_none() {
+            node.stop().await;
+        } else if tokio::time::timeout(BUSY_SHUTDOWN_TIMEOUT, node.kill()).await.is_err() {
+            tracing::warn!(
+                "exiting during a long command; the node runs it again when it starts, unless it only reads"
+            );
+        }
         admin.shutdown().await;
     };
     if is_starting && !has_failed {

@@ -20,6 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Drops a transaction's queued commands.",
         in_multi: InMulti::Discards,
+        is_early: true,
         route: Route::immediate(ImmediateCommand::Discard),
         ..ROW
     },
@@ -40,6 +41,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "1.2.0",
         summary: "Starts a transaction.",
         in_multi: InMulti::Runs,
+        is_early: true,
         route: Route::immediate(ImmediateCommand::Multi),
         ..ROW
     },
@@ -49,6 +51,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, AllowBusy]),
         since: "2.2.0",
         summary: "Stops watching all keys.",
+        is_early: true,
         route: Route::immediate(ImmediateCommand::Unwatch),
         ..ROW
     },

@@ -189,11 +189,10 @@ impl StateMachine for Applier {
             Ok::<_, Fault>(replicated)
         };
         self.memory_gate.before_replacing_state();
-        {
-            let old_dbs = self.shared.read(|old| old.state.keyspace.indexes_to_flush());
-            let mut replicated = self.shared.replace(load)?;
+        let old_dbs = self.shared.read(|old| old.state.keyspace.indexes_to_flush());
+        self.shared.replace(load, |replicated| {
             self.context.memory.publish(&replicated.state);
-            self.shared.publish(&replicated);
+            self.shared.publish(replicated);
             self.shared.publish_members(members, replicated.highest_ids.clone());
             self.shared.durability.publish(&replicated.state.settings);
             // Sessions use a copy of the settings and users.
@@ -202,7 +201,7 @@ impl StateMachine for Applier {
             self.blocked.on_snapshot_installed(self.batcher.origin(), waiters, keyspace);
             self.batcher.acks().on_snapshot_installed(hand_overs.iter());
             self.context.replicas.mark_all_dirty(old_dbs.into_iter().chain(keyspace.indexes_to_flush()));
-        }
+        })?;
         self.batcher.on_snapshot_installed(last_own_batch);
         self.notify(vec![Notification::Gap]);
         self.shared.note_proposer(last.leader, false);

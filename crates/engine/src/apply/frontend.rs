@@ -14,8 +14,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_commands::{Command, LocalNode, PubsubEvent, State, Ticket};
+use quorate_commands::{Args, Command, LocalNode, PubsubEvent, State, Ticket};
 use quorate_keyspace::Keyspace;
+use quorate_raft::NodeId;
 use quorate_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
 
@@ -335,6 +336,18 @@ impl Frontend for ClientFrontend<'_> {
 
     fn measure<R>(&self, event: &'static str, step: impl FnOnce() -> R) -> R {
         self.node.context.monitor_latency(event, step)
+    }
+
+    fn run_long_command<R>(
+        &self,
+        origin: NodeId,
+        command: &'static Command,
+        args: Args<'_>,
+        run: impl FnOnce() -> R,
+    ) -> R {
+        let client = self.calls.client.clone();
+        let _listed = self.node.context.long_commands.list(command, args, client, Some(origin));
+        run()
     }
 
     fn is_idle(&self) -> bool {

@@ -13,6 +13,7 @@ pub(crate) mod memory_gate;
 pub(crate) mod reading;
 pub(crate) mod reclaim;
 pub(crate) mod shared;
+pub(crate) mod summary;
 pub(crate) mod traced;
 
 #[cfg(test)]

@@ -97,7 +97,10 @@ impl ReadContext<'_> {
         };
         make_room();
         let bytes_max = context.memory.read_reply_bytes_max(state, start);
+        let listed = (may_allocate_much || command.runs_script)
+            .then(|| context.long_commands.list(command, args, self.asked.client.clone(), None));
         quorate_commands::read_within(bytes_max, &read, command, args, reply);
+        drop(listed);
         make_room();
         if error_text(&reply.as_bytes()[start..]).is_none() {
             context.key_accesses.record(&read, command, args);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_commands::{EvictedWithoutTtl, Interpreter, State};
 use quorate_keyspace::{Keyspace, Millis};
 use quorate_machine::ids::number_of;
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::apply::durability::AppliedDurability;
 use crate::apply::long_commands::run_blocking;
+use crate::apply::summary::DataSummary;
 use quorate_machine::log::batch::Origin;
 use quorate_machine::state::effects::EntryStats;
 use quorate_machine::state::machine::Replicated;
@@ -35,6 +36,8 @@ const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A node is busy once it has been applying entries for this long without a break.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
 const TRY_READ_TIMEOUT: Duration = Duration::from_micros(200);
+/// The summary that readers get during a long command may lack the writes of this long before it.
+const SUMMARY_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
 
 /// The leaders whose entries were applied last.
@@ -76,8 +79,12 @@ pub(crate) struct SharedState {
     pub(crate) evicted_without_ttl: Mutex<EvictedWithoutTtl>,
     out_of_memory: AtomicBool,
     has_more_to_evict: AtomicBool,
-    /// The state was dropped for a snapshot that is not loaded yet. The write lock is held meanwhile.
+    /// A snapshot is being loaded, so the published values do not describe what is in memory. It stays set if that fails.
     is_loading: AtomicBool,
+    /// The state was dropped for a snapshot that is not loaded. Readers can see this only if the load has failed.
+    is_dropped: AtomicBool,
+    /// A recent summary of the state, and when apply took it.
+    summary: Mutex<(DataSummary, Option<Instant>)>,
     /// When the apply task took the entries that it is applying now.
     applying_since: Mutex<Option<Instant>>,
     /// The Lua state of the apply task, which changes threads after each long command.
@@ -118,6 +125,8 @@ impl SharedState {
             out_of_memory: AtomicBool::new(false),
             has_more_to_evict: AtomicBool::new(false),
             is_loading: AtomicBool::new(false),
+            is_dropped: AtomicBool::new(false),
+            summary: Mutex::default(),
             applying_since: Mutex::default(),
             interpreter: Mutex::default(),
             batch_observer: OnceLock::new(),
@@ -127,49 +136,85 @@ impl SharedState {
 
     /// Reads the state, blocking while an entry is applied. For connection tasks. Keep it short, because apply waits.
     pub(crate) fn read<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
-        let replicated = loop {
-            if let Some(replicated) = self.replicated.try_read_for(LOADING_POLL_INTERVAL) {
-                break replicated;
-            }
-            if self.is_loading() || self.is_busy() {
-                // Health checks and heartbeats share this thread.
-                break run_blocking(|| self.replicated.read());
-            }
-        };
-        assert!(!self.is_loading(), "nothing is read after a snapshot has failed to load");
+        // Health checks and heartbeats share this thread.
+        let replicated =
+            self.lock_unless_held_up().unwrap_or_else(|| run_blocking(|| self.replicated.read()));
+        assert!(
+            !self.is_dropped.load(Ordering::Relaxed),
+            "nothing is read after a snapshot has failed to load"
+        );
         reader(&replicated)
     }
 
-    /// Replaces the state by the one that `load` returns, and returns with the write lock. The old state is dropped before
-    /// `load` is called, so that the two are never in memory together. Readers wait meanwhile. After an error there is no
-    /// state, and the node has to stop.
+    fn lock_unless_held_up(&self) -> Option<RwLockReadGuard<'_, Replicated>> {
+        let mut locked = self.replicated.try_read();
+        while locked.is_none() && !self.is_held_up() {
+            locked = self.replicated.try_read_for(LOADING_POLL_INTERVAL);
+        }
+        locked
+    }
+
+    /// Summarises the state. During a long command or the load of a snapshot, returns the summary from before it.
+    pub(crate) fn summary(&self) -> DataSummary {
+        match self.lock_unless_held_up().filter(|_| !self.is_dropped.load(Ordering::Relaxed)) {
+            Some(replicated) => DataSummary::of(&replicated.state),
+            None => self.summary.lock().0.clone(),
+        }
+    }
+
+    /// For the apply task, before it may hold the lock for long.
+    fn keep_summary(&self, now: Instant) {
+        let mut kept = self.summary.lock();
+        if kept.1.is_none_or(|taken| now - taken >= SUMMARY_INTERVAL)
+            && let Some(replicated) = self.replicated.try_read()
+        {
+            *kept = (DataSummary::of(&replicated.state), Some(now));
+        }
+    }
+
+    /// Replaces the state by the one that `load` returns, and passes it to `publish` under the write lock. The old state
+    /// is dropped before `load` is called, so that the two are never in memory together. Readers wait meanwhile. After an
+    /// error there is no state, and the node has to stop.
     pub(crate) fn replace<E>(
         &self,
         load: impl FnOnce() -> Result<Replicated, E>,
-    ) -> Result<RwLockWriteGuard<'_, Replicated>, E> {
+        publish: impl FnOnce(&mut Replicated),
+    ) -> Result<(), E> {
+        self.keep_summary(Instant::now());
+        self.is_loading.store(true, Ordering::Release);
+        let mut replicated;
         if self.applied() == 0 {
             // There is nothing to drop.
             let loaded = load()?;
-            let mut replicated = self.write();
+            replicated = self.write();
             *replicated = loaded;
-            return Ok(replicated);
+        } else {
+            replicated = self.write();
+            self.is_dropped.store(true, Ordering::Relaxed);
+            *replicated = Replicated::new();
+            *replicated = load()?;
+            self.is_dropped.store(false, Ordering::Relaxed);
         }
-        let mut replicated = self.write();
-        self.is_loading.store(true, Ordering::Relaxed);
-        *replicated = Replicated::new();
-        *replicated = load()?;
-        self.is_loading.store(false, Ordering::Relaxed);
-        Ok(replicated)
+        publish(&mut replicated);
+        self.is_loading.store(false, Ordering::Release);
+        Ok(())
     }
 
-    /// Whether a snapshot is replacing the state.
+    /// Whether a snapshot is being loaded.
     pub(crate) fn is_loading(&self) -> bool {
-        self.is_loading.load(Ordering::Relaxed)
+        self.is_loading.load(Ordering::Acquire)
+    }
+
+    /// Whether a reader may have to wait long for the lock.
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.is_loading() || self.is_busy()
     }
 
     /// Runs `apply`, which applies entries. Meanwhile the node may become [busy](SharedState::is_busy).
     pub(crate) fn applying<R>(&self, apply: impl FnOnce() -> R) -> R {
-        *self.applying_since.lock() = Some(Instant::now());
+        let now = Instant::now();
+        self.keep_summary(now);
+        *self.applying_since.lock() = Some(now);
         let result = self.interpreter.lock().lend(apply);
         *self.applying_since.lock() = None;
         result
@@ -189,7 +234,9 @@ impl SharedState {
     pub(crate) async fn read_async<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
         let mut applied = self.applied.subscribe();
         loop {
-            if let Some(replicated) = self.replicated.try_read().filter(|_| !self.is_loading()) {
+            if let Some(replicated) =
+                self.replicated.try_read().filter(|_| !self.is_dropped.load(Ordering::Relaxed))
+            {
                 return reader(&replicated);
             }
             // A failed entry publishes no index, hence the timeout.

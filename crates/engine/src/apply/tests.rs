@@ -156,7 +156,7 @@ struct TestNode {
 
 impl TestNode {
     fn new(id: u64, node_settings: Settings, settings: &[(&[u8], &[u8])]) -> TestNode {
-        let batcher = Batcher::new(Origin { node: NodeId(id), incarnation: 1 }, Limits::default());
+        let batcher = Batcher::standalone(Origin { node: NodeId(id), incarnation: 1 }, Arc::default());
         let (link, sent) = mpsc::channel();
         batcher.connect(Some(Box::new(link)));
         let applier =

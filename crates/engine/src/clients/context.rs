@@ -16,10 +16,10 @@ use super::host_hooks::HostHooks;
 use super::key_access::KeyAccesses;
 use super::key_sampler::KeySampler;
 use super::latency::LatencyMonitor;
+use super::long_commands::LongCommands;
 use super::node_memory::NodeMemory;
 use super::pause::Pause;
 use super::permissions::Denials;
-use super::presence::Stalls;
 use super::push_queue::OutputLimits;
 use super::registry::ClientRegistry;
 use super::request_stats::RequestStats;
@@ -62,8 +62,6 @@ pub struct ServerContext {
     pub stats: Stats,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
-    /// Recent stalls of the process.
-    pub stalls: Stalls,
     /// The slow log.
     pub slowlog: Slowlog,
     /// The latency monitor.
@@ -80,6 +78,8 @@ pub struct ServerContext {
     pub(crate) memory: NodeMemory,
     /// The latency of requests, and the slowest ones.
     pub(crate) requests: RequestStats,
+    /// The scripts and other long commands that are running.
+    pub(crate) long_commands: LongCommands,
     /// The state of `BGSAVE`.
     pub(crate) saves: SaveStatus,
     /// Key reads to report to the eviction policy.
@@ -171,7 +171,7 @@ impl ServerContext {
             unknown_commands: UnknownCommands::default(),
             denials: Denials::default(),
             hooks: HostHooks::default(),
-            stalls: Stalls::default(),
+            long_commands: LongCommands::default(),
             slow_threshold_micros: AtomicU64::new(tunables.slow_threshold_micros()),
             tunables: RwLock::new(Arc::new(tunables)),
             version: AtomicU64::new(0),
@@ -414,6 +414,11 @@ impl Tunables {
     /// Returns `maxmemory` in bytes; 0 means unlimited.
     pub fn maxmemory(&self) -> usize {
         self.settings.maxmemory()
+    }
+
+    /// Whether `protected-mode` rejects clients of other hosts, on a port that has it enabled.
+    pub fn rejects_remote_clients(&self) -> bool {
+        self.protected_mode && !self.has_password
     }
 
     /// Returns `maxmemory-policy`.

@@ -105,6 +105,11 @@ impl IncidentLog {
         self.record(IncidentKind::SlowCommand, &name, &source);
     }
 
+    /// Returns the number of incidents of one kind since the node started.
+    pub(crate) fn total(&self, kind: IncidentKind) -> u64 {
+        self.0[kind as usize].lock().total
+    }
+
     /// Starts the next interval.
     pub(crate) fn advance(&self) {
         for history in &self.0 {

@@ -22,6 +22,7 @@ use super::key_sampler::SampleRng;
 use super::memory::{ClientMemory, ClientUsage};
 use super::presence::Presence;
 use super::push_queue::PushQueue;
+use super::stalls::Stalls;
 use super::stats::StatsIndex;
 use crate::clients::incidents::IncidentLog;
 use crate::clients::notifications::outbox::Relay;
@@ -42,6 +43,7 @@ pub struct ClientRegistry {
     open: AtomicUsize,
     pub(crate) limit_disconnections: LimitDisconnections,
     pub(crate) incidents: Arc<IncidentLog>,
+    pub(crate) stalls: Arc<Stalls>,
     pub(crate) memory: Arc<ClientMemory>,
 }
 
@@ -193,6 +195,7 @@ impl Default for ClientRegistry {
             open: AtomicUsize::new(0),
             limit_disconnections: LimitDisconnections::default(),
             incidents: Arc::default(),
+            stalls: Arc::default(),
             memory,
         }
     }
@@ -231,7 +234,7 @@ impl ClientRegistry {
             has_waited: AtomicBool::new(false),
             unblock: Mutex::default(),
             input_ended: AtomicBool::new(false),
-            presence: Presence::default(),
+            presence: Presence::new(Arc::clone(&self.stalls)),
             over_output_limit: AtomicBool::new(false),
             over_input_limit: AtomicBool::new(false),
             push_queue: PushQueue::new(&self.memory),
@@ -369,6 +372,10 @@ impl ConnectedClient {
 
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, SeqCst);
+        if !blocked {
+            // The client has asked for this wait, so the requests behind it are not late.
+            self.presence.renew();
+        }
         if blocked && self.is_revoked() {
             self.kill();
         }

@@ -12,6 +12,24 @@ pub struct HotKeys {
     pub keys: Vec<HotKey>,
 }
 
+/// A script or another command that is still running.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LongCommand {
+    /// Its name, such as `EVALSHA`.
+    pub name: String,
+    /// Whether it runs a script or a function.
+    pub is_script: bool,
+    /// The start of its first argument, escaped: a script's text or digest, a function's name, or usually a key.
+    pub argument: String,
+    /// How long it has been running.
+    pub running_ms: u64,
+    /// The id of the node that received it, if it runs on every node.
+    pub origin: Option<u64>,
+    /// The host and the name of its client, if that is connected to this node.
+    pub client: Option<String>,
+}
+
 /// A key that is the first key of many requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

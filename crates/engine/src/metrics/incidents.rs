@@ -17,17 +17,20 @@ pub enum IncidentKind {
     LoginFailed,
     /// A command ran for at least [`IncidentKind::SLOW_COMMAND_MS`].
     SlowCommand,
+    /// A write was given up, because it would have taken effect too late.
+    WriteDropped,
 }
 
 impl IncidentKind {
     /// The execution time from which a command is an incident, in milliseconds.
     pub const SLOW_COMMAND_MS: u64 = 500;
-    pub(crate) const ALL: [IncidentKind; 5] = [
+    pub(crate) const ALL: [IncidentKind; 6] = [
         IncidentKind::RequestFailed,
         IncidentKind::ConnectionRejected,
         IncidentKind::ClientDisconnected,
         IncidentKind::LoginFailed,
         IncidentKind::SlowCommand,
+        IncidentKind::WriteDropped,
     ];
 
     /// Returns the name that JSON and the metrics use.
@@ -39,6 +42,7 @@ impl IncidentKind {
             IncidentKind::ClientDisconnected => "client-disconnected",
             IncidentKind::LoginFailed => "login-failed",
             IncidentKind::SlowCommand => "slow-command",
+            IncidentKind::WriteDropped => "write-dropped",
         }
     }
 }

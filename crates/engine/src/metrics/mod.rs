@@ -11,7 +11,7 @@ mod report;
 mod slow;
 mod snapshot;
 
-pub use self::activity::{GroupBacklog, HostPressure, HotKey, HotKeys, UnreadOutput};
+pub use self::activity::{GroupBacklog, HostPressure, HotKey, HotKeys, LongCommand, UnreadOutput};
 pub use self::events::{ElectionCause, Event, EventKind};
 pub use self::histogram::Histogram;
 pub use self::incidents::{IncidentKind, Incidents};

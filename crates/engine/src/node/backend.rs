@@ -1,6 +1,6 @@
 //! The [`Backend`] of a real node: passes writes to the batcher and reads to the read index, and gathers `INFO` data.
 //!
-//! Until the node knows its cluster, requests are rejected with `-LOADING` and none is queued.
+//! Until the node knows its cluster, no request is queued here: a session waits for the start, or gets `-LOADING`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,12 +20,14 @@ use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::Reader;
 use crate::membership::admin::{Call, Durability, Role};
 use crate::membership::rules;
-use crate::node::{Inner, Node, Phase, Running};
+use crate::node::{Departure, Inner, Node, Running, Stage};
 use crate::replication::health::NotReady;
 use crate::replication::read_index::BEHIND;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests;
-use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
+use crate::session::{
+    self, Admission, Backend, DataSummary, MemberFacts, NodeFacts, ReadMode, ServerContext, StartWait,
+};
 use quorate_machine::state::internal;
 
 /// The reply to a local read that would exceed `staleness-max`.
@@ -33,15 +35,24 @@ const TOO_STALE: &str =
     "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
 /// The round-trip allowance of a query for a peer's durable index.
 const PROGRESS_RPC_TIMEOUT: Duration = Duration::from_millis(500);
+/// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
+/// data, even with an election or a peer whose host is down.
+const START_PAUSE_MAX: Duration = Duration::from_secs(3);
 const PORT: SettingId = SettingId::of("port");
 
 impl Node {
     fn serving_parts(&self) -> Result<&Running, Failure> {
-        match (self.inner.running.get(), &*self.inner.phase.borrow()) {
-            (Some(running), Phase::Serving) => Ok(running),
-            (_, Phase::Removed { .. }) => Err(Failure::Refused(session::REMOVED.into())),
-            _ => Err(Failure::Refused(session::LOADING.into())),
-        }
+        let refusal = match self.inner.lifecycle.stage() {
+            Stage::Leaderless | Stage::Serving | Stage::Reloading => {
+                return Ok(self.inner.running.get().expect("Raft starts before these stages"));
+            }
+            Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
+                session::LOADING
+            }
+            Stage::Ended => session::LOADING,
+            Stage::Removed => session::REMOVED,
+        };
+        Err(Failure::Refused(refusal.into()))
     }
 
     /// Waits until `wanted` other nodes have fsynced the entry, which this node has applied. Returns how many have.
@@ -120,6 +131,10 @@ impl Backend for Node {
                 // Right after startup, only wall clocks are available.
                 let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
                 if has_leader && (is_recent(state_time, now, bound) || running.contact.is_within(bound)) {
+                    if running.shared.is_held_up() {
+                        // Otherwise each such read would occupy a thread until the state is free.
+                        running.shared.read_async(|_| ()).await;
+                    }
                     Ok(state_time)
                 } else if has_leader && running.contact.is_confirmed_within(bound) {
                     Err(with_cause(Failure::Refused(BEHIND.into())))
@@ -230,20 +245,45 @@ impl Backend for Node {
         self.inner.shared.try_read(|replicated| f(&replicated.state))
     }
 
+    fn data_summary(&self) -> DataSummary {
+        self.inner.shared.summary()
+    }
+
+    /// Apply refreshes the context at the end of each entry.
+    fn refresh_context(&self) {}
+
+    async fn wait_for_start(&self, wait: StartWait) {
+        let hold = self.inner.options.limits.hold;
+        let remaining = match wait {
+            StartWait::Short => START_PAUSE_MAX.min(hold).saturating_sub(self.inner.started.elapsed()),
+            StartWait::Long => hold,
+        };
+        if !remaining.is_zero() {
+            let _still_starting =
+                tokio::time::timeout(remaining, self.inner.lifecycle.wait_for_start()).await;
+        }
+    }
+
     fn context(&self) -> &ServerContext {
         &self.inner.context
     }
 
     fn admission(&self) -> Admission {
-        if !self.inner.serving.load(Ordering::Acquire) {
-            return if self.inner.is_removed() { Admission::Removed } else { Admission::Loading };
+        match self.inner.lifecycle.stage() {
+            Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
+                return Admission::Loading;
+            }
+            Stage::Leaderless => {
+                // With a leader, the node is merely catching up.
+                let has_leader = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
+                return if has_leader { Admission::Loading } else { Admission::NoLeader };
+            }
+            Stage::Removed => return Admission::Removed,
+            Stage::Ended => return Admission::Loading,
+            // Requests wait for the snapshot as they would for any other lag.
+            Stage::Serving | Stage::Reloading => {}
         }
-        if !self.inner.is_caught_up.load(Ordering::Acquire) {
-            // With a leader, the node is merely catching up.
-            let has_leader = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
-            return if has_leader { Admission::Loading } else { Admission::NoLeader };
-        }
-        if self.inner.draining.load(Ordering::Acquire) {
+        if self.inner.lifecycle.departure() == Departure::Draining {
             return Admission::Draining;
         }
         if self.inner.shared.out_of_memory() {

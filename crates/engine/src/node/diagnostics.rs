@@ -9,7 +9,7 @@ use quorate_raft::NodeId;
 
 use crate::clients::registry::Class;
 use crate::host::pressure;
-use crate::metrics::{GroupBacklog, HostPressure, HotKey, HotKeys, UnreadOutput};
+use crate::metrics::{GroupBacklog, HostPressure, HotKey, HotKeys, LongCommand, UnreadOutput};
 use crate::node::Node;
 
 /// The most groups of one stream that are examined.
@@ -40,6 +40,11 @@ impl Node {
     /// Returns the keys that this node's clients request most.
     pub fn hot_keys(&self) -> HotKeys {
         self.inner.context.key_sampler.hot_keys()
+    }
+
+    /// Returns the script or other long command that has been running longest on this node, if any.
+    pub fn long_command(&self) -> Option<LongCommand> {
+        self.inner.context.long_commands.longest()
     }
 
     /// Returns the keys without a TTL that were evicted since the node started.

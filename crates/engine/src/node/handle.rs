@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! start ─► peer port ─► identity (formation) ─► data directory ─► raft ─► serving ─► stop
-//!          └── the handle exists from here on; until "serving", clients get -LOADING
+//!          └── the handle exists from here on; until "serving", clients wait or get -LOADING
 //! ```
 //!
 //! The data directory stays locked until the log is closed. Any failure after startup stops the node and shows in
@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -32,6 +32,7 @@ use crate::membership::validation::with_valid_addresses;
 use crate::node::binding::{self, Unbound};
 use crate::node::error::Error;
 use crate::node::inner::Inner;
+use crate::node::lifecycle::{Departure, Lifecycle, Phase, Stage, Transition};
 use crate::node::options::{Components, Extensions, NodeOptions};
 use crate::node::runtime::RaftRuntime;
 use crate::node::service::Service;
@@ -44,24 +45,6 @@ use crate::session::ServerContext;
 
 /// The allowance in a peer message beyond the largest request group, for other entries and headers.
 const FRAME_OVERHEAD_BYTES: usize = 16 << 20;
-
-/// The lifecycle phase of a node.
-#[derive(Debug, Clone)]
-pub enum Phase {
-    /// The node is starting. The text describes what it is waiting for.
-    Starting(String),
-    /// The node is serving clients.
-    Serving,
-    /// The node was removed from its cluster. It keeps running only to report that.
-    Removed {
-        /// A log index at which the node is no longer a member.
-        index: u64,
-    },
-    /// The node was shut down gracefully.
-    Stopped,
-    /// The node stopped because of a fatal error.
-    Failed(Error),
-}
 
 /// The status message of a removed node.
 pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it, or empty its data directory and restart it to \
@@ -144,6 +127,7 @@ impl Node {
             context.memory.allocator.get_or_init(|| allocator);
             context.set_memory_release(allocator.release);
         }
+        let shared = SharedState::new();
         let inner = Arc::new(Inner {
             clock: Arc::new(SharedClock::new(components.clock)),
             peers: Peers::new(
@@ -153,7 +137,8 @@ impl Node {
             memory_gate: MemoryGate::new(context.clone()),
             data_bytes_max: watch::Sender::new(None),
             context,
-            shared: SharedState::new(),
+            lifecycle: Lifecycle::new(shared.clone()),
+            shared,
             blocked_clients: Arc::default(),
             divergence: Arc::default(),
             progress: Progress::default(),
@@ -163,18 +148,11 @@ impl Node {
             disk: OnceLock::new(),
             running: OnceLock::new(),
             form,
-            serving: AtomicBool::new(false),
-            draining: AtomicBool::new(false),
-            has_announced_shutdown: AtomicBool::new(false),
-            has_reported_clone: AtomicBool::new(false),
             last_leader: AtomicU64::new(0),
-            is_blank: AtomicBool::new(false),
-            is_caught_up: AtomicBool::new(false),
             is_simulated: matches!(components.executor, Executor::Later(_)),
             allocated_bytes: OnceLock::new(),
             handle: handle.clone(),
             started: Instant::now(),
-            phase: watch::Sender::new(Phase::Starting("opening the data directory".into())),
             stop,
             tasks,
             critical_tasks,
@@ -182,7 +160,7 @@ impl Node {
             options,
             extensions,
         });
-        transport.set_service(Arc::new(Service { node: Arc::downgrade(&inner) }));
+        transport.set_service(Arc::new(Service::new(&inner)));
         let startup = Startup {
             inner: inner.clone(),
             disk: components.disk,
@@ -195,6 +173,7 @@ impl Node {
         if !inner.is_simulated {
             inner.critical_tasks.spawn("memory", crate::node::memory_monitor::run(inner.clone()));
         }
+        inner.critical_tasks.spawn("stalls", crate::node::stalls::watch(inner.clone()));
         inner.critical_tasks.spawn_once("start", startup.run());
         Ok(Node { inner })
     }
@@ -206,7 +185,12 @@ impl Node {
 
     /// Returns a receiver for the node's current [`Phase`] and its changes.
     pub fn phase(&self) -> watch::Receiver<Phase> {
-        self.inner.phase.subscribe()
+        self.inner.lifecycle.subscribe()
+    }
+
+    /// Returns the node's current [`Stage`], which is more detailed than its phase.
+    pub fn stage(&self) -> Stage {
+        self.inner.lifecycle.stage()
     }
 
     /// Waits until the node serves clients.
@@ -239,7 +223,7 @@ impl Node {
 
     /// Returns whether the node is draining for a graceful shutdown.
     pub fn draining(&self) -> bool {
-        self.inner.draining.load(Ordering::Acquire)
+        self.inner.lifecycle.departure() == Departure::Draining
     }
 
     /// Returns this node's status report.
@@ -344,22 +328,22 @@ impl Node {
             let drain = Call::Drain { node: running.identity.node.0, on: true };
             let _no_successor = running.cluster.call(drain).await;
         }
-        self.inner.draining.store(true, Ordering::Release);
+        self.inner.lifecycle.set_draining(true);
     }
 
     /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
     /// requests, and closes the log.
     pub async fn stop(&self) {
         let inner = &self.inner;
-        if matches!(*inner.phase.borrow(), Phase::Failed(_) | Phase::Removed { .. }) {
+        if matches!(*inner.lifecycle.phase(), Phase::Failed(_) | Phase::Removed { .. }) {
             // Its Raft has stopped, so it has no leadership to transfer and no requests to finish.
             return self.kill().await;
         }
-        inner.draining.store(true, Ordering::Release);
+        inner.lifecycle.set_draining(true);
         self.drain().await;
         if let Some(running) = inner.running.get() {
             // A starting node has only its own requests, which may be waiting for a quorum.
-            let is_starting = matches!(*inner.phase.borrow(), Phase::Starting(_));
+            let is_starting = matches!(*inner.lifecycle.phase(), Phase::Starting(_));
             let deadline =
                 Instant::now() + if is_starting { Duration::ZERO } else { inner.options.drain_max };
             // Disconnect blocked clients, so that no more elements are popped for them.
@@ -373,7 +357,7 @@ impl Node {
         }
         inner.blocked_clients.close();
         self.shut_down().await;
-        inner.set_phase(Phase::Stopped);
+        inner.lifecycle.advance(Transition::Stopped);
     }
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before it is told to
@@ -389,7 +373,7 @@ impl Node {
         }
         self.inner.blocked_clients.close();
         self.shut_down().await;
-        self.inner.set_phase(Phase::Stopped);
+        self.inner.lifecycle.advance(Transition::Stopped);
     }
 
     async fn shut_down(&self) {

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_mutations::Mutation;
@@ -16,10 +15,10 @@ use tokio::time::Instant;
 use crate::cluster::formation::Membership;
 use crate::membership::rules;
 use crate::node::durability::IN_DOUBT;
-use crate::node::{Inner, Node, Phase, REMOVED, Running};
-use crate::replication::health::NotReady;
+use crate::node::{Departure, Inner, Node, Phase, REMOVED, Running, Stage};
+use crate::replication::health::{Bottleneck, NotReady};
 use crate::replication::read_index::BEHIND;
-use crate::requests::batcher::{NO_LEADER, OVERLOADED};
+use crate::requests::batcher::{NO_LEADER, OVERLOADED, TIMED_OUT};
 use crate::requests::group::Failure;
 
 /// The reply to a request that has timed out behind a long entry, before it could enter the log.
@@ -40,32 +39,35 @@ impl Node {
     /// The reason why it cannot.
     pub fn readiness(&self) -> Result<(), NotReady> {
         self.inner.health()?;
-        if self.inner.is_leaving() { Err(NotReady::Draining) } else { Ok(()) }
+        match self.inner.lifecycle.departure() {
+            Departure::Staying => Ok(()),
+            Departure::Announced | Departure::Draining => Err(NotReady::Draining),
+        }
     }
 
     /// Makes the node report that it is draining, while it still accepts and serves clients.
     pub fn announce_shutdown(&self) {
-        self.inner.has_announced_shutdown.store(true, Ordering::Release);
+        self.inner.lifecycle.announce_departure();
     }
 }
 
 impl Inner {
-    /// Whether the node is draining, or has announced that it soon will.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.draining.load(Ordering::Acquire) || self.has_announced_shutdown.load(Ordering::Acquire)
-    }
-
     /// [`Node::readiness`], apart from draining.
     pub(crate) fn health(&self) -> Result<(), NotReady> {
-        let starting = match &*self.phase.borrow() {
-            Phase::Serving => None,
-            Phase::Starting(why) => Some(NotReady::Starting(why.clone())),
-            Phase::Removed { .. } => return Err(NotReady::Ended(REMOVED.into())),
-            Phase::Stopped => return Err(NotReady::Ended("stopped".into())),
-            Phase::Failed(error) => return Err(NotReady::Ended(error.to_string())),
-        };
+        let stage = self.lifecycle.stage();
         let waiting = || NotReady::Starting("waiting for a leader".into());
-        let Some(running) = self.running.get() else { return Err(starting.unwrap_or_else(waiting)) };
+        let described = || match &*self.lifecycle.phase() {
+            Phase::Starting(why) => NotReady::Starting(why.clone()),
+            // The stage has just changed.
+            Phase::Serving => waiting(),
+            Phase::Removed { .. } => NotReady::Ended(REMOVED.into()),
+            Phase::Stopped => NotReady::Ended("stopped".into()),
+            Phase::Failed(error) => NotReady::Ended(error.to_string()),
+        };
+        let Some(running) = self.running.get().filter(|_| !matches!(stage, Stage::Removed | Stage::Ended))
+        else {
+            return Err(described());
+        };
         let (metrics, members) = (running.raft.metrics(), running.raft.members());
         if let Some(error) = &metrics.error {
             return Err(NotReady::Ended(error.to_string()));
@@ -80,11 +82,16 @@ impl Inner {
         if running.is_waiting_in_doubt() && running.raft.missing_entry().is_none() {
             return Err(NotReady::Starting(IN_DOUBT.into()));
         }
-        if let Some(starting) = starting {
-            return Err(starting);
-        }
-        if !self.is_caught_up.load(Ordering::Acquire) {
-            if !running.contact.has_quorum() {
+        match stage {
+            Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
+                return Err(described());
+            }
+            Stage::Removed | Stage::Ended => return Err(described()),
+            Stage::Leaderless if running.contact.has_quorum() => {
+                self.check_replication(running)?;
+                return Err(NotReady::Starting("catching up with the leader".into()));
+            }
+            Stage::Leaderless => {
                 let corrupt = running.raft.missing_entry().map(|entry| {
                     format!(
                         "waiting for a leader that has entry {}, which is corrupt on this node",
@@ -93,13 +100,13 @@ impl Inner {
                 });
                 return Err(corrupt.map_or_else(waiting, NotReady::Starting));
             }
-            running.contact.check()?;
-            return Err(NotReady::Starting("catching up with the leader".into()));
+            // A short load is a pause, and a long one a lag.
+            Stage::Serving | Stage::Reloading => {}
         }
         if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.is_alive(id)) {
             return Ok(());
         }
-        running.contact.check()?;
+        self.check_replication(running)?;
         if metrics.is_full(&members) {
             return Err(NotReady::QuorumDiskFull);
         }
@@ -108,6 +115,18 @@ impl Inner {
             Some(former) => Err(NotReady::AwaitingVote { former: former.0 }),
             None => Ok(()),
         }
+    }
+
+    /// Checks the state of replication, and names a long command if the node only waits for that.
+    fn check_replication(&self, running: &Running) -> Result<(), NotReady> {
+        running.contact.check().map_err(|cause| {
+            let waits_for_apply = matches!(
+                cause,
+                NotReady::Lagging { bottleneck: Bottleneck::Apply, .. } | NotReady::WritesStalled
+            );
+            let long = waits_for_apply.then(|| self.context.long_commands.longest()).flatten();
+            long.map_or(cause, |long| NotReady::LongCommand { command: long.name })
+        })
     }
 
     /// Members that `peers` lists and that do not vote under any id, and wait for an operator to promote them.
@@ -124,15 +143,16 @@ impl Running {
     #[cold]
     pub(crate) fn with_cause(&self, failure: Failure) -> Failure {
         let Failure::Refused(text) = &failure else { return failure };
-        let has_timed_out = [NO_LEADER, OVERLOADED, BEHIND].contains(&text.as_str());
+        let has_timed_out = [NO_LEADER, TIMED_OUT, OVERLOADED, BEHIND].contains(&text.as_str());
         if has_timed_out && self.shared.is_busy() && self.contact.has_quorum() {
             return Failure::Refused(BUSY.into());
         }
-        if text != NO_LEADER {
+        if text != NO_LEADER && text != TIMED_OUT {
             return failure;
         }
         match self.contact.check() {
-            Ok(()) | Err(NotReady::NoLeader) => failure,
+            Ok(()) => failure,
+            Err(NotReady::NoLeader) => Failure::Refused(NO_LEADER.into()),
             Err(cause) => {
                 Failure::Refused(format!("CLUSTERDOWN Not ready: {cause}; the command was not executed"))
             }

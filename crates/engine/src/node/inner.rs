@@ -1,7 +1,7 @@
 //! The state that a node's tasks share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::cluster::formation::FormRequest;
 use crate::cluster::{Cluster, LocalNode};
 use crate::host::clock::SharedClock;
 use crate::membership::admin::{Addresses, NodeReport};
-use crate::node::Phase;
+use crate::node::lifecycle::{Departure, Lifecycle, Stage};
 use crate::node::options::{Extensions, NodeOptions};
 use crate::node::runtime::RaftRuntime;
 use crate::node::telemetry::Telemetry;
@@ -55,17 +55,9 @@ pub(crate) struct Inner {
     pub(crate) disk: OnceLock<Arc<dyn Disk>>,
     pub(crate) running: OnceLock<Running>,
     pub(crate) form: mpsc::Sender<FormRequest>,
-    /// Mirrors the phase for sessions, which check it on every request.
-    pub(crate) serving: AtomicBool,
-    pub(crate) draining: AtomicBool,
-    pub(crate) has_announced_shutdown: AtomicBool,
-    pub(crate) has_reported_clone: AtomicBool,
+    pub(crate) lifecycle: Lifecycle,
     /// The last leader that was reported to a client, or 0.
     pub(crate) last_leader: AtomicU64,
-    /// Whether the data directory was checked and belongs to no cluster.
-    pub(crate) is_blank: AtomicBool,
-    /// Whether the node has applied a commit index that a leader reported after startup ([`crate::node::readiness`]).
-    pub(crate) is_caught_up: AtomicBool,
     /// In a simulation, nothing may depend on the real host or process.
     pub(crate) is_simulated: bool,
     pub(crate) started: Instant,
@@ -74,7 +66,6 @@ pub(crate) struct Inner {
     /// The most data that this node can hold, while it is near its memory limit.
     pub(crate) data_bytes_max: watch::Sender<Option<usize>>,
     pub(crate) handle: Handle,
-    pub(crate) phase: watch::Sender<Phase>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     /// Spawns the critical tasks.
@@ -119,7 +110,7 @@ impl Inner {
             clients: self.context.clients.len() as u64,
             ready: health.is_ok(),
             trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
-            draining: self.is_leaving(),
+            draining: self.lifecycle.departure() != Departure::Staying,
             feature_level: self.options.feature_level,
             pid: if self.is_simulated { 0 } else { std::process::id() },
         }
@@ -127,24 +118,12 @@ impl Inner {
 
     /// Returns whether this node is known to have been removed from its cluster.
     pub(crate) fn is_removed(&self) -> bool {
-        matches!(*self.phase.borrow(), Phase::Removed { .. })
+        self.lifecycle.stage() == Stage::Removed
     }
 
-    /// Changes the phase. A node that has stopped, failed or been removed never starts or serves again.
-    pub(crate) fn set_phase(&self, phase: Phase) {
-        self.phase.send_if_modified(|now| {
-            let is_over = !matches!(now, Phase::Starting(_) | Phase::Serving);
-            if is_over && matches!(phase, Phase::Starting(_) | Phase::Serving) {
-                return false;
-            }
-            // Keep the first failure: later ones are its consequences.
-            if matches!((&*now, &phase), (Phase::Failed(_), Phase::Failed(_))) {
-                return false;
-            }
-            self.serving.store(matches!(phase, Phase::Serving), Ordering::Release);
-            *now = phase;
-            true
-        });
+    /// See [`Stage::has_caught_up`].
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.lifecycle.stage().has_caught_up()
     }
 
     /// Spawns a task on the node's runtime.
@@ -160,10 +139,9 @@ impl Inner {
 
     /// Reports what startup is waiting for.
     pub(crate) fn report_startup(&self, why: String) {
-        if !matches!(&*self.phase.borrow(), Phase::Starting(known) if *known == why) {
+        if self.lifecycle.set_waiting_for(&why) {
             tracing::info!("{why}");
         }
-        self.set_phase(Phase::Starting(why));
     }
 }
 
@@ -199,7 +177,7 @@ impl LocalNode for Inner {
     }
 
     fn drain(&self, on: bool) -> bool {
-        self.draining.swap(on, Ordering::AcqRel) != on
+        self.lifecycle.set_draining(on)
     }
 
     fn announced(&self) -> &Addresses {

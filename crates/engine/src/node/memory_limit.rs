@@ -5,7 +5,6 @@
 //! [`quorate_machine::state::voter_memory`] derives the ceiling.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_commands::{MemoryCeiling, MemoryReport, State};
@@ -59,7 +58,7 @@ pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
                 Ok(()) = pressure.changed() => {}
             }
             // Until then the replicated value may be an old one.
-            if inner.is_caught_up.load(Ordering::Acquire) {
+            if inner.has_caught_up() {
                 report(&inner, &pipeline).await;
                 warn_of_maxmemory(&inner, &mut warned).await;
             }

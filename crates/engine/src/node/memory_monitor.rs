@@ -1,6 +1,9 @@
 //! The memory monitor: measures this node's memory, compacts it, and derives its memory pressure.
 //!
 //! It runs from the start, because recovery needs the limit too. A simulated node has none.
+//!
+//! Invariant: memory pressure follows only from measurements of a node that has caught up, and during which no snapshot
+//! was being loaded. Loaded data is not accounted until it is complete, so it would count as overhead.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use std::time::{Duration, Instant};
 use crate::apply::compaction::Urgency;
 use crate::host::budget::Pressure;
 use crate::host::{memory, process};
-use crate::node::Inner;
+use crate::node::{Inner, Stage};
 
 /// How often a node that uses more than half of its limit measures.
 const NEAR_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,6 +43,8 @@ struct Monitor {
     pressure: Pressure,
     /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
     overheads: VecDeque<usize>,
+    /// How many measurements in a row may count towards memory pressure.
+    settled_samples: usize,
     /// The number of applied writes at the last round.
     writes: Option<(u64, Instant)>,
     is_above_pressure: bool,
@@ -71,6 +76,7 @@ impl Monitor {
     fn measure(&mut self, inner: &Inner) -> u64 {
         let (context, setting) = (&inner.context, inner.options.process_memory_max);
         let (memory, measured) = (&context.memory, &context.memory.measured);
+        let was_loading = inner.shared.is_loading();
         let mut usage = memory::tightest_usage(setting);
         measured.limit_bytes.store(usage.max, Relaxed);
         let budget = memory.budget();
@@ -86,8 +92,12 @@ impl Monitor {
         measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);
         measured.is_archived.store(inner.extensions.holds.is_archived, Relaxed);
         context.measure_claimed_bytes(resident);
-        // A script's heap, a snapshot that is being loaded, and removed values are about to be freed.
-        if inner.shared.is_busy() || inner.shared.is_loading() || memory.garbage.get() > 0 {
+        if was_loading || inner.shared.is_loading() {
+            self.settled_samples = 0;
+            return usage.max;
+        }
+        // A script's heap and removed values are about to be freed.
+        if inner.shared.is_busy() || memory.garbage.get() > 0 {
             return usage.max;
         }
         if !had_captures && memory.captures.get() == 0 {
@@ -103,6 +113,15 @@ impl Monitor {
         self.overheads.push_back(lasting.saturating_sub(stored));
         let overhead = self.overheads.iter().copied().min().unwrap_or(0);
         measured.overhead_bytes.store(overhead, Relaxed);
+        self.settled_samples = match inner.lifecycle.stage() {
+            Stage::Configuring | Stage::Serving => self.settled_samples.saturating_add(1),
+            // A replay needs memory that it frees afterwards.
+            Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Leaderless => 0,
+            Stage::Reloading | Stage::Removed | Stage::Ended => 0,
+        };
+        if self.settled_samples < LASTING_SAMPLES {
+            return usage.max;
+        }
         let data_max = self.pressure.update(budget, stored, stored + overhead);
         inner.data_bytes_max.send_if_modified(|known| std::mem::replace(known, data_max) != data_max);
         self.log_changes(inner, &usage, stored + overhead);

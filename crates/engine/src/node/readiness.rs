@@ -1,8 +1,8 @@
 //! Catching up at startup: a node serves only after it has applied a commit index that it obtained from a leader.
 //!
 //! Until then, its state may include deleted users and old passwords. So it accepts no logins and serves only the
-//! commands that precede a login, even if it needed no password when it stopped. A task that sees `is_caught_up` also
-//! sees the users and settings as of that commit index.
+//! commands that precede a login, even if it needed no password when it stopped. A task that sees the new stage also sees
+//! the users and settings as of that commit index.
 //!
 //! In a new cluster, the node also waits for the first feature level. Without one, newer commands are rejected, and an
 //! element on its way to a client is lost if its node fails.
@@ -11,10 +11,9 @@
 //! [`crate::node::health`].
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::node::{Error, Inner, memory_limit, supervision};
+use crate::node::{Error, Inner, Transition, memory_limit, supervision};
 use crate::replication::read_index::{ReadIndex, ReadIndexSource};
 use quorate_machine::level;
 
@@ -75,9 +74,7 @@ async fn apply_up_to(inner: &Arc<Inner>, source: &ReadIndexSource, read_index: R
         );
     }
     memory_limit::report_at_start(inner).await;
-    // Refresh before setting the flag, because sessions read a copy of the settings.
-    source.shared.read_async(|replicated| inner.context.refresh(&replicated.state)).await;
-    inner.is_caught_up.store(true, Ordering::Release);
+    inner.lifecycle.advance(Transition::CaughtUp);
 }
 
 /// Catches an old copy of the data directory that has passed the [startup check](crate::cluster::directory_check)

@@ -12,8 +12,9 @@ use quorate_raft::{Members, NodeId};
 use quorate_storage::DataDir;
 
 use crate::apply::shared::Standing;
+use crate::clients::notifications::Notification;
 use crate::membership::rules;
-use crate::node::{Error, Inner, Node, Phase, REMOVED, Running};
+use crate::node::{Error, Inner, Node, REMOVED, Running, Transition};
 
 /// How long a node waits to apply its own log before it concludes that the log lacks a node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -87,7 +88,10 @@ pub(super) async fn stop_as_removed(inner: &Inner, index: u64) {
     if inner.extensions.managed.is_none() {
         tracing::error!(index, "{REMOVED}");
     }
-    inner.set_phase(Phase::Removed { index });
+    inner.lifecycle.advance(Transition::Removed { index });
+    // No message and no element will arrive any more, and only a disconnect can tell their clients so.
+    inner.context.notifications.enqueue(vec![Notification::Gap], || inner.context.tunables().output_limits);
+    inner.blocked_clients.close();
     let Some(running) = inner.running.get() else { return };
     running.batcher.close();
     inner.stop.cancel();
@@ -97,7 +101,7 @@ pub(super) async fn stop_as_removed(inner: &Inner, index: u64) {
 
 /// Stops serving at once, and quarantines the data so that a restart joins as a new member.
 pub(super) async fn stop_and_quarantine(inner: &Inner, error: Error, reason: &str) {
-    inner.set_phase(Phase::Failed(error));
+    inner.lifecycle.advance(Transition::Failed(error));
     let (Some(running), Some(disk)) = (inner.running.get(), inner.disk.get()) else { return };
     running.batcher.close();
     inner.stop.cancel();

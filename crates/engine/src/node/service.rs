@@ -2,7 +2,7 @@
 //!
 //! Forwarded batches enter the leader's queue in arrival order. A malformed message gets an error reply.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
@@ -22,7 +22,7 @@ use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::introductions::Introduction;
 use crate::membership::rules;
-use crate::node::{Inner, Node, cluster_log, removal, telemetry};
+use crate::node::{Inner, Node, Stage, cluster_log, removal, telemetry};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
     BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
@@ -32,7 +32,15 @@ use crate::replication::peers::{
 use crate::session::remote_clients;
 
 pub(crate) struct Service {
-    pub(crate) node: Weak<Inner>,
+    node: Weak<Inner>,
+    /// Whether it has logged that another process runs with this node's identity.
+    has_reported_clone: Arc<AtomicBool>,
+}
+
+impl Service {
+    pub(crate) fn new(node: &Arc<Inner>) -> Service {
+        Service { node: Arc::downgrade(node), has_reported_clone: Arc::default() }
+    }
 }
 
 impl PeerService for Service {
@@ -46,6 +54,7 @@ impl PeerService for Service {
         let Some(node) = self.node.upgrade() else {
             return async { Err("the node is stopping".into()) }.boxed();
         };
+        let has_reported_clone = Arc::clone(&self.has_reported_clone);
         async move {
             match kind {
                 PING => Ok(ping(&node, from.identity.node, &body)),
@@ -134,8 +143,7 @@ impl PeerService for Service {
                     let running =
                         node.running.get().filter(|_| !removal::has_other_history(&node, NodeId(start.node)));
                     let running = running.map(|running| (&running.raft, &*running.shared));
-                    let reported = &node.has_reported_clone;
-                    Ok(json(&directory_check::history_of(&node.peers, running, reported, &start)))
+                    Ok(json(&directory_check::history_of(&node.peers, running, &has_reported_clone, &start)))
                 }
                 CLIENTS => {
                     let number = rules::number_of(node.peers.transport().identity().node);
@@ -232,7 +240,7 @@ async fn discovered(node: &Inner) -> Discovered {
                 }
                 Membership::Join { .. } => false,
             };
-            (false, may_have_cluster || !node.is_blank.load(Ordering::Acquire))
+            (false, may_have_cluster || node.lifecycle.stage() != Stage::Blank)
         }
     };
     let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
@@ -249,7 +257,7 @@ async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
         return Err(format!("this node already belongs to cluster {mine:032x}").into());
     }
     // Until it has read its data directory, it does not know whether it was restored.
-    if mine == 0 && !node.is_blank.load(Ordering::Acquire) {
+    if mine == 0 && node.lifecycle.stage() != Stage::Blank {
         return Err("the node is starting".into());
     }
     node.peers.restore_status().check(own_number(node).unwrap_or_default(), mine != 0, form.restore)?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::membership::lineage::Lineage;
 use crate::membership::rules;
 use crate::metrics::Reports;
-use crate::node::{Inner, Node, Phase, Running};
+use crate::node::{Inner, Node, Running, Stage};
 use crate::requests::group::{Failure, Slot};
 use crate::services::declared::{self, Fingerprints, Reconciler};
 use crate::services::discovery::{self, Discovery};
@@ -125,7 +124,7 @@ impl discovery::LocalMember for Inner {
     }
 
     fn is_blank(&self) -> bool {
-        self.is_blank.load(Ordering::Acquire)
+        self.lifecycle.stage() == Stage::Blank
     }
 
     fn has_log(&self) -> Option<bool> {
@@ -139,7 +138,7 @@ impl discovery::LocalMember for Inner {
 
 impl declared::Target for Node {
     fn is_caught_up(&self) -> bool {
-        self.inner.is_caught_up.load(Ordering::Acquire)
+        self.inner.has_caught_up()
     }
 
     fn level(&self) -> u32 {
@@ -172,7 +171,7 @@ impl restore::StartingNode for Inner {
 
     fn report_failure(&self, why: String) {
         tracing::error!("{why}");
-        self.set_phase(Phase::Starting(why));
+        self.lifecycle.set_waiting_for(&why);
     }
 
     fn release_memory(&self) {

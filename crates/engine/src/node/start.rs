@@ -6,7 +6,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -35,7 +34,7 @@ use crate::node::options::NodeOptions;
 use crate::node::relay;
 use crate::node::services;
 use crate::node::supervision;
-use crate::node::{Error, Inner, Phase, Running};
+use crate::node::{Error, Inner, Phase, Running, Transition};
 use crate::node::{departures, durability, health, readiness, telemetry};
 use crate::replication::cluster_clock::ClusterClock;
 use crate::replication::forwarding::Forwarder;
@@ -111,11 +110,11 @@ impl Startup {
             started = self.start() => match started {
                 Ok(()) => {
                     tracing::info!("serving");
-                    inner.set_phase(Phase::Serving);
+                    inner.lifecycle.advance(Transition::Started);
                 }
                 Err(error) => {
                     tracing::error!(%error, "fatal error; stopping the node");
-                    inner.set_phase(Phase::Failed(error));
+                    inner.lifecycle.advance(Transition::Failed(error));
                 }
             }
         }
@@ -199,9 +198,9 @@ impl Startup {
         let pending = restore.pending(lock.as_ref())?;
         // From here on, others may take this node into a new cluster, unless it belonged to one that may still hold its
         // data.
-        let is_blank = !DataDir::has_quarantine(disk.as_ref());
-        self.inner.is_blank.store(is_blank, Ordering::Release);
-        let (found, durable) = self.find_cluster(is_blank, pending).await;
+        let may_form = !DataDir::has_quarantine(disk.as_ref());
+        self.inner.lifecycle.advance(Transition::FoundNoCluster { may_form });
+        let (found, durable) = self.find_cluster(may_form, pending).await;
         let mut directory = self.open(disk, found.node_id, lock)?;
         restore.store_lineage(found.lineage).map_err(storage)?;
         directory.set_cluster_id(found.cluster_id).map_err(storage)?;
@@ -285,7 +284,9 @@ impl Startup {
         let me = identity.node;
         let origin = Origin { node: me, incarnation: identity.incarnation };
         let shared = inner.shared.clone();
-        let batcher = Batcher::new(origin, inner.options.limits.clone());
+        let failover_max = replication::health::failover_max(inner.options.election);
+        let batcher =
+            Batcher::new(origin, inner.options.limits.clone(), inner.context.clients.clone(), failover_max);
         let backlog_bytes = memory_limit::budget(&inner).log_backlog_bytes();
         batcher.set_in_flight_bytes_max(backlog_bytes / 2);
         let machine = Applier {
@@ -378,7 +379,6 @@ impl Startup {
         // It only writes log lines.
         inner.tasks.spawn(supervision::log_leader_changes(raft.clone(), stop.clone()));
         tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), batcher.clone()));
-        tasks.spawn("stalls", supervision::note_running(inner.clone()));
         tasks.spawn("uses", supervision::report_key_accesses(inner.clone(), batcher.clone()));
         tasks.spawn("subscriptions", supervision::report_subscriptions(inner.clone(), batcher.clone()));
         let forgetting = departures::report_absent_nodes(inner.clone(), raft.clone(), batcher.clone());
@@ -421,11 +421,12 @@ impl Startup {
             directory: Mutex::new(Some(directory)),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
+        inner.lifecycle.advance(Transition::RaftStarted);
         inner.tasks.spawn(durability::log_warnings(inner.clone()));
         inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
         // Address discovery is needed only until the node has caught up with a leader.
         let settling = inner.clone();
-        let is_settled = move || settling.is_caught_up.load(Ordering::Acquire);
+        let is_settled = move || settling.has_caught_up();
         let discovery =
             addresses::discover_peers(inner.options.membership.clone(), inner.peers.clone(), is_settled);
         let discovery_stop = stop.clone();
@@ -439,11 +440,11 @@ impl Startup {
         self.form_or_wait(&raft).await?;
         readiness::catch_up(&inner, &first_source).await;
         if let Some(password) = &inner.options.first_password {
-            let is_settled = || inner.is_caught_up.load(Ordering::Acquire);
+            let is_settled = || inner.has_caught_up();
             let report = |why| inner.report_startup(why);
             first_password::propose(password, &first_batcher, &inner.shared, is_settled, report).await;
         }
-        if !inner.is_caught_up.load(Ordering::Acquire) {
+        if !inner.has_caught_up() {
             inner
                 .critical_tasks
                 .spawn_once("readiness", readiness::catch_up_later(inner.clone(), first_source));
@@ -461,7 +462,7 @@ impl Startup {
         let ending = trace.clone();
         self.inner.tasks.spawn(async move {
             inner.stop.cancelled().await;
-            if !matches!(*inner.phase.borrow(), Phase::Failed(_)) {
+            if !matches!(*inner.lifecycle.phase(), Phase::Failed(_)) {
                 ending.finish();
             }
         });

@@ -21,7 +21,7 @@ use crate::host::clock::APART_MAX;
 use crate::membership::rules;
 use crate::metrics::EventKind;
 use crate::node::removal::{self, RemovalReports};
-use crate::node::{Error, Inner, Node, Phase};
+use crate::node::{Error, Inner, Node, Transition};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
@@ -32,7 +32,7 @@ use quorate_machine::state::machine::Replicated;
 /// How often key accesses are written to the log.
 const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How often each peer is pinged, to check that it is reachable and to sample its clock.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Used until the clocks of a quorum are known, because a leader needs them to start.
 const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -59,7 +59,7 @@ pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
 /// Stops the node because of `error`.
 pub(crate) async fn fail(inner: Arc<Inner>, error: Error) {
     tracing::error!(%error, "fatal error; stopping the node");
-    inner.set_phase(Phase::Failed(error));
+    inner.lifecycle.advance(Transition::Failed(error));
     inner.blocked_clients.close();
     if let Some(running) = inner.running.get() {
         running.batcher.close();
@@ -374,14 +374,6 @@ async fn stop_as_diverged(inner: &Inner, index: u64) {
     );
     let reason = format!("the state diverged from the other nodes at entry {index}");
     removal::stop_and_quarantine(inner, Error::Diverged { index }, &reason).await;
-}
-
-/// Shows that the process runs, until the node stops.
-pub(super) async fn note_running(inner: Arc<Inner>) {
-    let mut rounds = inner.peers.transport().ticker().every(crate::clients::presence::RUNNING_INTERVAL);
-    while inner.stop.run_until_cancelled(rounds.tick()).await.is_some() {
-        inner.context.stalls.note_running();
-    }
 }
 
 #[cfg(test)]

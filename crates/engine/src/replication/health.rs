@@ -71,6 +71,12 @@ pub enum NotReady {
         /// The step that is slow.
         bottleneck: Bottleneck,
     },
+    /// A script or another long command is running, and all later requests wait for it.
+    #[error("{command} is still running, and other requests wait for it; `quorate doctor` names its client")]
+    LongCommand {
+        /// The command's name, such as `EVAL`.
+        command: String,
+    },
     /// The writes of this node's own clients do not get into the log.
     #[error(
         "writes from this node do not reach the log in time; check its link to the leader, and the voters' disks"
@@ -127,7 +133,12 @@ pub enum Bottleneck {
 
 /// How long a step may be overdue before the node is not ready.
 pub(crate) fn timeout(staleness_max: Duration, hold: Duration, election: Duration) -> Duration {
-    staleness_max.min(hold).max(TIMEOUT_MIN).max(election.saturating_mul(ELECTIONS_MIN))
+    staleness_max.min(hold).max(failover_max(election))
+}
+
+/// How long an ordinary failover may take.
+pub(crate) fn failover_max(election: Duration) -> Duration {
+    TIMEOUT_MIN.max(election.saturating_mul(ELECTIONS_MIN))
 }
 
 /// Where this node stands at the moment of a check.

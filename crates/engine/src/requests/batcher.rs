@@ -21,10 +21,12 @@
 //!   queued group has never entered a log and may be rejected. A group in flight is rejected only once a copy
 //!   without it is applied.
 //! - No group is sent later than [`Limits::hold`] after its arrival, and no copy is valid for longer than that.
+//! - Every group that is given up for its age or its client's departure is counted ([`pending`]).
 //! - Batches complete in sequence order, and [`Limits`] bounds all queues.
 //! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
 
 mod in_flight;
+mod pending;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -36,18 +38,21 @@ use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
 use quorate_settings as settings;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::in_flight::InFlightBatch;
+use self::pending::LateWrites;
+pub(crate) use self::pending::PendingGroup;
 use crate::clients::blocked::delivery_acks::DeliveryAcks;
+use crate::clients::presence::WAIT_MIN;
+use crate::clients::registry::ClientRegistry;
 use crate::requests::coalesce;
 use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::pacing::Pacing;
 use quorate_machine::log::batch::{self, Origin, REQUESTS_MAX};
 use quorate_machine::log::origins::Origins;
-use quorate_machine::state::internal;
 
 /// The limits of a node's write queues.
 #[derive(Debug, Clone)]
@@ -89,10 +94,18 @@ impl Default for Limits {
 /// The shortest time for which a request may be sent, and for which a copy is valid. It exceeds the error of a node's
 /// cluster time.
 const VALIDITY_MIN: Duration = Duration::from_secs(1);
+/// How long a write that has waited out a stall lets its connection look for the end of its input.
+const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The reply to a request that never entered the log because there was no leader. Clients retry it.
 pub(crate) const NO_LEADER: &str =
     "CLUSTERDOWN No leader could be reached in time; the command was not executed";
+/// The reply to a request that has waited for `hold-max`, although there may be a leader.
+pub(crate) const TIMED_OUT: &str =
+    "CLUSTERDOWN The request could not be replicated within hold-max; the command was not executed";
+/// The reply to a write that was dropped after its client had closed its side.
+pub(crate) const ABANDONED: &str =
+    "CLUSTERDOWN The client closed the connection while this node was stalled; the command was not executed";
 /// The reply to a request that could not even be queued.
 pub(crate) const OVERLOADED: &str =
     "CLUSTERDOWN Too many requests are queued (hold-bytes-max); the command was not executed";
@@ -116,50 +129,6 @@ pub(crate) trait LeaderLink: Send {
     }
 }
 
-/// A group and the connection that waits for its replies.
-#[derive(Debug)]
-pub(crate) struct PendingGroup {
-    pub(crate) group: RequestGroup,
-    pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
-    bytes: usize,
-    /// When it was queued, or the start of a stall during which it may have arrived.
-    pub(crate) since: Instant,
-    /// When its batch was sealed; until then, `since`.
-    pub(crate) sealed: Instant,
-    /// The copies of its batch with at most this many items leave it out.
-    missing_from: Option<usize>,
-}
-
-impl PendingGroup {
-    pub(crate) fn new(
-        group: RequestGroup,
-        bytes: usize,
-    ) -> (PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
-        let (reply, replies) = oneshot::channel();
-        let now = Instant::now();
-        let since = group.client.as_ref().map_or(now, |client| client.presence.arrival(now));
-        (PendingGroup { group, reply, bytes, since, sealed: since, missing_from: None }, replies)
-    }
-
-    /// Returns whether it is too late to send the group.
-    fn is_abandoned(&self, now: Instant, age_max: Duration) -> bool {
-        (self.has_client_given_up(now) || now - self.since >= age_max) && !Mutation::LateWrite.is_on()
-    }
-
-    fn has_client_given_up(&self, now: Instant) -> bool {
-        self.group.client.as_ref().is_some_and(|client| client.presence.has_given_up(self.since, now))
-    }
-
-    /// Tells the client that the group has not run, and never will.
-    fn reject(self) {
-        let _gone = self.reply.send(Err(Failure::Refused(NO_LEADER.into())));
-    }
-
-    fn is_report(&self) -> bool {
-        matches!(&self.group.slots[..], [Slot::Internal(request)] if internal::is_report(request))
-    }
-}
-
 struct Inner {
     queued: VecDeque<PendingGroup>,
     queued_bytes: usize,
@@ -175,6 +144,8 @@ struct Inner {
     sent: usize,
     sequence: u64,
     link: Option<Box<dyn LeaderLink>>,
+    /// Since when there has been no link.
+    unlinked_since: Option<Instant>,
     /// The node is stopping, and rejects new groups.
     is_closed: bool,
     disk: DiskAdmission,
@@ -212,6 +183,7 @@ pub struct Gauges {
 pub(crate) struct Batcher {
     origin: Origin,
     limits: Limits,
+    late: LateWrites,
     acks: DeliveryAcks,
     inner: Mutex<Inner>,
     /// Wakes the forwarder: the link broke, or a batch was rejected or skipped.
@@ -223,7 +195,13 @@ pub(crate) struct Batcher {
 }
 
 impl Batcher {
-    pub(crate) fn new(origin: Origin, mut limits: Limits) -> Arc<Batcher> {
+    /// The writes of a client that has left without waiting survive a stall of up to `failover_max`.
+    pub(crate) fn new(
+        origin: Origin,
+        mut limits: Limits,
+        clients: Arc<ClientRegistry>,
+        failover_max: Duration,
+    ) -> Arc<Batcher> {
         // A batch is sent as one message, like the largest group.
         limits.batch_bytes_max = limits.batch_bytes_max.min(limits.group_bytes_max);
         let inner = Inner {
@@ -237,12 +215,14 @@ impl Batcher {
             sent: 0,
             sequence: 0,
             link: None,
+            unlinked_since: None,
             is_closed: false,
             disk: DiskAdmission::default(),
             storable_bytes: u64::MAX,
         };
         Arc::new(Batcher {
             origin,
+            late: LateWrites { clients, age_max: limits.hold.max(VALIDITY_MIN), failover_max },
             limits,
             acks: DeliveryAcks::new(origin),
             inner: Mutex::new(inner),
@@ -250,6 +230,11 @@ impl Batcher {
             activated: Notify::new(),
             space_freed: Notify::new(),
         })
+    }
+
+    /// Creates the batcher of a node that belongs to no cluster.
+    pub(crate) fn standalone(origin: Origin, clients: Arc<ClientRegistry>) -> Arc<Batcher> {
+        Batcher::new(origin, Limits::default(), clients, Duration::MAX)
     }
 
     pub(crate) fn origin(&self) -> Origin {
@@ -274,11 +259,6 @@ impl Batcher {
         self.inner.lock().expect("the queue lock is not poisoned")
     }
 
-    /// Returns how long after its arrival a group may be sent, which is also the longest validity of a copy.
-    fn age_max(&self) -> Duration {
-        self.limits.hold.max(VALIDITY_MIN)
-    }
-
     /// Queues a group, and returns its replies once this node has applied it.
     ///
     /// # Errors
@@ -290,8 +270,14 @@ impl Batcher {
         }
         let (pending, replies) = PendingGroup::new(group, bytes);
         let since = pending.since;
-        if pending.is_abandoned(Instant::now(), self.age_max()) {
-            return Err(Failure::Refused(NO_LEADER.into()));
+        if pending.received.elapsed() >= WAIT_MIN
+            && self.late.clients.stalls.since(pending.received) >= WAIT_MIN
+        {
+            tokio::time::sleep(DEPARTURE_TIMEOUT).await;
+        }
+        if let Some(why) = self.late.check(&pending, Instant::now()) {
+            self.late.count(&pending);
+            return Err(Failure::Refused(why.into()));
         }
         let gathers = loop {
             let space_freed = self.space_freed.notified();
@@ -320,6 +306,7 @@ impl Batcher {
                 }
             }
             if tokio::time::timeout_at(since + self.limits.hold, space_freed).await.is_err() {
+                self.late.count(&pending);
                 return Err(Failure::Refused(OVERLOADED.into()));
             }
         };
@@ -367,9 +354,9 @@ impl Batcher {
         let (time, now) = (inner.link.as_ref().and_then(|link| link.time()), Instant::now());
         let bytes_in_flight = inner.bytes_in_flight();
         let open = &mut inner.in_flight[inner.sent];
-        let (mut data, has_command) = open.copy(self.origin, now, self.age_max());
+        let (mut data, has_command) = open.copy(self.origin, now, &self.late);
         if let Some(time) = time.filter(|_| has_command) {
-            let validity = open.validity(now, inner.last_round, bytes_in_flight).min(self.age_max());
+            let validity = open.validity(now, inner.last_round, bytes_in_flight).min(self.late.age_max);
             batch::set_deadline(&mut data, Millis(time.0.saturating_add(validity.as_millis() as i64)));
         }
         data
@@ -430,7 +417,7 @@ impl Batcher {
         inner.last_round = now - open.sealed;
         self.flush(&mut inner, now);
         drop(inner);
-        let mut groups = open.complete(items, now);
+        let mut groups = open.complete(items, &self.late);
         if Mutation::RepliesSwapped.is_on() {
             groups.reverse();
         }
@@ -451,9 +438,15 @@ impl Batcher {
     /// Switches to another link, and resends all batches in flight over it.
     pub(crate) fn connect(&self, link: Option<Box<dyn LeaderLink>>) {
         let mut inner = self.lock();
+        let now = Instant::now();
+        // The last link may have carried nothing since the oldest batch was sent.
+        let unanswered = inner.in_flight.front().map(|open| (open.sealed + open.busy).min(now));
+        let start = inner.unlinked_since.into_iter().chain(unanswered).min();
+        start.inspect(|start| self.late.clients.stalls.record(*start));
+        inner.unlinked_since = link.is_none().then_some(now);
         inner.link = link;
         inner.sent = 0;
-        self.flush(&mut inner, Instant::now());
+        self.flush(&mut inner, now);
     }
 
     /// Has the forwarder resend all batches in flight, after a rejection, a broken link or a gap in the sequence. Takes
@@ -530,11 +523,9 @@ impl Batcher {
         while let Some(waiting) = inner.queued.pop_front_if(|waiting| now - waiting.since >= self.limits.hold)
         {
             inner.queued_bytes -= waiting.bytes;
-            // The rest of a departed client's pipeline is as old as this group.
-            waiting.has_client_given_up(now);
-            waiting.reject();
+            self.late.reject(waiting, if inner.link.is_some() { TIMED_OUT } else { NO_LEADER });
         }
-        inner.in_flight.iter_mut().for_each(|open| open.expire(now, self.limits.hold));
+        inner.in_flight.iter_mut().for_each(|open| open.expire(now, self.limits.hold, &self.late));
         drop(inner);
         self.space_freed.notify_waiters();
     }

@@ -7,71 +7,60 @@ use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 
 use super::Session;
 use super::backend::{Admission, Backend};
+use super::unavailable::{Rejection, runs_while_loading};
 
 const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
      uses it, then delete data or give the voters more memory";
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 impl<B: Backend> Session<B> {
-    /// Resolves a request's command and checks that it may run now. `Err(None)` means: close the connection.
-    pub(super) fn admit(&self, args: Args<'_>) -> Result<&'static Command, Option<Error>> {
+    /// Resolves a request's command and checks that it may run now.
+    pub(super) fn admit(&self, args: Args<'_>) -> Result<&'static Command, Rejection> {
         let unauthenticated = self.must_authenticate();
         let command = match quorate_commands::resolve(args) {
             Ok(command) => command,
-            Err(Error::UnknownCommand { .. }) if args.is_http() => return Err(None),
-            Err(Error::Unsupported(_)) if unauthenticated => return Err(Some(no_auth())),
-            Err(error) => return Err(Some(error)),
+            Err(Error::UnknownCommand { .. }) if args.is_http() => return Err(Rejection::Close),
+            Err(Error::Unsupported(_)) if unauthenticated => return Err(no_auth().into()),
+            Err(error) => return Err(error.into()),
         };
-        if unauthenticated && !command.flags.has(Flag::NoAuth) {
-            return Err(Some(no_auth()));
-        }
-        if !command.flags.has(Flag::NoAuth)
-            && let Some(rejection) = self.startup_rejection()
-            && !self.runs_during_startup(command)
+        let unavailable = |text: &str| Rejection::Unavailable(command, text.into());
+        if let Some(text) = self.startup_rejection()
+            && !self.runs_during_startup(command, args)
         {
-            return Err(Some(Error::text(rejection)));
+            return Err(unavailable(text));
+        }
+        if unauthenticated && !command.flags.has(Flag::NoAuth) && !self.awaits_startup {
+            return Err(no_auth().into());
         }
         let fits = || match command.route_of(args.as_slice().iter().copied()) {
             Route::Session(kind) => kind.is_allowed_in_multi(),
             _ => true,
         };
         if self.multi.is_open() && (command.flags.has(Flag::NoMulti) || !fits()) {
-            return Err(Some(Error::text(NOT_IN_MULTI)));
+            return Err(Error::text(NOT_IN_MULTI).into());
         }
         if self.restricted {
             self.check_permission(command, args)?;
         }
-        self.check_subscribed_mode(command).map_err(Some)?;
+        self.check_subscribed_mode(command)?;
         let admission = self.backend.admission();
         match admission {
             // A client that is already admitted or trusted waits for a leader, as during any election.
             Admission::Open | Admission::Draining | Admission::NoLeader => Ok(command),
-            Admission::Loading | Admission::Removed if self.runs_while_loading(command) => Ok(command),
-            Admission::Loading | Admission::Removed => {
-                Err(Some(Error::text(admission.refusal().unwrap_or_default())))
+            Admission::Loading | Admission::Removed if runs_while_loading(command, &self.multi) => {
+                Ok(command)
             }
-            Admission::OutOfMemory if self.needs_memory(command, false) => Err(Some(Error::OutOfMemory)),
+            Admission::Loading | Admission::Removed => {
+                Err(unavailable(admission.refusal().unwrap_or_default()))
+            }
+            Admission::OutOfMemory if self.needs_memory(command, false) => Err(Error::OutOfMemory.into()),
             Admission::MemoryPressure { runs_scripts }
                 if self.needs_memory(command, true) || !runs_scripts && self.runs_script(command) =>
             {
-                Err(Some(Error::text(MEMORY_PRESSURE)))
+                Err(Error::text(MEMORY_PRESSURE).into())
             }
             Admission::OutOfMemory | Admission::MemoryPressure { .. } => Ok(command),
         }
-    }
-
-    /// Returns the error for a client whose session predates the node's catching up, when its users may be stale.
-    pub(super) fn startup_rejection(&self) -> Option<&'static str> {
-        // The node may have just caught up. The session picks that up with its next requests.
-        self.awaits_startup
-            .then(|| self.backend.admission().refusal().or(Admission::Loading.refusal()))
-            .flatten()
-    }
-
-    /// Returns whether a command is served before the node has caught up. Many clients identify themselves and poll
-    /// `INFO` first, and drop their queued commands on an error. These commands reveal no data and no other client.
-    fn runs_during_startup(&self, command: &Command) -> bool {
-        command.is_early && self.backend.admission() != Admission::Removed
     }
 
     /// Replies to a request with an error, without running it.
@@ -89,6 +78,9 @@ impl<B: Backend> Session<B> {
             self.backend.context().unknown_commands.record(&args[0]);
         }
         self.multi.abort();
+        if !self.multi.is_open() {
+            self.end_caching_choice();
+        }
         self.backend.context().stats.error(text.as_bytes());
         self.write_reply(silent, |reply| reply.error(&text));
     }
@@ -109,12 +101,6 @@ impl<B: Backend> Session<B> {
     fn runs_script(&self, command: &Command) -> bool {
         let may_write = |command: &Command| command.runs_script && command.is_write();
         may_write(command) || is_exec(command) && self.multi.has(may_write)
-    }
-
-    /// Returns whether a command is allowed while the data is loading.
-    fn runs_while_loading(&self, command: &Command) -> bool {
-        let is_allowed = |command: &Command| command.flags.has(Flag::Loading);
-        is_allowed(command) && !(is_exec(command) && self.multi.has(|queued| !is_allowed(queued)))
     }
 }
 

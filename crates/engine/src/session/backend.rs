@@ -16,10 +16,15 @@ use quorate_keyspace::{DbIndex, Millis};
 pub use quorate_settings::ReadMode;
 
 use super::context::ServerContext;
+use crate::apply::summary::DataSummary;
 use crate::clients::blocked::Reader;
 use crate::membership::admin::{Durability, Role};
 use crate::replication::health::NotReady;
 use crate::requests::group::{Failure, RequestGroup, Slot};
+
+/// How long [`Backend::wait_for_start`] waits by default, and how often it polls.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A node, as its sessions see it.
 pub trait Backend: Send + Sync + 'static {
@@ -94,9 +99,33 @@ pub trait Backend: Send + Sync + 'static {
     /// Runs a function on the state under the read lock. This delays apply, so keep it short.
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
 
-    /// Like [`Backend::with_state`], unless apply holds the lock for long. Only writes that change nothing need it.
+    /// Like [`Backend::with_state`], unless apply holds the lock for long. For callers that can do without the state.
     fn try_with_state<R>(&self, _f: impl FnOnce(&State) -> R) -> Option<R> {
         None
+    }
+
+    /// Returns the counts that `INFO` shows. A real node does not wait for a long command.
+    fn data_summary(&self) -> DataSummary {
+        self.with_state(DataSummary::of)
+    }
+
+    /// Brings the context's settings and users up to date with the applied state. A real node takes no lock.
+    fn refresh_context(&self) {
+        self.with_state(|state| self.context().refresh(state));
+    }
+
+    /// Waits, for a bounded time, until the node has started or never will.
+    fn wait_for_start(&self, wait: StartWait) -> impl Future<Output = ()> + Send {
+        async move {
+            let started = async {
+                while wait == StartWait::Long
+                    && matches!(self.admission(), Admission::Loading | Admission::NoLeader)
+                {
+                    tokio::time::sleep(START_POLL_INTERVAL).await;
+                }
+            };
+            let _still_starting = tokio::time::timeout(START_TIMEOUT, started).await;
+        }
     }
 
     /// Returns the state that all sessions of the node share.
@@ -162,6 +191,15 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the node's identity and statistics, for `INFO`, `ROLE` and similar commands.
     fn facts(&self) -> NodeFacts;
+}
+
+/// How long a request waits for a starting node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartWait {
+    /// Only during the node's first seconds, so that a short restart is a pause.
+    Short,
+    /// For `hold-max`, because the only alternative is to close the connection.
+    Long,
 }
 
 /// Whether a node accepts requests.

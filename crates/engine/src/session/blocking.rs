@@ -206,8 +206,7 @@ impl<B: Backend> Session<B> {
                         Some(Wake::Unknown) | None => return Step::Close,
                     }
                 }
-                Err(Failure::Refused(text)) => return self.reply_rejected(command, style, &text),
-                Err(Failure::Unknown) => return Step::Close,
+                Err(failure) => return self.fail_request(command, style, failure).into(),
             };
             match self.claim_delivery().await {
                 Ok(()) => break answered,
@@ -245,15 +244,6 @@ impl<B: Backend> Session<B> {
             parcels.buffered.pop();
         }
         claimed
-    }
-
-    /// Replies with an error to a request that had no effect, and counts it.
-    fn reply_rejected(&mut self, command: &'static Command, style: Style, text: &str) -> Step {
-        let stats = &self.backend.context().stats;
-        stats.rejected(command);
-        stats.error(text.as_bytes());
-        self.write_reply(style.silent, |reply| reply.error(text));
-        Step::Taken
     }
 
     /// Waits until the blocked client is woken. Returns `None` if no wake-up will come.
@@ -320,8 +310,7 @@ impl<B: Backend> Session<B> {
     ) -> Step {
         let now = match self.backend.confirm_read(self.read_mode).await {
             Ok(now) => now,
-            Err(Failure::Refused(text)) => return self.reply_rejected(command, style, &text),
-            Err(Failure::Unknown) => return Step::Close,
+            Err(failure) => return self.fail_request(command, style, failure).into(),
         };
         if self.needs_timestamp(|state, by| reads_due_key(self.db, command, request, state, by)) {
             self.backend.commit_tick().await;

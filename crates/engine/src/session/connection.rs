@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{
@@ -15,13 +14,10 @@ use quorate_keyspace::DbIndex;
 use quorate_resp::Protocol;
 
 use super::acl_log::Context;
-use super::backend::{Admission, Backend};
+use super::backend::Backend;
 use super::diagnosis::MEMORY_DOCTOR;
+use super::unavailable::Failed;
 use super::{Flow, ReplyMode, Session, signed};
-
-/// How long a login waits for a starting node, and how often it polls.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
-const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 const NO_PASSWORD_SET: &str = "ERR AUTH <password> called without any password configured for the default user. \
@@ -71,7 +67,11 @@ impl<B: Backend> Session<B> {
     }
 
     /// Runs a command after all earlier requests have completed.
-    pub(super) async fn run_in_order(&mut self, kind: SessionCommand, args: Args<'_>) -> Result<Flow, Error> {
+    pub(super) async fn run_in_order(
+        &mut self,
+        kind: SessionCommand,
+        args: Args<'_>,
+    ) -> Result<Flow, Failed> {
         use SessionCommand as Kind;
         match kind {
             Kind::Immediate(kind) => self.run_in_place(kind, args)?,
@@ -84,17 +84,17 @@ impl<B: Backend> Session<B> {
                 self.reset();
                 return Ok(flow);
             }
-            Kind::Subscribe(what) => return self.change_subscriptions(what, true, args),
-            Kind::Unsubscribe(what) => return self.change_subscriptions(what, false, args),
+            Kind::Subscribe(what) => return Ok(self.change_subscriptions(what, true, args)?),
+            Kind::Unsubscribe(what) => return Ok(self.change_subscriptions(what, false, args)?),
             Kind::Migrate => return self.migrate(args).await,
-            Kind::ClientKill => return self.client_kill(args).await,
-            Kind::ClientUnblock => return self.client_unblock(args).await,
-            Kind::Shutdown => return self.shut_down(args),
+            Kind::ClientKill => return Ok(self.client_kill(args).await?),
+            Kind::ClientUnblock => return Ok(self.client_unblock(args).await?),
+            Kind::Shutdown => return Ok(self.shut_down(args)?),
             Kind::Auth => self.auth(args).await?,
             Kind::Hello => self.hello(args).await?,
             Kind::Watch => self.watch(args).await?,
             // `EXEC` is handled before this dispatch.
-            Kind::Exec => return Err(Error::Unsupported("exec".into())),
+            Kind::Exec => return Err(Error::Unsupported("exec".into()).into()),
             Kind::ClientInfo => self.client_info(),
             Kind::ClientList => self.client_list(args).await?,
             Kind::ClientPause => self.client_pause(args)?,
@@ -201,8 +201,7 @@ impl<B: Backend> Session<B> {
             3 => (args.at(1), args.at(2)),
             _ => return Err(Error::Syntax),
         };
-        self.wait_for_start().await;
-        if args.len() == 2 && !self.tunables.has_password && !self.awaits_startup {
+        if args.len() == 2 && !self.tunables.has_password {
             self.sync_settings().await;
             if !self.tunables.has_password {
                 return Err(Error::text(NO_PASSWORD_SET));
@@ -214,12 +213,8 @@ impl<B: Backend> Session<B> {
     }
 
     async fn authenticate(&mut self, name: &[u8], password: &[u8], args: Args<'_>) -> Result<(), Error> {
-        self.wait_for_start().await;
-        if let Some(refusal) = self.startup_rejection() {
-            return Err(Error::text(refusal));
-        }
         // This node may have applied newer users than the session's copy.
-        self.reload_settings(|_| ());
+        self.reload_settings();
         let mut user = self.tunables.users.authenticate(name, password).cloned();
         if user.is_none() {
             self.sync_settings().await;
@@ -239,26 +234,10 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Delays a login until the node has started. In Redis a login never fails during startup, and some clients drop
-    /// their queued commands if it does.
-    async fn wait_for_start(&mut self) {
-        if !self.awaits_startup {
-            return;
-        }
-        let started = async {
-            while self.backend.admission() == Admission::Loading {
-                tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
-            }
-        };
-        // After the timeout, the client gets `-LOADING`.
-        let _late = tokio::time::timeout(STARTUP_TIMEOUT, started).await;
-        self.refresh();
-    }
-
     /// Catches up with settings changed through other nodes. Without a quorum, keeps the current ones.
     async fn sync_settings(&mut self) {
         if self.backend.confirm_read(self.read_mode).await.is_ok() {
-            self.reload_settings(|_| ());
+            self.reload_settings();
         }
     }
 
@@ -278,7 +257,7 @@ impl<B: Backend> Session<B> {
         if let Some((user, password)) = credentials {
             self.authenticate(user, password, args).await?;
         }
-        if self.must_authenticate() {
+        if self.must_authenticate() && !self.awaits_startup {
             return Err(Error::text(HELLO_NOT_AUTHENTICATED));
         }
         if let Some(name) = name {
@@ -347,6 +326,11 @@ impl<B: Backend> Session<B> {
 
 /// The user and password, and the client name, given to `HELLO`.
 type HelloOptions<'a> = (Option<(&'a [u8], &'a [u8])>, Option<&'a str>);
+
+/// Whether a `HELLO` includes a login.
+pub(super) fn hello_logs_in(args: Args<'_>) -> bool {
+    hello_options(args).is_ok_and(|(credentials, _)| credentials.is_some())
+}
 
 fn hello_options(args: Args<'_>) -> Result<HelloOptions<'_>, Error> {
     let (mut credentials, mut name) = (None, None);

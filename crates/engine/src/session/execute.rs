@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::{
-    Args, Command, Error, ImmediateCommand, InMulti, Route, SessionCommand, State, declares_no_writes,
+    Args, Command, Error, ImmediateCommand, InMulti, Route, SessionCommand, declares_no_writes,
 };
 use quorate_keyspace::Millis;
 use quorate_resp::{Reply, Request};
@@ -32,10 +32,11 @@ use super::call_stats::CallContext;
 use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
 use super::subscribe::is_answered_by_push;
+use super::unavailable::Failed;
 use super::waits::timing_waits;
 use super::{COUNTED_CHUNK_BYTES_MIN, Flow, ReplyMode, Session};
 use crate::apply::reading::ReadContext;
-use crate::requests::group::{Failure, RequestGroup, Slot, count_classes, summarize};
+use crate::requests::group::{RequestGroup, Slot, count_classes, summarize};
 
 /// The most requests in one group.
 pub const GROUP_REQUESTS_MAX: usize = 1024;
@@ -55,14 +56,6 @@ const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
 /// The arguments of a request, without allocation in the common case.
 pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
 
-/// The reply to a request if its group is rejected.
-enum FallbackReply {
-    /// Its ready reply.
-    Ready(Bytes),
-    /// An error, unless the flag says that the client wants no reply.
-    Error(&'static Command, bool),
-}
-
 /// The outcome of processing one request.
 pub(super) enum Step {
     /// It is answered or pending.
@@ -71,6 +64,15 @@ pub(super) enum Step {
     Retry(Request),
     /// The connection is to be closed.
     Close,
+}
+
+impl From<Flow> for Step {
+    fn from(flow: Flow) -> Step {
+        match flow {
+            Flow::Close => Step::Close,
+            Flow::Continue | Flow::More => Step::Taken,
+        }
+    }
 }
 
 impl<B: Backend> Session<B> {
@@ -158,10 +160,15 @@ impl<B: Backend> Session<B> {
     /// Rare futures are boxed, so that they do not enlarge every connection's task.
     async fn step(&mut self, request: Request) -> Step {
         if self.has_unlogged_subscriptions() && !self.can_join_unlogged(&request) {
-            let flow = Box::pin(self.log_subscriptions(false)).await;
+            let flow = Box::pin(self.log_subscriptions()).await;
             if flow != Flow::Continue {
                 return Step::Close;
             }
+        }
+        if (self.awaits_startup || self.awaits_protected_mode)
+            && Box::pin(self.await_start(&request)).await == Flow::Close
+        {
+            return Step::Close;
         }
         let command = match self.resolve_command(&request) {
             Ok(command) => command,
@@ -248,10 +255,7 @@ impl<B: Backend> Session<B> {
                 if is_shown_after {
                     self.feed_monitors(command, &request);
                 }
-                match flow {
-                    Flow::Close => Step::Close,
-                    Flow::Continue | Flow::More => Step::Taken,
-                }
+                flow.into()
             }
             Route::Container | Route::Unsupported => {
                 let error = Error::Unsupported(command.full_name());
@@ -274,12 +278,7 @@ impl<B: Backend> Session<B> {
     /// Returns the request's command, or rejects the request.
     fn resolve_command(&mut self, request: &Request) -> Result<&'static Command, Step> {
         let args: ArgList<'_> = request.args().collect();
-        self.admit(Args::new(&args)).map_err(|rejection| {
-            let Some(error) = rejection else { return Step::Close };
-            let silent = self.take_silent();
-            self.reject(Args::new(&args), &error, silent);
-            Step::Taken
-        })
+        self.admit(Args::new(&args)).map_err(|rejection| self.answer_rejection(Args::new(&args), rejection))
     }
 
     /// Returns whether the pending requests must complete before this command.
@@ -298,7 +297,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Returns whether `CLIENT REPLY` suppresses the current request's reply, and consumes a `SKIP`.
-    fn take_silent(&mut self) -> bool {
+    pub(super) fn take_silent(&mut self) -> bool {
         match self.reply_mode {
             ReplyMode::On => false,
             ReplyMode::Skip => {
@@ -346,7 +345,7 @@ impl<B: Backend> Session<B> {
         let mut waited = Duration::ZERO;
         let result = match kind {
             SessionCommand::Immediate(kind) => {
-                self.run_in_place(kind, Args::new(&args)).map(|()| Flow::Continue)
+                self.run_in_place(kind, Args::new(&args)).map(|()| Flow::Continue).map_err(Failed::Error)
             }
             // Redis executes nothing else during these, so their waits are part of their execution.
             SessionCommand::Debug | SessionCommand::Migrate | SessionCommand::Save => {
@@ -354,14 +353,12 @@ impl<B: Backend> Session<B> {
             }
             kind => timing_waits(Box::pin(self.run_in_order(kind, Args::new(&args))), &mut waited).await,
         };
+        let command = self.backend.context().stats.command(stats);
         let (flow, failed) = match result {
             Ok(flow) => (flow, false),
-            Err(error) => {
+            Err(failed) => {
                 self.reply.truncate(start);
-                let text = error.to_string();
-                self.backend.context().stats.error(text.as_bytes());
-                self.reply.error(&text);
-                (Flow::Continue, true)
+                (self.answer_failure(command, silent, failed), true)
             }
         };
         // A command that changes the reply mode is itself subject to the new mode.
@@ -374,9 +371,7 @@ impl<B: Backend> Session<B> {
         self.queue_reply(start);
         if is_answered_by_push(kind) {
             // `CLIENT REPLY` suppresses replies, including errors, but not pushes.
-            if silent
-                && timing_waits(Box::pin(self.log_subscriptions(true)), &mut waited).await == Flow::Close
-            {
+            if silent && timing_waits(Box::pin(self.log_subscriptions()), &mut waited).await == Flow::Close {
                 return Flow::Close;
             }
             self.take_pushes();
@@ -385,7 +380,6 @@ impl<B: Backend> Session<B> {
         let took = started.elapsed().saturating_sub(waited + std::mem::take(&mut self.lock_wait));
         self.backend.context().stats.called(stats, took, failed);
         let args: ArgList<'_> = request.args().collect();
-        let command = self.backend.context().stats.command(stats);
         self.backend.context().record_if_slow(&self.client, command, took, &args);
         flow
     }
@@ -394,7 +388,7 @@ impl<B: Backend> Session<B> {
     pub(super) async fn flush(&mut self) -> Flow {
         if self.has_unlogged_subscriptions() {
             // No other request is pending together with subscription changes.
-            return Box::pin(self.log_subscriptions(false)).await;
+            return Box::pin(self.log_subscriptions()).await;
         }
         if self.pending.is_empty() {
             return Flow::Continue;
@@ -414,12 +408,7 @@ impl<B: Backend> Session<B> {
         let read_index = match self.reading_at.take() {
             Some(now) => Ok(now),
             None if self.pending.iter().any(needs_read_index) => {
-                let asked = tokio::time::Instant::now();
                 let read_index = self.backend.confirm_reads(self.read_mode, &self.pending).await;
-                if self.client.input_ended.load(Relaxed) {
-                    // The writes that follow in its pipeline are as old as these reads.
-                    self.client.presence.has_given_up(asked, tokio::time::Instant::now());
-                }
                 if read_index.is_ok()
                     && self.needs_timestamp(|state, by| any_reads_due_key(&self.pending, state, by))
                 {
@@ -449,12 +438,6 @@ impl<B: Backend> Session<B> {
             },
             Err(failure) => self.fail_pending(failure),
         }
-    }
-
-    fn fail_pending(&mut self, failure: Failure) -> Flow {
-        let Failure::Refused(text) = failure else { return Flow::Close };
-        self.reject_pending(self.fallback_replies(), &text);
-        Flow::Continue
     }
 
     /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
@@ -527,54 +510,19 @@ impl<B: Backend> Session<B> {
                 }
                 Flow::Continue
             }
-            Err(Failure::Refused(text)) => {
-                self.reject_pending(fallbacks, &text);
-                Flow::Continue
-            }
-            Err(Failure::Unknown) => Flow::Close,
+            Err(failure) => self.fail_group(fallbacks, failure),
         };
         self.backend.context().requests.record(&classes, started.elapsed());
         if settings {
-            self.reload_settings(|_| ());
+            self.reload_settings();
         }
         flow
     }
 
-    /// Returns the reply of each pending request in case the group is rejected.
-    fn fallback_replies(&self) -> Vec<FallbackReply> {
-        let fallback = |slot: &Slot| match slot {
-            Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
-            _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
-        };
-        self.pending.iter().filter_map(fallback).collect()
-    }
-
-    /// Replies with the error to all pending requests, except those with a ready reply.
-    fn reject_pending(&mut self, fallbacks: Vec<FallbackReply>, text: &str) {
-        let stats = &self.backend.context().stats;
-        for fallback in fallbacks {
-            match fallback {
-                FallbackReply::Ready(bytes) => self.reply.raw(&bytes),
-                FallbackReply::Error(command, silent) => {
-                    stats.rejected(command);
-                    stats.error(text.as_bytes());
-                    if !silent {
-                        self.reply.error(text);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Runs a function on the applied state, and refreshes the session's settings from that state.
-    pub(super) fn reload_settings<R>(&mut self, f: impl FnOnce(&State) -> R) -> R {
-        let context = self.backend.context();
-        let result = self.backend.with_state(|state| {
-            context.refresh(state);
-            f(state)
-        });
+    /// Refreshes the session's settings and users from the applied state.
+    pub(super) fn reload_settings(&mut self) {
+        self.backend.refresh_context();
         self.refresh();
-        result
     }
 
     /// Caches the lookup, since consecutive requests usually have the same command.

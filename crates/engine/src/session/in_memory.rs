@@ -27,7 +27,7 @@ use crate::apply::applier::Applier;
 use crate::apply::shared::SharedState;
 use crate::clients::blocked::{BlockedClients, Reader};
 use crate::host::clock::unix_time;
-use crate::requests::batcher::{Batcher, LeaderLink, Limits};
+use crate::requests::batcher::{Batcher, LeaderLink};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests::unblock_group;
 use quorate_machine::level::LEVEL;
@@ -107,7 +107,7 @@ impl InMemoryBackend {
             replicated.state = State::new(Seed([7; 16]));
             (replicated.seeded, replicated.level) = (true, LEVEL);
         }
-        let batcher = Batcher::new(ORIGIN, Limits::default());
+        let batcher = Batcher::standalone(ORIGIN, Arc::clone(&context.clients));
         let (link, sent) = mpsc::channel();
         batcher.connect(Some(Box::new(link)));
         let machine = Applier::standalone(Arc::clone(&shared), Arc::clone(&batcher), Arc::clone(&context));

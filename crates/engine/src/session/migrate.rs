@@ -25,6 +25,7 @@ use quorate_resp::{Protocol, Request, encode_request, parse_u64};
 
 use super::backend::{Backend, ReadMode};
 use super::call_stats::error_text;
+use super::unavailable::Failed;
 use super::{Flow, Lost, Session, Target, replies};
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
 
@@ -167,7 +168,7 @@ impl Migration {
 
 impl<B: Backend> Session<B> {
     /// `MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key …]`
-    pub(super) async fn migrate(&mut self, args: Args<'_>) -> Result<Flow, Error> {
+    pub(super) async fn migrate(&mut self, args: Args<'_>) -> Result<Flow, Failed> {
         let mut migration = Migration::parse(args)?;
         let backend = Arc::clone(&self.backend);
         let context = backend.context();
@@ -180,11 +181,7 @@ impl<B: Backend> Session<B> {
             self.client.set_blocked(false);
         }
         loop {
-            let now = match backend.confirm_read(ReadMode::Index).await {
-                Ok(now) => now,
-                Err(Failure::Refused(text)) => return Err(Error::text(text)),
-                Err(Failure::Unknown) => return Ok(Flow::Close),
-            };
+            let now = backend.confirm_read(ReadMode::Index).await?;
             let (sent, requests) = self.next_round(&mut migration, now);
             if sent.is_empty() {
                 break;
@@ -194,11 +191,7 @@ impl<B: Backend> Session<B> {
             let answers = targets.send(&migration.target, requests, sent.len()).await;
             let confirmed = migration.handle_replies(sent, answers.replies);
             if !migration.copy && !confirmed.is_empty() {
-                match self.delete_confirmed(&mut migration, confirmed).await {
-                    Ok(()) => {}
-                    Err(Failure::Refused(text)) => return Err(Error::text(text)),
-                    Err(Failure::Unknown) => return Ok(Flow::Close),
-                }
+                self.delete_confirmed(&mut migration, confirmed).await?;
             }
             if let Some(lost) = answers.lost {
                 migration.record_error(Error::text(match lost {
@@ -211,7 +204,7 @@ impl<B: Backend> Session<B> {
         }
         drop(guard);
         match (migration.error, migration.found) {
-            (Some(error), _) => return Err(error),
+            (Some(error), _) => return Err(error.into()),
             (None, true) => self.reply.ok(),
             (None, false) => self.reply.simple("NOKEY"),
         }

@@ -45,6 +45,7 @@ mod subscribe;
 mod tests;
 mod tracking;
 mod transaction;
+mod unavailable;
 mod waits;
 
 use std::hash::{BuildHasher, RandomState};
@@ -57,7 +58,7 @@ use quorate_commands::{Command, Error, User, Users};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::{Limits, Protocol, Reply};
 
-pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode};
+pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode, StartWait};
 use self::blocking::UnflushedDeliveries;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
 pub use self::in_memory::InMemoryBackend;
@@ -66,6 +67,7 @@ use self::subscribe::Subscriber;
 use self::tracking::TrackingMode;
 use self::transaction::Multi;
 pub use self::transaction::TRANSACTION_BYTES_MAX;
+pub use crate::apply::summary::DataSummary;
 pub use crate::clients::blocked::Reader;
 pub use crate::clients::context::{ServerContext, Tunables};
 pub use crate::clients::host_hooks::{Answers, ClusterEmulation, Log, Lost, Target, Targets};
@@ -90,6 +92,18 @@ pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory
 /// The reply of a removed node, except to commands about the node itself.
 pub(crate) const REMOVED: &str =
     "CLUSTERDOWN This node has been removed from its cluster; connect to another one";
+
+/// The reply to a remote client of a cluster without a password, as in Redis.
+pub const PROTECTED: &str = "DENIED Redis is running in protected mode because protected mode is enabled and no \
+    password is set for the default user. In this mode connections are only accepted from the loopback interface. \
+    If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just \
+    disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by \
+    connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible \
+    from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just \
+    disable the protected mode by editing the Redis configuration file, and setting the protected mode option to \
+    'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with \
+    the '--protected-mode no' option. 4) Setup a an authentication password for the default user. NOTE: You only \
+    need to do one of the above things in order for the server to start accepting connections from the outside.";
 
 /// The largest reply buffer that a session keeps between requests.
 const REPLY_CAPACITY_MAX: usize = 64 * 1024;
@@ -118,6 +132,8 @@ pub struct Session<B: Backend> {
     authenticated: bool,
     /// It connected before the node had caught up, so its authentication is still undecided.
     awaits_startup: bool,
+    /// It is remote, and `protected-mode` must still be checked for it.
+    awaits_protected_mode: bool,
     user: Arc<User>,
     /// Whether the user lacks any permission.
     restricted: bool,
@@ -176,7 +192,7 @@ impl<B: Backend> Session<B> {
     pub fn new(backend: Arc<B>, origin: ClientOrigin) -> Session<B> {
         // Check this before loading the users, which are current once the node has caught up.
         let awaits_startup = backend.admission().is_unsettled();
-        backend.with_state(|state| backend.context().refresh(state));
+        backend.refresh_context();
         let context = backend.context();
         let tunables_version = context.version();
         let tunables = context.tunables();
@@ -189,6 +205,7 @@ impl<B: Backend> Session<B> {
             db: DbIndex::default(),
             authenticated: tunables.default_is_open && !awaits_startup,
             awaits_startup,
+            awaits_protected_mode: false,
             restricted: !tunables.users.default_user().is_unrestricted(),
             user: Arc::clone(tunables.users.default_user()),
             trusted: false,
@@ -227,6 +244,12 @@ impl<B: Backend> Session<B> {
         self.awaits_startup = false;
         self.trusted = true;
         self.set_user(Arc::clone(Users::default().default_user()));
+    }
+
+    /// Subjects a remote client to `protected-mode` once the node knows its password. For a client that the listener
+    /// has accepted before that.
+    pub fn defer_protected_mode(&mut self) {
+        self.awaits_protected_mode = true;
     }
 
     /// Sets the consistency of this connection's reads.

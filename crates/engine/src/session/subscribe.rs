@@ -17,7 +17,7 @@ use quorate_commands::{
 use quorate_resp::{Protocol, Reply, Request};
 
 use super::backend::{Admission, Backend};
-use super::{Flow, OutputLimits, ReplyMode, Session};
+use super::{Flow, OutputLimits, Session};
 use crate::clients::notifications::{Action, Notification, Notifications, Subscribers};
 use crate::requests::group::{Act, Failure, Slot};
 use quorate_machine::state::internal;
@@ -44,7 +44,7 @@ pub(super) struct Subscriber {
 }
 
 /// The subscription changes of one command.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Change {
     kind: SubscriptionKind,
     adds: bool,
@@ -189,8 +189,9 @@ impl<B: Backend> Session<B> {
         self.subscriber = (own.len() > 0 || !own.unlogged.is_empty()).then_some(own);
     }
 
-    /// Logs and registers the changes in one request, and adds their confirmations to the output.
-    pub(super) async fn log_subscriptions(&mut self, silent: bool) -> Flow {
+    /// Logs and registers the changes in one request, and adds their confirmations to the output. Closes the
+    /// connection if that fails: libraries subscribe once per connection, because Redis never rejects that.
+    pub(super) async fn log_subscriptions(&mut self) -> Flow {
         let Some(mut own) = self.subscriber.take() else { return Flow::Continue };
         let changes = std::mem::take(&mut own.unlogged);
         if changes.is_empty() {
@@ -206,9 +207,9 @@ impl<B: Backend> Session<B> {
                 change.names.iter().map(move |name| (change.kind, name.clone(), by))
             })
             .collect();
-        let (client, entered) = (self.client.handle(), changes.clone());
+        let client = self.client.handle();
         let enter = move |subscribers: &mut Subscribers, limits: &OutputLimits| {
-            for Change { kind, adds, names, confirmation: answer } in entered {
+            for Change { kind, adds, names, confirmation: answer } in changes {
                 subscribers.change(&client, kind, adds, names, answer, limits);
             }
         };
@@ -233,14 +234,8 @@ impl<B: Backend> Session<B> {
                 Flow::Continue
             }
             Err(Failure::Refused(text)) => {
-                for change in changes.into_iter().rev() {
-                    own.undo(change);
-                    context.stats.error(text.as_bytes());
-                    if !silent && self.reply_mode != ReplyMode::Off {
-                        self.reply.error(&text);
-                    }
-                }
-                Flow::Continue
+                context.stats.error(text.as_bytes());
+                Flow::Close
             }
             Err(Failure::Unknown) => Flow::Close,
         };

@@ -180,6 +180,11 @@ impl<B: Backend> Session<B> {
         self.reply.integer(redirect);
     }
 
+    /// Ends `CLIENT CACHING`, because the request that it was meant for has been rejected.
+    pub(super) fn end_caching_choice(&mut self) {
+        self.tracking.iter_mut().for_each(|mode| mode.caching = false);
+    }
+
     /// Returns the keys to track for a request that runs alone.
     pub(super) fn keys_to_track(&mut self, command: &Command, request: &Request) -> Vec<Bytes> {
         let Some(mode) = self.tracking.as_deref_mut() else { return Vec::new() };

@@ -29,7 +29,8 @@ use super::call_stats::CallContext;
 use super::execute::{GROUP_BYTES_MAX, Step, needs_read_index};
 use super::expiry_check::{any_reads_due_key, is_due};
 use super::stats::StatsIndex;
-use super::{Flow, Session, read_error, replies, signed};
+use super::unavailable::Failed;
+use super::{Flow, Session, replies, signed};
 use crate::apply::reading::ReadContext;
 use crate::requests::batcher::MESSAGE_BYTES_MAX;
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
@@ -161,11 +162,11 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    pub(super) async fn watch(&mut self, args: Args<'_>) -> Result<(), Error> {
+    pub(super) async fn watch(&mut self, args: Args<'_>) -> Result<(), Failed> {
         if self.multi.open {
-            return Err(Error::text(WATCH_INSIDE));
+            return Err(Error::text(WATCH_INSIDE).into());
         }
-        let now = self.backend.confirm_read(self.read_mode).await.map_err(read_error)?;
+        let now = self.backend.confirm_read(self.read_mode).await?;
         // A key that has already expired is watched as missing, so its removal does not count as a change.
         if self.needs_timestamp(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
             self.backend.commit_tick().await;
@@ -234,10 +235,7 @@ impl<B: Backend> Session<B> {
         let (transaction, parts) = self.split_queue(command, multi, style);
         self.push_tracking_slots(transaction.commands.iter().map(|queued| (queued.command, &queued.request)));
         if transaction.commands.len() < parts.len() {
-            return match self.execute_alone(transaction, parts).await {
-                Flow::Close => Step::Close,
-                Flow::Continue | Flow::More => Step::Taken,
-            };
+            return self.execute_alone(transaction, parts).await.into();
         }
         if transaction.writes() {
             self.pending_writes = true;
@@ -301,18 +299,11 @@ impl<B: Backend> Session<B> {
         let with_reply = Style { silent: false, ..style };
         let result = self.run_data_commands(Transaction { style: with_reply, ..transaction }).await;
         if settings {
-            self.reload_settings(|_| ());
+            self.reload_settings();
         }
         let replies = match result {
             Ok(replies) => replies,
-            Err(Failure::Unknown) => return Flow::Close,
-            Err(Failure::Refused(text)) => {
-                let stats = &self.backend.context().stats;
-                stats.rejected(exec);
-                stats.error(text.as_bytes());
-                self.write_reply(style.silent, |reply| reply.error(&text));
-                return Flow::Continue;
-            }
+            Err(failure) => return self.fail_request(exec, style, failure),
         };
         let start = self.reply.len();
         let flow = match replies::elements(&replies) {
@@ -352,7 +343,7 @@ impl<B: Backend> Session<B> {
                     let start = self.reply.len();
                     let done = self.session_command(kind, stats, &request, false).await;
                     // Subscriptions are confirmed within the transaction's reply, not after it.
-                    if done == Flow::Close || self.log_subscriptions(false).await == Flow::Close {
+                    if done == Flow::Close || self.log_subscriptions().await == Flow::Close {
                         flow = Flow::Close;
                     }
                     // A command that turns replies off still needs an element in this reply.

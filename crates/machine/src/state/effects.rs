@@ -135,6 +135,17 @@ pub trait Frontend: Sized {
         step()
     }
 
+    /// Runs a script or another command that may take long, which a client of node `origin` has sent.
+    fn run_long_command<R>(
+        &self,
+        _origin: NodeId,
+        _command: &'static Command,
+        _args: Args<'_>,
+        run: impl FnOnce() -> R,
+    ) -> R {
+        run()
+    }
+
     /// Returns whether the node has no writes in flight. Only the deliberate bug `LocalExpiry` depends on it.
     fn is_idle(&self) -> bool {
         true

@@ -317,7 +317,12 @@ impl<'a> Batch<'a> {
             node: frontend.local_node(),
             user: user.as_deref(),
         };
-        let ticket = quorate_commands::write_or_block(self.state, context, block, command, args, reply);
+        let run = || quorate_commands::write_or_block(self.state, context, block, command, args, reply);
+        let ticket = if is_large || command.runs_script {
+            frontend.run_long_command(self.id.origin.node, command, args, run)
+        } else {
+            run()
+        };
         frontend.written(self.state, Writer::Request { db, command, args: &request.args });
         if is_large {
             frontend.emit(Effect::LargeCommand { state: self.state, adds_data: false });

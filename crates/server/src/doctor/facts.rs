@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use quorate_engine::admin::{ClusterStatus, Durability, NodeStatus, Role};
-use quorate_engine::metrics::{Histogram, HotKeys, Incidents, NodeMetrics};
+use quorate_engine::metrics::{Histogram, HotKeys, Incidents, LongCommand, NodeMetrics};
 use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,8 @@ pub(super) struct Facts {
     pub(super) answered_by: u64,
     /// Why the answering node is not ready.
     pub(super) trouble: String,
+    /// Whether the answering node is still reading its data, so that its members are unknown.
+    pub(super) is_recovering: bool,
     pub(super) leader: Option<u64>,
     /// Whether the voters are changing. A quorum then needs a majority of both sets, which only the status knows.
     pub(super) is_joint: bool,
@@ -90,6 +92,7 @@ pub(super) struct NodeFacts {
     /// Whether its own capacity, not `maxclients`, limits its connections.
     pub(super) is_limited_by_capacity: bool,
     pub(super) hot_keys: HotKeys,
+    pub(super) long_command: Option<LongCommand>,
     pub(super) trends: Trends,
     /// What is wrong with each declared file, by the name of its setting.
     pub(super) declared_files: BTreeMap<String, String>,
@@ -254,6 +257,7 @@ impl Facts {
         Facts {
             answered_by: status.answered_by,
             trouble: status.nodes.get(&status.answered_by).map(|own| member(own).trouble).unwrap_or_default(),
+            is_recovering: false,
             leader: status.leader,
             is_joint: status.joint,
             has_joint_quorum: status.quorum,

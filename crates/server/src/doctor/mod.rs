@@ -25,8 +25,8 @@ mod trends;
 
 use std::time::Duration;
 
-use quorate_engine::Node;
 use quorate_engine::admin::ClusterStatus;
+use quorate_engine::{Node, Stage};
 
 use self::facts::Facts;
 pub use self::host::{check_host, invalid_config};
@@ -50,9 +50,15 @@ pub(crate) fn examine_status(status: &ClusterStatus) -> Report {
 }
 
 async fn collect(node: &ExaminedNode) -> Facts {
+    // Read first, because the node may finish meanwhile.
+    let is_recovering = match node.stage() {
+        Stage::Recovering => true,
+        Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring | Stage::Leaderless => false,
+        Stage::Serving | Stage::Reloading | Stage::Removed | Stage::Ended => false,
+    };
     let (status, reports) = tokio::join!(node.status(), node.facts());
     let (mut facts, own) = (Facts::from_status(&status), node.metrics());
-    facts.trouble = own.report.trouble;
+    (facts.trouble, facts.is_recovering) = (own.report.trouble, is_recovering);
     for (id, member) in &mut facts.members {
         member.facts = reports.get(id).and_then(|report| report.as_ref().ok()).cloned();
         // Pings still pass on a link that is too slow for a report, or that drops large packets.

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::EvictedWithoutTtl;
-use quorate_engine::NotReady;
 use quorate_engine::admin::{ClusterStatus, Durability};
 use quorate_engine::metrics::{
-    GroupBacklog, HostPressure, HotKeys, IncidentKind, Incidents, NodeMetrics, Reports, UnreadOutput,
+    GroupBacklog, HostPressure, HotKeys, IncidentKind, Incidents, LongCommand, NodeMetrics, Reports,
+    UnreadOutput,
 };
 use quorate_engine::session::Backend as _;
+use quorate_engine::{NotReady, Stage};
 
 use super::facts::NodeFacts;
 use super::{FACTS_TIMEOUT, SECTION};
@@ -19,7 +20,9 @@ interface! {
     pub(crate) struct ExaminedNode {
         fn metrics() -> NodeMetrics;
         fn readiness() -> Result<(), NotReady>;
+        fn stage() -> Stage;
         fn draining() -> bool;
+        fn long_command() -> Option<LongCommand>;
         fn durability() -> Durability;
         fn cluster_time_ms() -> i64;
         fn unknown_commands() -> BTreeMap<String, u64>;

@@ -158,6 +158,7 @@ impl Observer {
             connections,
             is_limited_by_capacity: node.is_limited_by_capacity(),
             hot_keys: node.hot_keys(),
+            long_command: node.long_command(),
             trends,
             declared_files: node
                 .declared_file_problems()

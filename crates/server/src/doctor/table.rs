@@ -117,6 +117,10 @@ findings! {
     SlowCommands("slow-commands", Cluster, Warning) {
         doc "warning": "Commands keep running for {} ms or more.", quorate_engine::metrics::IncidentKind::SLOW_COMMAND_MS;
     }
+    LongCommand("long-command", Cluster, Warning) {
+        const LONG_COMMAND_SECONDS: u64 = 2;
+        doc "warning": "A script or another command has been running for {LONG_COMMAND_SECONDS} s, and has not ended.";
+    }
     ConnectionsHigh("connections-high", Cluster, Warning) {
         const CONNECTIONS_PERCENT_MAX: u64 = 90;
         doc "warning": "A node has {CONNECTIONS_PERCENT_MAX}% of the connections that it accepts.";

@@ -26,11 +26,10 @@ use quorate_engine::session::{
 };
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
-use tokio::task::coop::unconstrained;
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::input::{Input, READ_AHEAD_BYTES_MAX, read_ahead};
+use super::input::{Input, read_ahead};
 use super::latch::Latch;
 use super::meter::Meter;
 use super::output::{Output, Writer};
@@ -262,7 +261,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             self.take_output()?;
             return Err(End::AfterReplies);
         }
-        self.date_requests()?;
+        self.client.presence.note_requests();
         self.take_all_pushes()?;
         self.publish_buffer_sizes();
         self.meter.note_requests(&self.requests);
@@ -323,6 +322,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                                 // A blocked client that closed its side will not read the reply.
                                 return Err(End::Disconnected);
                             }
+                        } else {
+                            client.presence.note_input();
                         }
                         input.record_read(Instant::now());
                         stats.reads.fetch_add(1, Relaxed);
@@ -346,21 +347,6 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         }
         self.take_output()?;
         if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
-    }
-
-    /// After a stall of the node, dates the requests back, and finds out whether their client has left meanwhile.
-    fn date_requests(&mut self) -> Result<(), End> {
-        let Some(start) = server_context(&self.session).stalls.recent() else { return Ok(()) };
-        while !self.input_ended && self.input.bytes.len() < READ_AHEAD_BYTES_MAX {
-            let Connection { input, reader, .. } = self;
-            let read = unconstrained(poll_fn(|context| input.poll_read(reader, context, true)));
-            let Some(read) = read.now_or_never() else { break };
-            if let Event::End(end) = self.on_read(read) {
-                return Err(end);
-            }
-        }
-        self.client.presence.note_stall(start);
-        Ok(())
     }
 
     fn decode(&mut self) -> Option<ProtocolError> {

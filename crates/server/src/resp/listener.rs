@@ -12,7 +12,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use quorate_engine::CriticalTasks;
-use quorate_engine::session::{Admission, Backend, ClientOrigin, ServerContext, Session, Tunables};
+use quorate_engine::session::{
+    Admission, Backend, ClientOrigin, PROTECTED, ServerContext, Session, Tunables,
+};
 use quorate_tls::{Server, Stream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
@@ -37,16 +39,6 @@ const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
 const DRAINING: &str = "-ERR this node is draining, connect to another node\r\n";
-const PROTECTED: &str = "-DENIED Redis is running in protected mode because protected mode is enabled and no \
-    password is set for the default user. In this mode connections are only accepted from the loopback interface. \
-    If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just \
-    disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by \
-    connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible \
-    from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just \
-    disable the protected mode by editing the Redis configuration file, and setting the protected mode option to \
-    'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with \
-    the '--protected-mode no' option. 4) Setup a an authentication password for the default user. NOTE: You only \
-    need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
 /// The node-local options of a listener.
 #[derive(Debug, Clone)]
@@ -150,10 +142,12 @@ impl<B: Backend> Shared<B> {
         permit
     }
 
-    /// Admits a client, or returns the error to send it.
-    fn admit(&self, tunables: &Tunables, local: bool, is_tls: bool) -> Result<(), &'static str> {
-        let context = self.backend.context();
-        let limit = if context.clients.len() >= context.clients_max(tunables) {
+    /// Opens a session for a client, or returns the error to send it.
+    fn admit(&self, origin: ClientOrigin, is_tls: bool) -> Result<Session<B>, String> {
+        // In this order: once the node has caught up, its settings are current.
+        let (admission, context) = (self.backend.admission(), self.backend.context());
+        let tunables = context.tunables();
+        let limit = if context.clients.len() >= context.clients_max(&tunables) {
             Some("maxclients")
         } else {
             (!context.fits_connection(meter::fixed_bytes(is_tls)))
@@ -161,25 +155,25 @@ impl<B: Backend> Shared<B> {
         };
         if let Some(limit) = limit {
             context.note_connection_limit(limit);
-            return Err(TOO_MANY);
+            return Err(TOO_MANY.into());
         }
-        let rejection = if self.backend.admission() == Admission::Draining {
-            Some(DRAINING)
-        } else if self.protected_mode && tunables.protected_mode && !tunables.has_password && !local {
-            Some(PROTECTED)
+        let is_protected = self.protected_mode && !origin.local;
+        let rejection = if admission == Admission::Draining {
+            Some(DRAINING.into())
         } else {
-            None
+            (is_protected && !admission.is_unsettled() && tunables.rejects_remote_clients())
+                .then(|| format!("-{PROTECTED}\r\n"))
         };
-        match rejection {
-            Some(reason) => {
-                context.stats.connections_rejected.fetch_add(1, Relaxed);
-                Err(reason)
-            }
-            None => {
-                context.stats.connections.fetch_add(1, Relaxed);
-                Ok(())
-            }
+        if let Some(reason) = rejection {
+            context.stats.connections_rejected.fetch_add(1, Relaxed);
+            return Err(reason);
         }
+        context.stats.connections.fetch_add(1, Relaxed);
+        let mut session = Session::new(Arc::clone(&self.backend), origin);
+        if is_protected && admission.is_unsettled() {
+            session.defer_protected_mode();
+        }
+        Ok(session)
     }
 
     fn spawn_tcp(&self, mut stream: TcpStream, peer: SocketAddr) {
@@ -187,18 +181,15 @@ impl<B: Backend> Shared<B> {
             let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
-        let tunables = self.backend.context().tunables();
-        let local = is_local(peer.ip());
-        if let Err(reason) = self.admit(&tunables, local, false) {
+        let session = match self.admit(origin(&stream, peer), false) {
+            Ok(session) => session,
             // The write is best effort.
-            let _written = stream.try_write(reason.as_bytes());
-            return;
-        }
-        if let Err(error) = configure_socket(&stream, &tunables) {
+            Err(reason) => return drop(stream.try_write(reason.as_bytes())),
+        };
+        if let Err(error) = configure_socket(&stream, session.tunables()) {
             tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
         }
-        let session = Session::new(Arc::clone(&self.backend), origin(&stream, peer));
         let stop = self.stop.clone();
         self.connections.spawn(async move {
             let (reader, writer) = stream.split();
@@ -228,22 +219,21 @@ impl<B: Backend> Shared<B> {
     }
 
     async fn serve_tls(self, mut stream: Stream<TcpStream>, peer: SocketAddr) {
-        let tunables = self.backend.context().tunables();
-        if let Err(reason) = self.admit(&tunables, is_local(peer.ip()), true) {
-            let refuse = async {
-                stream.write_all(reason.as_bytes()).await?;
-                stream.shutdown().await
-            };
-            // The write is best effort.
-            let _written = tokio::time::timeout(REJECTION_TIMEOUT, refuse).await;
-            return;
-        }
-        let socket = stream.get_ref().0;
-        if let Err(error) = configure_socket(socket, &tunables) {
+        let session = match self.admit(origin(stream.get_ref().0, peer), true) {
+            Ok(session) => session,
+            Err(reason) => {
+                let refuse = async {
+                    stream.write_all(reason.as_bytes()).await?;
+                    stream.shutdown().await
+                };
+                // The write is best effort.
+                return drop(tokio::time::timeout(REJECTION_TIMEOUT, refuse).await);
+            }
+        };
+        if let Err(error) = configure_socket(stream.get_ref().0, session.tunables()) {
             tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
         }
-        let session = Session::new(Arc::clone(&self.backend), origin(socket, peer));
         let (reader, writer) = tokio::io::split(stream);
         connection::serve(session, reader, writer, self.stop).await;
     }
@@ -253,15 +243,13 @@ impl<B: Backend> Shared<B> {
             let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
-        let tunables = self.backend.context().tunables();
-        if let Err(reason) = self.admit(&tunables, true, false) {
-            let _written = stream.try_write(reason.as_bytes());
-            return;
-        }
         let addr = format!("{}:0", path.display());
         let origin =
             ClientOrigin { laddr: addr.clone(), addr, fd: stream.as_raw_fd(), unix: true, local: true };
-        let session = Session::new(Arc::clone(&self.backend), origin);
+        let session = match self.admit(origin, false) {
+            Ok(session) => session,
+            Err(reason) => return drop(stream.try_write(reason.as_bytes())),
+        };
         let stop = self.stop.clone();
         self.connections.spawn(async move {
             let (reader, writer) = stream.split();
@@ -326,7 +314,7 @@ async fn tick<B: Backend>(shared: Shared<B>) {
             () = shared.stop.drain.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
         }
-        shared.backend.with_state(|state| context.refresh(state));
+        shared.backend.refresh_context();
         context.tick(Instant::now());
         let rate = context.stats.rate();
         pause = if rate.commands + rate.input_kib + rate.output_kib > 0.0 {

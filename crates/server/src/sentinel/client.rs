@@ -148,6 +148,10 @@ impl Client {
         }
         let is_allowed_before_auth = ["auth", "hello", "quit", "reset"].contains(name);
         if self.shared.requires_password && !is_allowed_before_auth && self.user(tunables).is_none() {
+            if self.login_error.is_some() && name.ends_with("subscribe") {
+                // Libraries subscribe once per connection, so an error would leave them without events for good.
+                return Ok(Action::Close);
+            }
             self.check_users_current()?;
         }
         if self.must_authenticate(tunables) && !is_allowed_before_auth {

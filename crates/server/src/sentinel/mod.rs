@@ -175,10 +175,7 @@ impl<B: Backend> Sentinel<B> {
 
     /// Refreshes the view, and publishes the changes to subscribers.
     fn refresh(&self, leaderless: &mut Option<Instant>) {
-        let feature_level = self.backend.with_state(|state| {
-            self.backend.context().refresh(state);
-            state.feature_level
-        });
+        self.backend.refresh_context();
         let facts = self.backend.facts();
         if facts.in_touch {
             *leaderless = None;
@@ -194,7 +191,8 @@ impl<B: Backend> Sentinel<B> {
             Ok(()) => new,
             Err(cause) => new.not_ready(&cause, self.roles, since),
         };
-        new.redis_version = quorate_commands::redis_version(feature_level);
+        let feature_level = self.backend.try_with_state(|state| state.feature_level);
+        new.redis_version = feature_level.map_or(old.redis_version, quorate_commands::redis_version);
         if new == *old {
             return;
         }

@@ -114,7 +114,11 @@ impl View {
                 let ready = leader.or_else(|| others().next()).map(|member| member.id);
                 match ready.filter(|_| roles == Roles::Any) {
                     Some(ready) => self.master = Some(ready),
-                    None if matches!(cause, NotReady::Lagging { .. } | NotReady::WritesStalled) => {
+                    None if matches!(
+                        cause,
+                        NotReady::Lagging { .. } | NotReady::LongCommand { .. } | NotReady::WritesStalled
+                    ) =>
+                    {
                         self.down = down;
                     }
                     // It still serves reads.

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use quorate_raft::{Campaign, Members, NodeId};
 
@@ -49,7 +48,7 @@ pub(super) async fn watch(inner: &Inner) {
     let (mut leadership, mut members) = (running.raft.leadership(), running.raft.members_watch());
     let (mut known_leader, mut known_members) = (None, Arc::<Members>::default());
     loop {
-        let is_caught_up = inner.is_caught_up.load(Ordering::Acquire);
+        let is_caught_up = inner.has_caught_up();
         let now = *leadership.borrow_and_update();
         if let Some(leader) = now.leader
             && known_leader.replace((now.term, leader)) != Some((now.term, leader))

@@ -15,11 +15,11 @@ use quorate_mutations::Mutation;
 use quorate_resp::Request;
 use tokio::time::Instant;
 
-use super::{Failure, PendingGroup, VALIDITY_MIN, fail};
-use crate::clients::presence::{UNATTENDED_MAX, WAIT_MIN};
+use super::{Failure, LateWrites, PendingGroup, VALIDITY_MIN, fail};
+use crate::clients::presence::WAIT_MIN;
 
-/// A copy is valid for one second longer for each of this many bytes in flight.
-const BYTES_PER_SECOND_MIN: f64 = 4e6;
+/// The slowest link that a copy has time to cross: it is valid for one second longer for each of this many bytes in flight.
+const BYTES_PER_SECOND_MIN: f64 = 1e5;
 
 #[derive(Debug)]
 pub(super) struct InFlightBatch {
@@ -50,14 +50,16 @@ impl InFlightBatch {
     }
 
     /// Serialises a copy without the abandoned groups. Also returns whether it holds a command, and so needs a deadline.
-    pub(super) fn copy(&mut self, origin: Origin, now: Instant, age_max: Duration) -> (BytesMut, bool) {
+    pub(super) fn copy(&mut self, origin: Origin, now: Instant, late: &LateWrites) -> (BytesMut, bool) {
         // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
         let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
         let (mut left_out, mut has_command) = (Vec::new(), false);
         for pending in self.groups.iter_mut().filter(|pending| pending.missing_from.is_none()) {
             // A younger group was checked when it was queued.
-            if now - pending.since >= WAIT_MIN && pending.is_abandoned(now, age_max) {
-                left_out.push(pending);
+            if now - pending.received.min(pending.since) >= WAIT_MIN
+                && let Some(why) = late.check(pending, now)
+            {
+                left_out.push((pending, why));
                 continue;
             }
             pending.group.slots.iter().for_each(|slot| slot.encode(&mut batch));
@@ -66,7 +68,7 @@ impl InFlightBatch {
         if let Some(acks) = &self.acks {
             batch.push_internal(acks.args());
         }
-        left_out.into_iter().for_each(|pending| pending.missing_from = Some(batch.items()));
+        left_out.into_iter().for_each(|(pending, why)| pending.missing_from = Some((batch.items(), why)));
         (batch.seal(origin, self.sequence), has_command)
     }
 
@@ -79,19 +81,19 @@ impl InFlightBatch {
 
     /// Tells the clients that the outcome is unknown, if they have waited for `hold`. The batch stays in flight, because
     /// sequence numbers have no gaps.
-    pub(super) fn expire(&mut self, now: Instant, hold: Duration) {
+    pub(super) fn expire(&mut self, now: Instant, hold: Duration, late: &LateWrites) {
         if now - self.sealed >= hold.saturating_add(self.busy) && !Mutation::LateWrite.is_on() {
+            self.groups.iter().for_each(|pending| late.count(pending));
             fail(mem::take(&mut self.groups), &Failure::Unknown);
         }
     }
 
     /// Returns the groups of the copy with this many items, which is being applied. Rejects the others.
-    pub(super) fn complete(mut self, items: usize, now: Instant) -> Vec<PendingGroup> {
-        let is_missing = |pending: &mut PendingGroup| pending.missing_from.is_some_and(|from| items <= from);
-        self.groups.extract_if(.., is_missing).for_each(PendingGroup::reject);
-        if now - self.sealed >= UNATTENDED_MAX + self.busy {
-            // The rest of a departed client's pipeline is as old as this group.
-            self.groups.iter().for_each(|pending| _ = pending.has_client_given_up(now));
+    pub(super) fn complete(mut self, items: usize, late: &LateWrites) -> Vec<PendingGroup> {
+        let missing = |pending: &PendingGroup| pending.missing_from.filter(|(from, _)| items <= *from);
+        for pending in self.groups.extract_if(.., |pending| missing(pending).is_some()) {
+            let (_, why) = missing(&pending).expect("it was left out");
+            late.reject(pending, why);
         }
         self.groups
     }

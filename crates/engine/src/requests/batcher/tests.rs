@@ -53,7 +53,7 @@ impl LeaderLink for RecordingLeader {
 }
 
 fn batcher(limits: Limits) -> Arc<Batcher> {
-    Batcher::new(Origin { node: NodeId(1), incarnation: 1 }, limits)
+    Batcher::new(Origin { node: NodeId(1), incarnation: 1 }, limits, Arc::default(), Duration::from_secs(2))
 }
 
 fn group(bytes: usize) -> RequestGroup {

@@ -1,17 +1,17 @@
 //! `INFO`, with the sections of Redis 7.4 and one of our own.
 //!
 //! Field names and formats are those of Redis. A field that does not apply to Quorate is 0 or absent, never invented.
-//! The keyspace is read without a read index, so that `INFO` works without a quorum.
+//! The keyspace is read without a read index, so that `INFO` works without a quorum. During a long command, its
+//! counts are those from before that command.
 
 mod commands;
 mod node;
 mod resources;
 
-use quorate_commands::{Args, Scripts, SubscriptionKind};
-use quorate_keyspace::DbIndex;
+use quorate_commands::Args;
 
 use super::backend::{Backend, NodeFacts};
-use super::{ServerContext, Session, Tunables};
+use super::{DataSummary, ServerContext, Session, Tunables};
 
 /// The inputs of all sections, gathered at one moment.
 struct InfoSource<'a> {
@@ -20,19 +20,7 @@ struct InfoSource<'a> {
     node: NodeFacts,
     durability: crate::membership::admin::Durability,
     redis_version: &'static str,
-    data_bytes: u64,
-    /// The cluster's memory ceiling, once one is replicated.
-    ceiling_bytes: Option<usize>,
-    /// Blocked clients of all nodes.
-    blocked_clients: usize,
-    pending_deliveries: usize,
-    /// Keys that clients are blocked on.
-    awaited_keys: usize,
-    /// Keys, keys that expire, and hashes with a field that expires, by database.
-    databases: Vec<(DbIndex, [usize; 3])>,
-    /// Channels, patterns and shard channels that any client in the cluster is subscribed to.
-    subscriptions: [usize; 3],
-    scripts: Scripts,
+    data: DataSummary,
     loading: bool,
 }
 
@@ -68,40 +56,14 @@ impl<B: Backend> Session<B> {
             // Process queued invalidations first, so that the tracking statistics are current.
             while context.notifications.deliver_batch(&self.tunables.output_limits) {}
         }
-        let databases = |state: &quorate_commands::State| {
-            let sizes = |index| {
-                let db = state.keyspace.db(index);
-                (index, [db.len(), db.expiring_len(), db.expiring_fields_len()])
-            };
-            let databases = state.keyspace.indexes().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect();
-            let subscriptions = SubscriptionKind::ALL.map(|kind| state.subscriptions.len(kind));
-            let bytes = state.keyspace.memory_bytes() as u64;
-            let awaited =
-                state.keyspace.indexes().map(|db| state.keyspace.db(db).awaited_len()).sum::<usize>();
-            let waiting = (state.waiters.len(), state.hand_overs.len(), awaited);
-            ((bytes, state.memory.ceiling()), waiting, databases, subscriptions, state.scripts.clone())
-        };
-        let (
-            (data_bytes, ceiling_bytes),
-            (waiters, hand_overs, awaited_keys),
-            databases,
-            subscriptions,
-            scripts,
-        ) = self.reload_settings(databases);
+        self.reload_settings();
         let facts = InfoSource {
             context: self.backend.context(),
             tunables: &self.tunables,
             node: self.backend.facts(),
             durability: self.backend.durability(),
             redis_version: self.redis_version(),
-            data_bytes,
-            ceiling_bytes,
-            blocked_clients: waiters,
-            pending_deliveries: hand_overs,
-            awaited_keys,
-            databases,
-            subscriptions,
-            scripts,
+            data: self.backend.data_summary(),
             loading: self.backend.admission() == super::Admission::Loading,
         };
         let mut text = String::with_capacity(8 * 1024);
@@ -195,7 +157,7 @@ fn cluster(facts: &InfoSource<'_>, text: &mut String) {
 }
 
 fn keyspace(facts: &InfoSource<'_>, text: &mut String) {
-    for (db, [keys, expires, hashes]) in &facts.databases {
+    for (db, [keys, expires, hashes]) in &facts.data.databases {
         // Omitted when 0, so that the line stays as it was for parsers that expect three values.
         let subexpiry = if *hashes > 0 { format!(",subexpiry={hashes}") } else { String::new() };
         line(text, &format!("db{db}"), format_args!("keys={keys},expires={expires},avg_ttl=0{subexpiry}"));

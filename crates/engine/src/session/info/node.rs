@@ -156,9 +156,9 @@ pub(super) fn quorate(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "quorate_committed", node.committed);
     line(text, "quorate_applied", node.applied);
     line(text, "quorate_snapshot", node.snapshot);
-    line(text, "quorate_memory_ceiling", facts.ceiling_bytes.unwrap_or(0));
-    line(text, "quorate_waiters", facts.blocked_clients);
-    line(text, "quorate_hand_overs", facts.pending_deliveries);
+    line(text, "quorate_memory_ceiling", facts.data.ceiling_bytes.unwrap_or(0));
+    line(text, "quorate_waiters", facts.data.blocked_clients);
+    line(text, "quorate_hand_overs", facts.data.pending_deliveries);
     let (durability, loss) = (facts.durability, facts.durability.loss.unwrap_or_default());
     line(text, "quorate_acknowledge", durability.acknowledge.name());
     line(text, "quorate_in_doubt", u8::from(durability.in_doubt));

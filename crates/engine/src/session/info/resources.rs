@@ -23,13 +23,13 @@ pub(super) fn clients(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "watching_clients", watched().filter(|keys| *keys > 0).count());
     line(text, "clients_in_timeout_table", 0);
     line(text, "total_watched_keys", watched().sum::<usize>());
-    line(text, "total_blocking_keys", facts.awaited_keys);
+    line(text, "total_blocking_keys", facts.data.awaited_keys);
 }
 
 pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     // The accounted size, which is equal on all nodes and is what `maxmemory` limits. Applications compare the two.
     let base = State::BASE_BYTES as u64;
-    let used = base + facts.data_bytes;
+    let used = base + facts.data.data_bytes;
     // The best estimate if the allocator reports nothing.
     let allocated = facts.node.allocated_bytes.unwrap_or(used);
     let resident = process::resident_bytes();
@@ -46,7 +46,7 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "used_memory_peak_perc", format_args!("{:.2}%", share(used, peak)));
     line(text, "used_memory_overhead", base);
     line(text, "used_memory_startup", base);
-    line(text, "used_memory_dataset", facts.data_bytes);
+    line(text, "used_memory_dataset", facts.data.data_bytes);
     line(text, "used_memory_dataset_perc", "100.00%");
     line(text, "allocator_allocated", allocated);
     line(text, "allocator_active", active);
@@ -56,12 +56,11 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "used_memory_lua", 0);
     line(text, "used_memory_vm_eval", 0);
     line(text, "used_memory_lua_human", human(0));
-    let scripts = &facts.scripts;
-    let (scripts_bytes, functions_bytes) = (scripts.scripts_bytes() as u64, scripts.functions_bytes() as u64);
+    let (scripts_bytes, functions_bytes) = (facts.data.scripts_bytes, facts.data.functions_bytes);
     line(text, "used_memory_scripts_eval", scripts_bytes);
-    line(text, "number_of_cached_scripts", scripts.scripts_count());
-    line(text, "number_of_functions", scripts.functions_count());
-    line(text, "number_of_libraries", scripts.libraries_count());
+    line(text, "number_of_cached_scripts", facts.data.scripts);
+    line(text, "number_of_functions", facts.data.functions);
+    line(text, "number_of_libraries", facts.data.libraries);
     line(text, "used_memory_vm_functions", 0);
     amount(text, "used_memory_vm_total", 0);
     line(text, "used_memory_functions", functions_bytes);
@@ -129,7 +128,7 @@ pub(super) fn stats(facts: &InfoSource<'_>, text: &mut String) {
     }
     line(text, "keyspace_hits", stats.lookups.hits.load(Relaxed));
     line(text, "keyspace_misses", stats.lookups.misses.load(Relaxed));
-    let [channels, patterns, shards] = facts.subscriptions;
+    let [channels, patterns, shards] = facts.data.subscriptions;
     line(text, "pubsub_channels", channels);
     line(text, "pubsub_patterns", patterns);
     line(text, "pubsubshard_channels", shards);

@@ -188,17 +188,13 @@ async fn a_client_that_connects_during_startup_is_checked_against_the_later_user
         solo.configure(&[("requirepass", "")]);
         solo.set_admission(admission);
         let (mut early, mut reset) = (TestClient::to(&solo), TestClient::to(&solo));
-        let cases = [
-            ("GET a", refusal),
-            ("CONFIG GET *", refusal),
-            ("CLIENT LIST", refusal),
-            ("MONITOR", refusal),
-            ("MULTI", refusal),
-            ("AUTH old", refusal),
-            ("AUTH default old", refusal),
-            ("HELLO 3 AUTH default old", refusal),
-        ];
+        let cases =
+            [("GET a", refusal), ("CONFIG GET *", refusal), ("CLIENT LIST", refusal), ("MONITOR", refusal)];
         check(&mut early, &cases).await;
+        for login in ["AUTH old", "AUTH default old", "HELLO 3 AUTH default old"] {
+            let mut client = TestClient::to(&solo);
+            assert_eq!((client.run(login).await.as_str(), client.closed), ("", true), "{login}");
+        }
         check(&mut reset, &[("RESET", "+RESET|"), ("GET a", refusal)]).await;
         solo.configure(&[("requirepass", "new")]);
         solo.set_admission(Admission::Open);

@@ -11,6 +11,7 @@ mod pipeline;
 mod pubsub;
 mod tracking;
 mod transaction;
+mod unavailable;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -6,12 +6,20 @@ use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{Kind, LEARNER_MINUTES_MAX, VOTERS_MIN};
 
 /// Findings that explain why a node lags or is not ready.
-const CAUSES: [Kind; 5] =
-    [Kind::OneWayLink, Kind::SlowFsync, Kind::DiskFull, Kind::SlowLink, Kind::LargePacketsDropped];
+const CAUSES: [Kind; 6] = [
+    Kind::LongCommand,
+    Kind::OneWayLink,
+    Kind::SlowFsync,
+    Kind::DiskFull,
+    Kind::SlowLink,
+    Kind::LargePacketsDropped,
+];
 
 /// Why the cluster serves no client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outage {
+    /// The answering node cannot tell yet.
+    Unknown,
     NotMember,
     NoQuorum,
     NoLeader,
@@ -21,6 +29,7 @@ pub(super) enum Outage {
 impl Outage {
     pub(super) fn summary(self) -> &'static str {
         match self {
+            Outage::Unknown => "This node is starting, and knows nothing of its cluster yet.",
             Outage::NotMember => "This node is not a member of a cluster.",
             Outage::NoQuorum => "The cluster has no quorum.",
             Outage::NoLeader => "The cluster has no leader.",
@@ -33,7 +42,7 @@ pub(super) fn outage(facts: &Facts) -> Option<Outage> {
     let reachable = facts.voters().filter(|(_, voter)| voter.is_reachable).count();
     let has_quorum = if facts.is_joint { facts.has_joint_quorum } else { reachable >= majority(facts) };
     if facts.members.is_empty() {
-        Some(Outage::NotMember)
+        Some(if facts.is_recovering { Outage::Unknown } else { Outage::NotMember })
     } else if !has_quorum {
         Some(Outage::NoQuorum)
     } else if facts.reachable().any(|(_, member)| is_serving(member)) {
@@ -100,6 +109,9 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
     let finding = |kind| Finding::new(kind, Severity::Critical, None, outage.summary());
     let reported = format!("Node {} reports: {}", facts.answered_by, facts.trouble);
     match outage {
+        Outage::Unknown => Finding::new(Kind::NodeNotReady, Severity::Warning, None, outage.summary())
+            .evidence(format!("The node reports: {}", facts.trouble))
+            .remedy("Wait until it has loaded its data, or query another node."),
         Outage::NotMember => finding(Kind::NodeNotReady)
             .evidence(format!("The node reports: {}", facts.trouble))
             .remedy("Check `peers` or `join`, and start the other nodes. To examine an existing cluster, query a member."),

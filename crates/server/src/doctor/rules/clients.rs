@@ -143,6 +143,33 @@ fn slow_commands(facts: &Facts) -> Option<Finding> {
     ))
 }
 
+/// A write runs on every node, and a read on one.
+pub(super) fn long_command(facts: &Facts) -> Option<Finding> {
+    let running = || facts.checked().filter_map(|(id, node)| Some((id, node.long_command.as_ref()?)));
+    let (id, longest) = running().max_by_key(|(_, long)| long.running_ms)?;
+    if longest.running_ms < table::LONG_COMMAND_SECONDS * 1000 {
+        return None;
+    }
+    let same =
+        || running().filter(|(_, long)| (&long.argument, long.origin) == (&longest.argument, longest.origin));
+    let origin = longest.origin.unwrap_or(id);
+    let client = same().find_map(|(_, long)| long.client.clone());
+    let client = client.unwrap_or_else(|| format!("a client of node {origin}"));
+    let what = if longest.is_script { "A script" } else { "A long command" };
+    let summary = format!("{what} is running, and other requests wait for it.");
+    Some(
+        Finding::new(Kind::LongCommand, Severity::Warning, longest.origin.is_none().then_some(id), summary)
+            .evidence(format!(
+                "{} has been running for {} on {}; node {origin} received it",
+                longest.name,
+                span(longest.running_ms / 1000),
+                nodes(&Vec::from_iter(same().map(|(id, _)| id)))
+            ))
+            .with_sources(vec![format!("{} \"{}\" from {client}", longest.name, longest.argument)])
+            .remedy("Wait for it to end, and keep its client from sending it again. A restart does not cancel a write."),
+    )
+}
+
 fn failed_logins(facts: &Facts) -> Option<Finding> {
     let failed = Ongoing::find(facts, IncidentKind::LoginFailed);
     let failed = failed.filter(|failed| failed.count >= table::FAILED_LOGINS_MIN)?;

@@ -29,6 +29,7 @@ const OBSERVATIONS_MIN: u64 = 2;
 pub(super) fn diagnose(facts: &Facts) -> Report {
     let mut causes = network::findings(facts);
     causes.extend(resources::findings(facts));
+    causes.extend(clients::long_command(facts));
     let mut findings = clients::findings(facts, &causes);
     let symptom = findings.iter().find(|finding| clients::SYMPTOMS.iter().any(|kind| finding.is(*kind)));
     let symptom = symptom.map(|finding| format!(" {}", finding.summary)).unwrap_or_default();
@@ -52,8 +53,10 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
 
 /// `symptom` is empty, or a space and a sentence about what clients get.
 fn verdict(facts: &Facts, status: Status, symptom: &str, tolerated: u64) -> String {
-    if let Some(outage) = availability::outage(facts) {
-        return format!("Unavailable. {}", outage.summary());
+    match availability::outage(facts) {
+        Some(outage @ availability::Outage::Unknown) => return outage.summary().to_owned(),
+        Some(outage) => return format!("Unavailable. {}", outage.summary()),
+        None => {}
     }
     let state = match status {
         Status::Ok => "Healthy",

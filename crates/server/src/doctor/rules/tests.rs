@@ -2,7 +2,7 @@
 
 mod causes;
 
-use quorate_engine::metrics::Incidents;
+use quorate_engine::metrics::{Incidents, LongCommand};
 
 use super::diagnose;
 use crate::doctor::facts::{
@@ -60,6 +60,12 @@ fn node(facts: &mut Facts, id: u64) -> &mut NodeFacts {
 fn kill(facts: &mut Facts, id: u64) {
     let member = member(facts, id);
     (member.is_reachable, member.version, member.facts) = (false, None, None);
+}
+
+fn run_script(facts: &mut Facts, running_ms: u64) {
+    let script =
+        LongCommand { name: "EVAL_RO".into(), is_script: true, running_ms, ..LongCommand::default() };
+    node(facts, 2).long_command = Some(script);
 }
 
 fn all_unready(facts: &mut Facts) {
@@ -137,6 +143,15 @@ fn clients() {
             (|f| suffer(f, "connection-rejected", &[1; 5]), "critical connections-rejected"),
             (|f| suffer(f, "client-disconnected", &[1; 5]), "warning clients-disconnected"),
             (|f| suffer(f, "slow-command", &[1; 5]), "warning slow-commands"),
+            (|f| run_script(f, 1_000), ""),
+            (|f| run_script(f, 9_000), "warning long-command 2"),
+            (
+                |f| {
+                    run_script(f, 9_000);
+                    lag(f, 2);
+                },
+                "warning long-command 2, warning no-fault-tolerance",
+            ),
             (|f| suffer(f, "login-failed", &[1; 5]), ""),
             (|f| suffer(f, "login-failed", &[2; 5]), "warning failed-logins"),
             (|f| suffer(f, "of-a-later-version", &[2; 5]), ""),
@@ -203,6 +218,7 @@ fn availability() {
             (|f| (f.is_joint, f.has_joint_quorum) = (true, true), ""),
             (|f| f.is_joint = true, "critical no-quorum"),
             (|f| f.members.clear(), "critical node-not-ready"),
+            (|f| *f = Facts { is_recovering: true, ..Facts::default() }, "warning node-not-ready"),
             (|f| member(f, 2).is_draining = true, "info node-draining 2"),
             (|f| member(f, 2).is_unready = true, "warning no-fault-tolerance, warning node-not-ready 2"),
             (|f| lag(f, 2), "warning no-fault-tolerance, warning node-lagging 2"),

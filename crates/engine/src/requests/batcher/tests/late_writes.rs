@@ -3,19 +3,29 @@
 use tokio::time::advance;
 
 use super::*;
-use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient};
+use crate::clients::registry::{ClientOrigin, ConnectedClient};
+use crate::metrics::IncidentKind;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn client() -> Arc<ConnectedClient> {
-    Arc::<ClientRegistry>::default().register(ClientOrigin::default()).handle()
+fn client(batcher: &Batcher) -> Arc<ConnectedClient> {
+    batcher.late.clients.register(ClientOrigin::default()).handle()
+}
+
+fn dropped(batcher: &Batcher) -> u64 {
+    batcher.late.clients.incidents.total(IncidentKind::WriteDropped)
 }
 
 async fn write_as(batcher: &Arc<Batcher>, client: &Arc<ConnectedClient>) -> Task {
-    let (batcher, group) = (batcher.clone(), RequestGroup::of(client.clone(), group(1).slots));
+    submit(batcher, client, group(1).slots).await
+}
+
+async fn submit(batcher: &Arc<Batcher>, client: &Arc<ConnectedClient>, slots: Vec<Slot>) -> Task {
+    client.presence.note_requests();
+    let (batcher, group) = (batcher.clone(), RequestGroup::of(client.clone(), slots));
     let task = tokio::spawn(async move { batcher.write(group).await });
     // Lets the task run until it waits.
-    tokio::time::sleep(Duration::from_millis(1)).await;
+    tokio::time::sleep(2 * DEPARTURE_TIMEOUT).await;
     task
 }
 
@@ -33,8 +43,10 @@ fn reply_to_all(groups: Vec<PendingGroup>) {
 #[tokio::test(start_paused = true)]
 async fn the_copy_that_is_applied_decides_the_outcome_of_a_departed_client() {
     for applied_copy in [0, 1] {
-        let (batcher, leader, departs) = (batcher(Limits::default()), RecordingLeader::default(), client());
-        let (abandoned, awaited) = (write_as(&batcher, &departs).await, write_as(&batcher, &client()).await);
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        let departs = client(&batcher);
+        let (abandoned, awaited) =
+            (write_as(&batcher, &departs).await, write_as(&batcher, &client(&batcher)).await);
         batcher.connect(Some(Box::new(leader.clone())));
         advance(SECOND).await;
         departs.note_input_ended();
@@ -42,52 +54,94 @@ async fn the_copy_that_is_applied_decides_the_outcome_of_a_departed_client() {
         assert_eq!([leader.requests(0), leader.requests(1)], [2, 1]);
         reply_to_all(batcher.applied(1, leader.requests(applied_copy)));
         assert!(awaited.await.unwrap().is_ok());
-        let rejected = Err(Failure::Refused(NO_LEADER.into()));
+        let rejected = Err(Failure::Refused(ABANDONED.into()));
         assert_eq!(
             abandoned.await.unwrap(),
             if applied_copy == 0 { Ok(Bytes::new()) } else { rejected.clone() }
         );
         assert_eq!(write_as(&batcher, &departs).await.await.unwrap(), rejected, "the rest of its pipeline");
+        assert_eq!(dropped(&batcher), 1 + applied_copy as u64);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_closes_at_once_survives_a_failover_but_no_partition() {
-    for (outage, requests) in [(SECOND, 1), (2 * SECOND, 0)] {
-        let (batcher, leader, client) = (batcher(Limits::default()), RecordingLeader::default(), client());
-        let _reply = write_as(&batcher, &client).await;
-        client.note_input_ended();
-        advance(outage).await;
-        batcher.connect(Some(Box::new(leader.clone())));
-        assert_eq!(leader.requests(0), requests, "{outage:?}");
+async fn a_client_that_expects_no_reply_survives_a_failover_but_no_partition() {
+    for (closes_after, is_silent) in [(Duration::ZERO, false), (SECOND / 2, true)] {
+        for (outage, requests) in [(SECOND, 1), (3 * SECOND, 0)] {
+            let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+            let (client, mut slots) = (client(&batcher), group(1).slots);
+            if let Slot::Write { style, .. } = &mut slots[0] {
+                style.silent = is_silent;
+            }
+            batcher.connect(None);
+            let _reply = submit(&batcher, &client, slots).await;
+            advance(closes_after).await;
+            client.note_input_ended();
+            advance(outage).await;
+            batcher.connect(Some(Box::new(leader.clone())));
+            assert_eq!(leader.requests(0), requests, "{closes_after:?}, {outage:?}");
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn input_from_a_stall_runs_only_if_its_client_waits_and_the_stall_was_short() {
-    for (stall, has_left, runs) in [(SECOND, false, true), (SECOND, true, false), (11 * SECOND, false, false)]
-    {
-        let (batcher, leader, client) = (batcher(Limits::default()), RecordingLeader::default(), client());
+async fn a_wait_in_the_queue_drops_a_write_only_if_this_node_alone_was_delayed() {
+    for (is_stall, requests) in [(false, 1), (true, 0)] {
+        let (batcher, leader) =
+            (batcher(Limits { batches_in_flight_max: 1, ..Limits::default() }), RecordingLeader::default());
         batcher.connect(Some(Box::new(leader.clone())));
-        let start = Instant::now();
-        advance(stall).await;
+        let (departs, start) = (client(&batcher), Instant::now());
+        let _replies = [write_as(&batcher, &client(&batcher)).await, write_as(&batcher, &departs).await];
+        advance(SECOND).await;
+        departs.note_input_ended();
+        advance(5 * SECOND).await;
+        if is_stall {
+            batcher.late.clients.stalls.record(start);
+        }
+        reply_to_all(batcher.applied(1, 1));
+        assert_eq!(leader.requests(1), requests, "{is_stall}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn input_from_a_freeze_is_as_old_as_the_freeze() {
+    for (freeze, has_left, error) in [
+        (SECOND, true, None),
+        (3 * SECOND, false, None),
+        (3 * SECOND, true, Some(ABANDONED)),
+        (11 * SECOND, false, Some(TIMED_OUT)),
+    ] {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(Some(Box::new(leader.clone())));
+        batcher.late.clients.stalls.note_running(false);
+        advance(freeze).await;
+        let client = client(&batcher);
         if has_left {
             client.note_input_ended();
         }
-        client.presence.note_stall(start);
         let reply = write_as(&batcher, &client).await;
         assert_eq!(
-            (leader.sequences().len() == 1, reply.is_finished()),
-            (runs, !runs),
-            "{stall:?}, {has_left}"
+            (leader.sequences().len(), dropped(&batcher)),
+            if error.is_some() { (0, 1) } else { (1, 0) }
         );
+        if let Some(error) = error {
+            assert_eq!(reply.await.unwrap(), Err(Failure::Refused(error.into())), "{freeze:?}");
+        }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_write_has_time_to_cross_a_slow_link() {
+    let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+    batcher.connect(Some(Box::new(leader.clone())));
+    let _reply = submit(&batcher, &client(&batcher), group(1_000_000).slots).await;
+    assert!(deadline_ms(&leader, 0) > Some(8_000), "a megabyte at 1 Mbit/s");
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_copy_gets_more_time_until_the_request_is_too_old_to_send() {
     let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
-    let _reply = write_as(&batcher, &client()).await;
+    let _reply = write_as(&batcher, &client(&batcher)).await;
     for wait_ms in [0, 2_000, 7_500, 1_000] {
         advance(Duration::from_millis(wait_ms)).await;
         batcher.connect(Some(Box::new(leader.clone())));

@@ -1,0 +1,51 @@
+//! The counts that `INFO` shows of the replicated state. They are plain values, so a copy can stand in for the state
+//! while a long command holds its lock.
+
+use quorate_commands::{State, SubscriptionKind};
+use quorate_keyspace::DbIndex;
+
+/// The size of the replicated state at one moment.
+#[derive(Debug, Clone, Default)]
+pub struct DataSummary {
+    pub(crate) data_bytes: u64,
+    /// The cluster's memory ceiling, once one is replicated.
+    pub(crate) ceiling_bytes: Option<usize>,
+    /// Blocked clients of all nodes.
+    pub(crate) blocked_clients: usize,
+    pub(crate) pending_deliveries: usize,
+    /// Keys that clients are blocked on.
+    pub(crate) awaited_keys: usize,
+    /// Keys, keys that expire, and hashes with a field that expires, by database.
+    pub(crate) databases: Vec<(DbIndex, [usize; 3])>,
+    /// Channels, patterns and shard channels that any client in the cluster is subscribed to.
+    pub(crate) subscriptions: [usize; 3],
+    pub(crate) scripts: usize,
+    pub(crate) scripts_bytes: u64,
+    pub(crate) functions: usize,
+    pub(crate) functions_bytes: u64,
+    pub(crate) libraries: usize,
+}
+
+impl DataSummary {
+    pub(crate) fn of(state: &State) -> DataSummary {
+        let State { keyspace, scripts, .. } = state;
+        let sizes = |index| {
+            let db = keyspace.db(index);
+            (index, [db.len(), db.expiring_len(), db.expiring_fields_len()])
+        };
+        DataSummary {
+            data_bytes: keyspace.memory_bytes() as u64,
+            ceiling_bytes: state.memory.ceiling(),
+            blocked_clients: state.waiters.len(),
+            pending_deliveries: state.hand_overs.len(),
+            awaited_keys: keyspace.indexes().map(|db| keyspace.db(db).awaited_len()).sum(),
+            databases: keyspace.indexes().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect(),
+            subscriptions: SubscriptionKind::ALL.map(|kind| state.subscriptions.len(kind)),
+            scripts: scripts.scripts_count(),
+            scripts_bytes: scripts.scripts_bytes() as u64,
+            functions: scripts.functions_count(),
+            functions_bytes: scripts.functions_bytes() as u64,
+            libraries: scripts.libraries_count(),
+        }
+    }
+}

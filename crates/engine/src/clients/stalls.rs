@@ -1,0 +1,128 @@
+//! The recent stalls of this node: periods in which it could not get a write into the log, while other nodes perhaps
+//! could. Only a stall can make a write late ([`super::presence`]). A wait that all nodes share, behind a script or an
+//! fsync, is none.
+//!
+//! The batcher records the time without a working link to a leader, and `node::stalls` all other causes. A freeze of the
+//! process shows as a gap between the calls of [`Stalls::note_running`].
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// How often a running node calls [`Stalls::note_running`].
+pub(crate) const RUNNING_INTERVAL: Duration = Duration::from_millis(125);
+/// A longer gap between those calls is a freeze.
+const FREEZE_MIN: Duration = Duration::from_millis(500);
+/// The time that a node takes to read the input which has accumulated during a freeze.
+const BACKLOG_DURATION: Duration = Duration::from_millis(250);
+/// More than the longest wait of a write can hold.
+const PERIODS_MAX: usize = 128;
+
+#[derive(Debug, Default)]
+pub(crate) struct Stalls(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Disjoint, and oldest first.
+    periods: VecDeque<Range<Instant>>,
+    last_seen: Option<Instant>,
+    last_freeze: Option<Range<Instant>>,
+}
+
+impl State {
+    fn record(&mut self, mut start: Instant, now: Instant) {
+        while let Some(last) = self.periods.pop_back_if(|last| last.end >= start) {
+            start = start.min(last.start);
+        }
+        if self.periods.len() == PERIODS_MAX {
+            self.periods.pop_front();
+        }
+        self.periods.push_back(start..now);
+    }
+
+    /// Records a freeze that has just ended. Any task may be the first to resume.
+    fn detect_freeze(&mut self, now: Instant) {
+        if let Some(start) = self.last_seen.filter(|seen| now - *seen >= FREEZE_MIN) {
+            (self.last_seen, self.last_freeze) = (Some(now), Some(start..now));
+            self.record(start, now);
+        }
+    }
+}
+
+impl Stalls {
+    /// Records a stall from `start` until now.
+    pub(crate) fn record(&self, start: Instant) {
+        let mut state = self.0.lock();
+        state.record(start, Instant::now());
+    }
+
+    /// Shows that the process runs. `is_stalled` says whether the time since the last call was a stall all the same.
+    pub(crate) fn note_running(&self, is_stalled: bool) {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        state.detect_freeze(now);
+        if let Some(start) = state.last_seen.replace(now).filter(|_| is_stalled) {
+            state.record(start, now);
+        }
+    }
+
+    /// Returns the last moment at which a socket that is read now was known to be empty. A running node reads its input
+    /// as it arrives, so that is the present, except right after a freeze.
+    pub(crate) fn input_arrival(&self) -> Instant {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        state.detect_freeze(now);
+        state
+            .last_freeze
+            .as_ref()
+            .filter(|freeze| now - freeze.end < BACKLOG_DURATION)
+            .map_or(now, |freeze| freeze.start)
+    }
+
+    /// Returns for how long the node has been stalled since `start`.
+    pub(crate) fn since(&self, start: Instant) -> Duration {
+        let mut state = self.0.lock();
+        state.detect_freeze(Instant::now());
+        let later = state.periods.iter().rev().take_while(|period| period.end > start);
+        later.map(|period| period.end - period.start.max(start)).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn input_is_as_old_as_a_freeze_until_its_backlog_is_read() {
+        let (stalls, start) = (Stalls::default(), Instant::now());
+        stalls.note_running(false);
+        advance(2 * RUNNING_INTERVAL).await;
+        assert_eq!((stalls.input_arrival(), stalls.since(start)), (Instant::now(), Duration::ZERO));
+        advance(FREEZE_MIN).await;
+        assert_eq!((stalls.input_arrival(), stalls.since(start)), (start, start.elapsed()));
+        stalls.note_running(false);
+        assert_eq!(stalls.input_arrival(), start);
+        advance(BACKLOG_DURATION).await;
+        assert_eq!(stalls.input_arrival(), Instant::now());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn overlapping_stalls_count_once() {
+        let (stalls, start) = (Stalls::default(), Instant::now());
+        for _ in 0..3 {
+            advance(2 * SECOND).await;
+            stalls.record(Instant::now() - SECOND);
+        }
+        assert_eq!(
+            [start, start + 3 * SECOND + SECOND / 2].map(|at| stalls.since(at).as_millis()),
+            [3_000, 1_500]
+        );
+        stalls.record(start + 2 * SECOND + SECOND / 2);
+        assert_eq!(stalls.since(start).as_millis(), 4_500);
+    }
+}

@@ -1,0 +1,89 @@
+//! A group from its submission until its reply, and the rule that drops it if it would take effect too late.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_machine::state::internal;
+use quorate_mutations::Mutation;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::{ABANDONED, TIMED_OUT};
+use crate::clients::registry::ClientRegistry;
+use crate::metrics::IncidentKind;
+use crate::requests::group::{Failure, RequestGroup, Slot};
+
+/// A group and the connection that waits for its replies.
+#[derive(Debug)]
+pub(crate) struct PendingGroup {
+    pub(crate) group: RequestGroup,
+    pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
+    pub(super) bytes: usize,
+    /// When its requests arrived.
+    pub(super) received: Instant,
+    /// When it was queued, less the stalls of the node since its arrival.
+    pub(crate) since: Instant,
+    /// When its batch was sealed; until then, `since`.
+    pub(crate) sealed: Instant,
+    /// The copies of its batch with at most this many items leave it out, for this reason.
+    pub(super) missing_from: Option<(usize, &'static str)>,
+}
+
+impl PendingGroup {
+    pub(crate) fn new(
+        group: RequestGroup,
+        bytes: usize,
+    ) -> (PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
+        let (reply, replies) = oneshot::channel();
+        let now = Instant::now();
+        let (received, since) = group.client.as_ref().map_or((now, now), |client| client.presence.dates(now));
+        (PendingGroup { group, reply, bytes, received, since, sealed: since, missing_from: None }, replies)
+    }
+
+    pub(super) fn is_report(&self) -> bool {
+        matches!(&self.group.slots[..], [Slot::Internal(request)] if internal::is_report(request))
+    }
+}
+
+/// Decides which groups are late, and counts those that are given up.
+pub(super) struct LateWrites {
+    pub(super) clients: Arc<ClientRegistry>,
+    /// How long after its arrival a group may be sent, which is also the longest validity of a copy.
+    pub(super) age_max: Duration,
+    /// The stall that the write of a departed client survives, unless that client has waited for the reply.
+    pub(super) failover_max: Duration,
+}
+
+impl LateWrites {
+    /// Returns the error reply if it is too late to send the group.
+    pub(super) fn check(&self, pending: &PendingGroup, now: Instant) -> Option<&'static str> {
+        let RequestGroup { client, slots, .. } = &pending.group;
+        let expects_reply = slots.iter().filter_map(Slot::style).any(|style| !style.silent);
+        if Mutation::LateWrite.is_on() {
+            None
+        } else if client.as_ref().is_some_and(|client| {
+            client.presence.has_given_up(pending.received, expects_reply, self.failover_max)
+        }) {
+            Some(ABANDONED)
+        } else {
+            (now - pending.since >= self.age_max).then_some(TIMED_OUT)
+        }
+    }
+
+    /// Counts the writes of a group that will not be sent again.
+    pub(super) fn count(&self, pending: &PendingGroup) {
+        let Some(client) = &pending.group.client else { return };
+        client.presence.note_dropped();
+        let source = client.source();
+        for _ in pending.group.slots.iter().filter(|slot| slot.is_logged()) {
+            self.clients.incidents.record(IncidentKind::WriteDropped, "", &source);
+        }
+    }
+
+    /// Tells the client that the group has not run, and never will.
+    pub(super) fn reject(&self, pending: PendingGroup, why: &'static str) {
+        self.count(&pending);
+        let _gone = pending.reply.send(Err(Failure::Refused(why.into())));
+    }
+}

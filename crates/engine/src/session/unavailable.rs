@@ -1,0 +1,240 @@
+//! What a request gets from a node that cannot serve it: a wait, an error, or the end of its connection.
+//!
+//! Client libraries know only the failures of Redis. So an error must leave the client in a state that it could have with
+//! Redis. Otherwise the node closes the connection, which every library answers by setting up its state again.
+//!
+//! | the node | [early](Command::is_early) commands | others that [`sets_up_connection`] | all others |
+//! |---|---|---|---|
+//! | starts, in its first seconds | wait | wait | wait |
+//! | starts, later | run | wait for `hold-max`, then close | error |
+//! | lacks a quorum, lags or is busy | run | run, or wait for `hold-max` and close | run, or wait and error |
+//! | was removed | run | run or close | run or error |
+//!
+//! Invariant: an error that `CLIENT REPLY` would suppress closes the connection too.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use quorate_commands::{Args, Command, Error, Flag, Group, ImmediateCommand, Route, SessionCommand};
+use quorate_mutations::Mutation;
+use quorate_resp::Request;
+
+use super::admit::is_exec;
+use super::backend::{Admission, Backend, StartWait};
+use super::connection::hello_logs_in;
+use super::execute::{ArgList, Step};
+use super::transaction::Multi;
+use super::{Flow, PROTECTED, Session};
+use crate::requests::group::{Failure, Slot, Style};
+
+/// Why a request is not admitted.
+pub(super) enum Rejection {
+    /// Redis would reject it too.
+    Error(Error),
+    /// The node cannot serve this command now.
+    Unavailable(&'static Command, String),
+    /// It is not from a Redis client.
+    Close,
+}
+
+impl From<Error> for Rejection {
+    fn from(error: Error) -> Rejection {
+        Rejection::Error(error)
+    }
+}
+
+/// Why a session command has failed.
+pub(super) enum Failed {
+    /// Redis would reply with this error too.
+    Error(Error),
+    /// It needs the cluster, which the node could not reach.
+    Unavailable(Failure),
+}
+
+impl From<Error> for Failed {
+    fn from(error: Error) -> Failed {
+        Failed::Error(error)
+    }
+}
+
+impl From<Failure> for Failed {
+    fn from(failure: Failure) -> Failed {
+        Failed::Unavailable(failure)
+    }
+}
+
+/// The reply to a request if its group is rejected.
+pub(super) enum FallbackReply {
+    /// Its ready reply.
+    Ready(Bytes),
+    /// An error, unless the flag says that the client wants no reply.
+    Error(&'static Command, bool),
+}
+
+/// Whether libraries rely on a command to succeed: it concerns the connection's login, database, subscriptions,
+/// transaction, tracking or reply mode, and Redis accepts it while it loads, is stale or is busy. `EXEC` is not among
+/// them, because its error ends the transaction as the client expects.
+pub(super) fn sets_up_connection(command: &Command) -> bool {
+    let has = |flag| command.flags.has(flag);
+    matches!(command.route, Route::Session(_))
+        && matches!(command.group, Group::Connection | Group::Transactions | Group::Pubsub)
+        && (has(Flag::AllowBusy) || has(Flag::Loading) && has(Flag::Stale))
+        && !has(Flag::Admin)
+        && !is_exec(command)
+}
+
+/// Returns whether Redis accepts a command while its data is loading.
+pub(super) fn runs_while_loading(command: &Command, multi: &Multi) -> bool {
+    let is_allowed = |command: &Command| command.flags.has(Flag::Loading);
+    is_allowed(command) && !(is_exec(command) && multi.has(|queued| !is_allowed(queued)))
+}
+
+impl<B: Backend> Session<B> {
+    /// Holds a request of a client that has connected to a starting node. Once the node has started, applies the
+    /// `protected-mode` that it could not know before.
+    pub(super) async fn await_start(&mut self, request: &Request) -> Flow {
+        if self.awaits_startup {
+            let args: ArgList<'_> = request.args().collect();
+            let args = Args::new(&args);
+            let would_close =
+                |command| sets_up_connection(command) && !self.runs_during_startup(command, args);
+            let wait = if quorate_commands::resolve(args).is_ok_and(would_close) {
+                StartWait::Long
+            } else {
+                StartWait::Short
+            };
+            self.backend.wait_for_start(wait).await;
+            self.refresh();
+        }
+        if !self.awaits_startup
+            && std::mem::take(&mut self.awaits_protected_mode)
+            && self.tunables.rejects_remote_clients()
+        {
+            self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
+            self.reply.error(PROTECTED);
+            return Flow::Close;
+        }
+        Flow::Continue
+    }
+
+    /// Returns the error for a client whose session predates the node's catching up, when its users may be stale.
+    pub(super) fn startup_rejection(&self) -> Option<&'static str> {
+        // The node may have just caught up. The session picks that up with its next request.
+        self.awaits_startup
+            .then(|| self.backend.admission().refusal().or(Admission::Loading.refusal()))
+            .flatten()
+    }
+
+    /// Returns whether a request is served before the node knows its users and settings. Many clients identify
+    /// themselves and poll `INFO` first, and drop their queued commands on an error. These requests reveal no data and no
+    /// other client.
+    pub(super) fn runs_during_startup(&self, command: &Command, args: Args<'_>) -> bool {
+        match command.route {
+            Route::Session(SessionCommand::Auth) => false,
+            Route::Session(SessionCommand::Hello) => !hello_logs_in(args),
+            Route::Session(SessionCommand::Immediate(ImmediateCommand::Select))
+                if args.integer(1).is_ok_and(|number| self.is_above_databases(number)) =>
+            {
+                false
+            }
+            _ => {
+                command.flags.has(Flag::NoAuth)
+                    || command.is_early && self.backend.admission() != Admission::Removed
+            }
+        }
+    }
+
+    /// Whether the client would be misled by an error that says the node cannot serve. An in-process client sees every
+    /// error, and has no library that repeats commands for it.
+    fn would_mislead(&self, command: &Command, is_silent: bool) -> bool {
+        is_silent || sets_up_connection(command) && !self.trusted && !Mutation::SetupRejected.is_on()
+    }
+
+    /// Answers a request that was not admitted.
+    pub(super) fn answer_rejection(&mut self, args: Args<'_>, rejection: Rejection) -> Step {
+        let silent = self.take_silent();
+        match rejection {
+            Rejection::Error(error) => self.reject(args, &error, silent),
+            Rejection::Unavailable(command, text) => {
+                let must_close = self.would_mislead(command, silent);
+                self.reject(args, &Error::text(text), must_close);
+                if must_close {
+                    return Step::Close;
+                }
+            }
+            Rejection::Close => return Step::Close,
+        }
+        Step::Taken
+    }
+
+    /// Answers a session command that has failed. The caller discards the reply of a silent one.
+    pub(super) fn answer_failure(&mut self, command: &Command, is_silent: bool, failed: Failed) -> Flow {
+        let (text, must_close) = match failed {
+            Failed::Error(error) => (error.to_string(), false),
+            Failed::Unavailable(Failure::Refused(text)) => (text, self.would_mislead(command, is_silent)),
+            Failed::Unavailable(Failure::Unknown) => return Flow::Close,
+        };
+        self.backend.context().stats.error(text.as_bytes());
+        if must_close {
+            return Flow::Close;
+        }
+        self.reply.error(&text);
+        Flow::Continue
+    }
+
+    /// Answers a request that has run alone, and that the node could not serve.
+    pub(super) fn fail_request(&mut self, command: &'static Command, style: Style, failure: Failure) -> Flow {
+        self.fail_group(vec![FallbackReply::Error(command, style.silent)], failure)
+    }
+
+    /// Answers the pending requests, which the node could not serve.
+    pub(super) fn fail_pending(&mut self, failure: Failure) -> Flow {
+        self.fail_group(self.fallback_replies(), failure)
+    }
+
+    pub(super) fn fail_group(&mut self, fallbacks: Vec<FallbackReply>, failure: Failure) -> Flow {
+        let Failure::Refused(text) = failure else { return Flow::Close };
+        let first_silent =
+            fallbacks.iter().position(|fallback| matches!(fallback, FallbackReply::Error(_, true)));
+        let mut answered = fallbacks;
+        let unanswered = answered.split_off(first_silent.unwrap_or(answered.len()));
+        self.reject_pending(answered, &text);
+        if unanswered.is_empty() {
+            return Flow::Continue;
+        }
+        // A later reply, such as that to `CLIENT REPLY ON`, would tell the client that the silent request has run.
+        let end = self.reply.len();
+        self.reject_pending(unanswered, &text);
+        if Mutation::SilentRejected.is_on() {
+            return Flow::Continue;
+        }
+        self.reply.truncate(end);
+        Flow::Close
+    }
+
+    /// Returns the reply of each pending request in case the group is rejected.
+    pub(super) fn fallback_replies(&self) -> Vec<FallbackReply> {
+        let fallback = |slot: &Slot| match slot {
+            Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
+            _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
+        };
+        self.pending.iter().filter_map(fallback).collect()
+    }
+
+    /// Replies with the error to all pending requests, except those with a ready reply.
+    pub(super) fn reject_pending(&mut self, fallbacks: Vec<FallbackReply>, text: &str) {
+        let stats = &self.backend.context().stats;
+        for fallback in fallbacks {
+            match fallback {
+                FallbackReply::Ready(bytes) => self.reply.raw(&bytes),
+                FallbackReply::Error(command, silent) => {
+                    stats.rejected(command);
+                    stats.error(text.as_bytes());
+                    if !silent {
+                        self.reply.error(text);
+                    }
+                }
+            }
+        }
+    }
+}

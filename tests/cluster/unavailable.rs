@@ -1,0 +1,102 @@
+//! What clients and operators get from a node that is starting, has no quorum, or runs a long script.
+
+use std::time::{Duration, Instant};
+
+use quorate_resp::Value;
+use quorate_testkit::{Client, wait_until};
+
+use crate::{call_ok, start_cluster, wait_until_blocked};
+
+/// A starting node holds requests for this long.
+const START_PAUSE_MAX: Duration = Duration::from_secs(3);
+
+#[test]
+fn a_short_restart_is_a_pause() {
+    let mut cluster = start_cluster(3, &[]);
+    let node = cluster.follower();
+    // A busy machine may make a start long.
+    wait_until("a start without an error", || {
+        cluster.stop(node);
+        let started = Instant::now();
+        cluster.spawn(node);
+        let reply = cluster.client(node).call(&["INCR", "starts"]).expect("a reply");
+        assert!(matches!(reply, Value::Integer(_)) || started.elapsed() >= START_PAUSE_MAX, "{reply:?}");
+        cluster.wait_ready();
+        matches!(reply, Value::Integer(_))
+    });
+}
+
+#[test]
+fn without_a_quorum_a_client_gets_an_error_that_redis_has_or_is_disconnected() {
+    let mut cluster = start_cluster(3, &["--hold-max", "2s"]);
+    let node = cluster.follower();
+    let mut clients: [Client; 4] = std::array::from_fn(|_| cluster.client(node));
+    (0..3).filter(|other| *other != node).for_each(|other| cluster.kill(other));
+    wait_until("the node has lost its leader", || cluster.nodes[node].get("/readyz").is_err());
+    let requests: [&[&[&str]]; 4] = [
+        &[&["GET", "key"]],
+        &[&["SUBSCRIBE", "news"]],
+        &[&["WATCH", "key"]],
+        &[&["CLIENT", "REPLY", "OFF"], &["INCR", "key"], &["CLIENT", "REPLY", "ON"]],
+    ];
+    clients.iter_mut().zip(requests).for_each(|(client, requests)| client.send(requests).unwrap());
+    let [reader, others @ ..] = &mut clients;
+    assert!(matches!(reader.receive(), Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ")));
+    for client in others {
+        assert_eq!(client.receive().map_err(|error| error.kind()), Err(std::io::ErrorKind::UnexpectedEof));
+    }
+}
+
+#[test]
+fn a_removed_node_disconnects_the_clients_that_wait_for_it() {
+    let cluster = start_cluster(3, &[]);
+    let node = cluster.follower();
+    let (mut subscriber, mut worker) = (cluster.client(node), cluster.client(node));
+    subscriber.call(&["SUBSCRIBE", "news"]).unwrap();
+    worker.send(&[&["BLPOP", "jobs", "0"]]).unwrap();
+    wait_until_blocked(&cluster, node, 1);
+    let path = format!("/v1/nodes/{}?force=true", cluster.nodes[node].number);
+    cluster.nodes[cluster.leader()].request("DELETE", &path, None).expect("the node is removed");
+    for client in [&mut subscriber, &mut worker] {
+        assert_eq!(client.receive().map_err(|error| error.kind()), Err(std::io::ErrorKind::UnexpectedEof));
+    }
+}
+
+#[test]
+fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script() {
+    for eval in ["EVAL", "EVAL_RO"] {
+        let mut cluster = start_cluster(1, &["--drain-max", "1s"]);
+        let mut runaway = cluster.client(0);
+        call_ok(&mut runaway, &["CLIENT", "SETNAME", "report"]);
+        call_ok(
+            &mut runaway,
+            &["CONFIG", "SET", "script-max-steps", "1000000000000", "requirepass", "secret"],
+        );
+        runaway.send(&[&[eval, "while true do end", "0"]]).unwrap();
+        let mut finding = serde_json::Value::Null;
+        wait_until("the doctor names the script", || {
+            let report = cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis");
+            let findings = report["findings"].as_array().into_iter().flatten();
+            findings
+                .filter(|found| found["id"] == "long-command")
+                .map(|found| finding = found.clone())
+                .count()
+                > 0
+        });
+        assert_eq!(finding["sources"][0], format!("{eval} \"while true do end\" from 127.0.0.1 (report)"));
+        let mut writer = cluster.client(0);
+        call_ok(&mut writer, &["AUTH", "secret"]);
+        writer.send(&[&["SET", "key", "value"]]).unwrap();
+        let mut trouble = String::new();
+        wait_until("the node is not ready", || {
+            cluster.nodes[0].get("/readyz").map_err(|why| trouble = why).is_err()
+        });
+        assert!(trouble.contains(&format!("{eval} is still running")), "{trouble}");
+
+        let mut client = cluster.client(0);
+        assert!(matches!(client.call(&["HELLO", "2", "AUTH", "default", "secret"]), Ok(Value::Array(_))));
+        assert_eq!(client.text(&["PING"]).as_deref(), Some("PONG"));
+        assert!(client.text(&["INFO"]).is_some_and(|info| info.contains("connected_clients:3")));
+        cluster.stop(0);
+    }
+}
