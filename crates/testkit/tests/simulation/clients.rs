@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::history::SharedRecord;
+use crate::invariants::beliefs;
 use crate::port::CLIENT_PORT;
 use crate::sim::sockets::{Reader, Stream, Writer};
 use crate::world::{Seeds, between};
@@ -67,6 +68,8 @@ pub(crate) struct Clients {
     pub(crate) to_probe: Mutex<Vec<u32>>,
     /// The number of nodes that have answered their probe.
     pub(crate) answering: AtomicU32,
+    /// The first wrong belief of a client about its connection.
+    pub(crate) misled: Mutex<Option<String>>,
     /// Ends the workload.
     pub(crate) should_stop: AtomicBool,
     /// The number of workload clients that are still running.
@@ -79,7 +82,7 @@ pub(crate) struct Clients {
 
 impl Clients {
     /// Waits between two requests of a client.
-    async fn pause(&self, busy_max: u64) {
+    pub(crate) async fn pause(&self, busy_max: u64) {
         if !self.is_busy.load(Ordering::Relaxed) && !self.should_stop.load(Ordering::Relaxed) {
             let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.wake.notified()).await;
         }
@@ -90,8 +93,8 @@ impl Clients {
     }
 }
 
-/// The main task of the clients' host.
-pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
+/// The main task of the clients' host. `keeps_writes` says that no write may be lost or rejected for lack of memory.
+pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>, keeps_writes: bool) {
     for kind in clients {
         load.running.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(work(Arc::clone(&load), kind));
@@ -101,6 +104,7 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
         tokio::spawn(read_after_writes(Arc::clone(&load)));
     }
     tokio::spawn(listen(Arc::clone(&load)));
+    tokio::spawn(beliefs::run(Arc::clone(&load), keeps_writes));
     for _ in 0..2 {
         tokio::spawn(write_large_values(Arc::clone(&load)));
     }

@@ -187,6 +187,7 @@ impl Run {
             next_connection: Default::default(),
             to_probe: Default::default(),
             answering: Default::default(),
+            misled: Default::default(),
             should_stop: Default::default(),
             running: Default::default(),
             start_final_reads: Default::default(),
@@ -306,7 +307,9 @@ impl Run {
             kinds.extend(more);
         }
         let load = self.load.clone();
-        self.sim.add(clients::HOST, 0, move || clients::run(load.clone(), kinds.clone()));
+        let has_memory_limit = self.hosts.values().any(|host| host.quotas.memory_bytes.is_some());
+        let keeps_writes = self.memory_level.is_none() && self.site.is_none() && !has_memory_limit;
+        self.sim.add(clients::HOST, 0, move || clients::run(load.clone(), kinds.clone(), keeps_writes));
     }
 
     /// Advances to a fault's time, and injects it.
@@ -437,6 +440,7 @@ impl Run {
             }
         }
         self.invariants.rollbacks.check(&self.hosts)?;
+        self.load.misled.lock().take().map_or(Ok(()), Err)?;
         self.invariants.reads.check()
     }
 

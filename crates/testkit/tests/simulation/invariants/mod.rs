@@ -1,8 +1,9 @@
 //! The invariants that are checked on every sample of a node, one file per guarantee in `docs/consistency.md`.
 //!
 //! To add one, write a type with its state and a `check` that takes a [`Sample`], and call it here. `replies` and
-//! `deliveries` check what clients received, once, at the end of a run.
+//! `deliveries` check what clients received, once, at the end of a run. `beliefs` is a client of its own.
 
+pub(crate) mod beliefs;
 mod bounds;
 mod clock_rate;
 mod completeness;
