@@ -35,7 +35,7 @@ class ApiServer:
         os.environ.update({f"HELM_{kind}_HOME": str(work / "helm") for kind in ("CACHE", "CONFIG", "DATA")})
         server = """kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1
             --advertise-address=192.0.2.1 --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24
-            --tls-cert-file=cert --tls-private-key-file=key --token-auth-file=tokens
+            --tls-cert-file=cert --tls-private-key-file=key --token-auth-file=tokens --authorization-mode=RBAC
             --disable-admission-plugins=ServiceAccount --service-account-issuer=test
             --service-account-key-file=cert --service-account-signing-key-file=key"""
         self.processes = [
@@ -46,6 +46,8 @@ class ApiServer:
         while True:
             try:
                 self.call("GET", "/api/v1/namespaces/default")
+                # Users other than the administrator need it.
+                self.call("GET", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:discovery")
                 return
             except urllib.error.URLError:
                 if time.monotonic() > deadline:

@@ -4,11 +4,12 @@ import pathlib
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-VERSION = "0.3.0"
 
 
-def previous_chart(directory: pathlib.Path) -> pathlib.Path:
-    commit = (ROOT / "tests/compat" / VERSION / "commit").read_text().strip()
+def previous_chart(directory: pathlib.Path, version: str) -> pathlib.Path:
+    directory /= version
+    directory.mkdir()
+    commit = (ROOT / "tests/compat" / version / "commit").read_text().strip()
     archive = subprocess.check_output(["git", "archive", commit, "packaging/helm/quorate"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
     return directory / "packaging/helm/quorate"

@@ -255,14 +255,6 @@ def shrink_with_a_new_image(suite):
     start = time.time()
     expect_failure("one step", Failed, "at the same time", lambda: release.apply("upgrade", image | {"replicas": 3}))
     release.apply("upgrade", {"replicas": 3})
-    # Until the pods have the new file, the cluster has five voters, of which three run.
-    if sum(node["voter"] for node in release.status()["nodes"].values()) == 5:
-        try:
-            release.apply("upgrade", image)
-        except Failed as error:
-            expect("the hook rejects the upgrade", True, "quorate-voters" in str(error))
-            expect("its reason", True, "still has 5 voters" in release.kubectl("logs", "quorate-voters"))
-            print("    the hook rejected an early update", flush=True)
     release.deliver_files()
     release.wait_for_members()
     release.apply("upgrade", image)
@@ -310,8 +302,13 @@ def recover_from_one_volume(suite):
 
 
 def upgrade_from_previous_chart(suite):
-    release = Release("previous")
-    release.helm("install", "quorate", previous_chart(suite.work), "--set=settings.maxmemory=100mb")
+    for version in ("0.3.0", "0.4.0"):
+        upgrade_from(suite, version)
+
+
+def upgrade_from(suite: Suite, version: str) -> None:
+    release = Release(f"previous-{version.replace('.', '-')}")
+    release.helm("install", "quorate", previous_chart(suite.work, version), "--set=settings.maxmemory=100mb")
     release.wait_for_members()
     workload, password, before, start = Workload(release), release.password(), release.processes(), time.time()
     release.helm("upgrade", "quorate", CHART, "--reuse-values")

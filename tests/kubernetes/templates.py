@@ -164,6 +164,26 @@ class Chart(unittest.TestCase):
             }
             self.assertEqual(pod(render(values))["spec"]["containers"][0]["image"], "mirror.example/hub/team/quorate:a")
 
+    def test_global_pull_secrets(self) -> None:
+        for value, names in [
+            (["a", {"name": "b"}, "own"], ["a", "b"]),
+            ("a", ["a"]),
+            ({"name": "a"}, ["a"]),
+            ([None, "", {}, ["a"]], []),
+            ({"enabled": True}, []),
+            (True, []),
+            (None, []),
+        ]:
+            with self.subTest(value):
+                objects = render({"image": {"pullSecrets": ["own"]}, "global": {"imagePullSecrets": value}})
+                for spec in (pod(objects)["spec"], objects["Pod", "quorate-test"]["spec"]):
+                    self.assertEqual(spec["imagePullSecrets"], [{"name": name} for name in ["own", *names]])
+
+    def test_globals_that_are_meant_for_other_charts_change_nothing(self) -> None:
+        values = {"global": {"imageRegistry": {"host": "a"}, "imagePullSecrets": {"enabled": True}}}
+        self.assertEqual(pod(render(values)), pod(render({})))
+        self.assertEqual(helm("template", "quorate", values=values).stderr, "")
+
     def test_common_labels_are_on_all_objects_and_in_no_selector(self):
         objects = render(EVERYTHING | {"auth": {}})
         for item in (*objects.values(), pod(objects)):

@@ -1,42 +1,69 @@
 """Tests of the templates that read the running release. Start them with tests/kubernetes/upgrades.
 
-No controller runs, so the tests create the pods and their status.
+No controller runs, so the tests write the StatefulSet's status. Helm has only the rights that chart 0.3.0 needs.
 """
 
 import base64
 import json
+import os
 import pathlib
 import shlex
 import shutil
 import subprocess
 import tempfile
+import time
 import unittest
+from unittest import mock
 
-from api_server import ApiServer
+from api_server import START_TIMEOUT, ApiServer
 from previous import ROOT, previous_chart
 
 CHART = ROOT / "packaging/helm/quorate"
 LARGER = "resources.limits.memory=2Gi"
+KINDS = ["secrets", "configmaps", "services", "statefulsets", "poddisruptionbudgets", "networkpolicies"]
+RULES = [
+    {"apiGroups": ["*"], "resources": KINDS, "verbs": ["get", "create", "patch", "delete"]},
+    # Helm stores its revisions in Secrets.
+    {"apiGroups": [""], "resources": ["secrets"], "verbs": ["list", "update"]},
+]
 
 
 class Upgrades(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.work = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        cls.previous = previous_chart(cls.work)
+        cls.chart_030 = previous_chart(cls.work, "0.3.0")
+        cls.chart_040 = previous_chart(cls.work, "0.4.0")
         cls.api = ApiServer(cls.work)
         cls.addClassCleanup(cls.api.stop)
 
     def setUp(self):
         self.namespace = self._testMethodName.replace("_", "-")
         self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace}})
+        self.log_in("pipeline", RULES)
+
+    def log_in(self, user: str, rules: list[dict[str, list[str]]]) -> None:
+        """Makes Helm act as a new user with these rights."""
+        self.user, group = user, "rbac.authorization.k8s.io"
+        path, named = f"/apis/{group}/v1/namespaces/{self.namespace}", {"metadata": {"name": user}}
+        self.api.call("POST", f"{path}/roles", named | {"rules": rules})
+        binding = {"roleRef": {"kind": "Role", "name": user}, "subjects": [{"kind": "User", "name": user}]}
+        self.api.call("POST", f"{path}/rolebindings", named | binding)
+        request = {"namespace": self.namespace, "verb": "get", "resource": "services"}
+        review = {"spec": {"user": user, "resourceAttributes": request}}
+        reviews = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
+        deadline = time.monotonic() + START_TIMEOUT
+        while not self.api.call("POST", reviews, review)["status"]["allowed"]:
+            self.assertLess(time.monotonic(), deadline, "the role does not take effect")
+            time.sleep(0.1)
 
     def call(self, method, path, body=None):
         group = "apis/apps" if path.startswith("statefulsets") else "api"
         return self.api.call(method, f"/{group}/v1/namespaces/{self.namespace}/{path}", body)
 
     def helm(self, *args, fails=False):
-        done = subprocess.run(["helm", "-n", self.namespace, *args], text=True, capture_output=True, check=False)
+        command = ["helm", "-n", self.namespace, f"--kube-as-user={self.user}", *args]
+        done = subprocess.run(command, text=True, capture_output=True, check=False)
         self.assertEqual(done.returncode != 0, fails, done.stderr)
         return done.stderr if fails else done.stdout
 
@@ -44,7 +71,7 @@ class Upgrades(unittest.TestCase):
         return self.helm("upgrade", "quorate", CHART, "--reuse-values", f"--set={values}", *flags, fails=fails)
 
     def plan(self, values):
-        """The output of an upgrade that is accepted, with its hooks."""
+        """The output of an upgrade that is accepted."""
         return self.upgrade(values, "--dry-run=server")
 
     def create_pods(self, name="quorate"):
@@ -52,15 +79,52 @@ class Upgrades(unittest.TestCase):
         for ordinal in range(spec["replicas"]):
             metadata = {"name": f"{name}-{ordinal}", "labels": spec["template"]["metadata"]["labels"]}
             self.call("POST", "pods", {"metadata": metadata, "spec": {"containers": [{"name": "a", "image": "a"}]}})
-            self.set_ready(ordinal, True, name)
 
-    def set_ready(self, ordinal, is_ready, name="quorate"):
-        status = {"podIP": f"10.0.0.{ordinal + 1}", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
-        self.call("PATCH", f"pods/{name}-{ordinal}/status", {"status": status})
+    def set_status(self, ready: int, outdated: int = 0) -> None:
+        """All pods exist. During an update, the lowest `outdated` of them have the previous revision."""
+        pods = self.call("GET", "statefulsets/quorate")["spec"]["replicas"]
+        status = {
+            "replicas": pods,
+            "readyReplicas": ready,
+            "currentReplicas": outdated or pods,
+            "updatedReplicas": pods - outdated,
+            "currentRevision": "a",
+            "updateRevision": "b" if outdated else "a",
+        }
+        self.call("PATCH", "statefulsets/quorate/status", {"status": status})
 
     def credentials(self):
         data = self.call("GET", "secrets/quorate")["data"] | self.call("GET", "secrets/quorate-nodes")["data"]
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+    def test_the_rights_of_chart_030_are_enough(self) -> None:
+        for chart in (self.chart_030, CHART):
+            self.helm("install", "quorate", chart, "--set=replicas=5")
+            self.set_status(ready=5)
+            for values in (f"replicas=5,{LARGER}", f"replicas=3,{LARGER}", "replicas=3"):
+                self.helm("upgrade", "quorate", chart, f"--set={values}")
+            self.helm("rollback", "quorate")
+            self.helm("uninstall", "quorate")
+
+    def test_existing_secrets_need_no_rights_on_secrets(self) -> None:
+        self.log_in("no-secrets", [{"apiGroups": ["*"], "resources": KINDS[1:], "verbs": ["*"]}])
+        self.enterContext(mock.patch.dict(os.environ, HELM_DRIVER="configmap"))
+        for chart in (self.chart_030, CHART):
+            self.helm("install", "quorate", chart, "--set=auth.existingSecret=a,auth.existingNodeSecret=b")
+            self.upgrade(LARGER)
+            self.helm("uninstall", "quorate")
+
+    def test_a_release_of_chart_040_upgrades_and_rolls_back(self) -> None:
+        self.helm("install", "quorate", self.chart_040, "--kube-as-user=")
+        self.set_status(ready=3)
+        first = self.credentials()
+        for step in (
+            lambda: self.upgrade("settings.timeout=1"),
+            lambda: self.helm("rollback", "quorate"),
+            lambda: self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"),
+        ):
+            step()
+            self.assertEqual(self.credentials(), first)
 
     def test_credentials_survive(self):
         self.helm("install", "quorate", CHART, "--set=auth.secretsAsHooks=true")
@@ -83,7 +147,7 @@ class Upgrades(unittest.TestCase):
         self.assertEqual(self.credentials(), first | password | token | {"password": "from-values"})
 
     def test_an_old_release_needs_no_hooks_and_rolls_back(self):
-        self.helm("install", "quorate", self.previous)
+        self.helm("install", "quorate", self.chart_030)
         first = self.credentials()
         for step in (
             lambda: self.upgrade("settings.timeout=1", "--no-hooks"),
@@ -99,17 +163,17 @@ class Upgrades(unittest.TestCase):
         self.assertEqual(set(self.credentials()), {"password", "peer-secret", "admin-token"})
 
     def test_pinning_in_the_first_upgrade_keeps_the_secrets(self):
-        self.helm("install", "quorate", self.previous)
+        self.helm("install", "quorate", self.chart_030)
         first = self.credentials()
         self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes")
         self.assertEqual(self.credentials(), first)
 
     def test_return_to_the_previous_chart(self):
-        self.helm("install", "quorate", self.previous)
+        self.helm("install", "quorate", self.chart_030)
         self.upgrade("settings.timeout=1")
         self.call("PATCH", "secrets/quorate", {"stringData": {"password": "new"}})
         current = self.credentials()
-        for chart in (self.previous, CHART):
+        for chart in (self.chart_030, CHART):
             self.helm("upgrade", "quorate", chart)
             self.assertEqual(self.credentials(), current)
 
@@ -119,43 +183,63 @@ class Upgrades(unittest.TestCase):
 
     def test_shrinking(self):
         self.helm("install", "quorate", CHART, "--set=replicas=5")
-        self.create_pods()
+        self.set_status(ready=5)
         self.assertIn("at the same time", self.upgrade(f"replicas=3,{LARGER}", fails=True))
-        self.assertNotIn("quorate-voters", self.plan("replicas=3"))
-        self.set_ready(1, False)
+        self.assertIn("shows 3 voters", self.plan("replicas=3"))
+        self.set_status(ready=5, outdated=4)
+        self.assertIn("at the same time", self.upgrade("replicas=3", fails=True))
+        self.set_status(ready=3)
         self.assertIn("cannot remove pods now", self.upgrade("replicas=3", fails=True))
-        self.set_ready(1, True)
+        # The order that the message names.
+        self.upgrade("voters=3")
+        self.plan("replicas=3")
         self.upgrade("voters=1")
-        self.assertIn("quorate-voters", self.plan("replicas=1"))
-        for ordinal in range(5):
-            self.set_ready(ordinal, False)
+        self.set_status(ready=0)
         self.assertIn("the voters are unknown", self.upgrade("replicas=1", fails=True))
+
+    def test_added_pods_that_never_start_can_be_corrected_or_removed(self) -> None:
+        self.helm("install", "quorate", CHART)
+        self.set_status(ready=3)
+        self.upgrade("replicas=5")
+        self.set_status(ready=3)
+        self.upgrade("settings.timeout=1")
+        self.plan(LARGER)
+        self.plan("replicas=3")
+        self.set_status(ready=5)
+        self.upgrade("settings.timeout=2")
+        self.set_status(ready=3)
+        self.assertIn("cannot replace pods now", self.upgrade(LARGER, fails=True))
 
     def test_replacing_pods(self):
         self.helm("install", "quorate", CHART)
-        self.create_pods()
-        self.set_ready(0, False)
+        self.set_status(ready=2)
         self.assertIn("updateStrategy=OnDelete", self.upgrade(LARGER, fails=True))
         self.upgrade(f"{LARGER},updateStrategy=OnDelete")
-        self.call("PATCH", "statefulsets/quorate/status", {"status": {"replicas": 3, "updateRevision": "new"}})
+        self.set_status(ready=2, outdated=2)
         self.assertIn("cannot replace pods now", self.upgrade("updateStrategy=RollingUpdate", fails=True))
-        # Kubernetes replaces the highest pod first, so a corrected value reaches it.
-        self.set_ready(0, True)
-        self.set_ready(2, False)
+        self.set_status(ready=3, outdated=2)
         self.assertNotIn("delete pods", self.upgrade("updateStrategy=RollingUpdate"))
-        self.set_ready(0, False)
+        # Kubernetes replaces the highest pod first, so a corrected value reaches an update that is stuck there.
+        self.set_status(ready=2, outdated=2)
+        self.plan("resources.limits.memory=3Gi")
+        self.set_status(ready=2, outdated=1)
+        self.assertIn("cannot replace pods now", self.upgrade("resources.limits.memory=3Gi", fails=True))
         self.upgrade("settings.timeout=1")
-        self.set_ready(1, False)
+        self.set_status(ready=0)
         self.assertIn("delete pods", self.upgrade("resources.limits.memory=3Gi"))
 
+    def test_five_voters_are_updated_with_a_pod_down(self) -> None:
+        self.helm("install", "quorate", CHART, "--set=replicas=5")
+        self.set_status(ready=4)
+        self.upgrade(LARGER)
+
     def test_first_upgrade_with_a_pod_down(self):
-        self.helm("install", "quorate", self.previous)
-        self.create_pods()
-        self.set_ready(0, False)
+        self.helm("install", "quorate", self.chart_030)
+        self.set_status(ready=2)
         self.assertIn("cannot replace pods now", self.upgrade(LARGER, fails=True))
         flags = ["--server-side=false"] if self.helm("version", "--short").startswith("v4") else []
         self.upgrade(f"{LARGER},updateStrategy=OnDelete", *flags)
-        self.set_ready(0, True)
+        self.set_status(ready=3, outdated=2)
         self.upgrade("updateStrategy=RollingUpdate")
 
     def test_a_pause_keeps_the_voters(self):
@@ -179,14 +263,22 @@ class Upgrades(unittest.TestCase):
         return [pod["name"] for pod in pods if selector <= pod["labels"].items()]
 
     def test_one_alias_upgrades_in_place(self):
-        self.helm("install", "shop", self.parent(self.previous, "cache"))
+        self.helm("install", "shop", self.parent(self.chart_030, "cache"))
         self.create_pods("cache")
         self.helm("upgrade", "shop", self.parent(CHART, "cache", "queue"))
         self.create_pods("queue")
         self.assertEqual(self.selected("cache"), ["cache-0", "cache-1", "cache-2"])
 
+    def test_a_store_keeps_its_selector_without_its_stateful_set(self) -> None:
+        """As when its volumes are expanded."""
+        self.helm("install", "shop", self.parent(self.chart_030, "cache"))
+        self.create_pods("cache")
+        self.call("DELETE", "statefulsets/cache")
+        self.helm("upgrade", "shop", self.parent(CHART, "cache"))
+        self.assertEqual(self.selected("cache"), ["cache-0", "cache-1", "cache-2"])
+
     def test_two_aliases_get_the_manual_step(self):
-        self.helm("install", "shop", self.parent(self.previous, "cache", "queue"))
+        self.helm("install", "shop", self.parent(self.chart_030, "cache", "queue"))
         for name in ("cache", "queue"):
             self.create_pods(name)
         parent = self.parent(CHART, "cache", "queue")

@@ -16,11 +16,10 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-global:
-  # Replaces the registry in image.repository, or is put in front of it.
-  imageRegistry: ""
-  # Added to image.pullSecrets.
-  imagePullSecrets: []
+# Values that all charts of a release share:
+#   imageRegistry     replaces the registry in image.repository, or is put in front of it
+#   imagePullSecrets  is added to image.pullSecrets: a name, a map with `name`, or a list of those
+global: {}
 
 # The pods follow changes to all of these Secrets without a restart.
 auth:

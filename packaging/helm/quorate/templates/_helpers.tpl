@@ -34,7 +34,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 
 {{- define "quorate.image" -}}
 {{- $repository := .Values.image.repository -}}
-{{- with (.Values.global).imageRegistry -}}
+{{- $registry := (.Values.global).imageRegistry -}}
+{{- with and (kindIs "string" $registry) $registry -}}
 {{- /* The first part of a name is a registry if it has a dot or a port, or is localhost. */ -}}
 {{- $repository = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" (trimPrefix (printf "%s/" (trimSuffix "/" .)) $repository) "") -}}
 {{- end -}}
@@ -114,15 +115,34 @@ sentinel: 26379
 {{- end -}}
 {{- end }}
 
+{{/*
+The names of the pull secrets, as a JSON list. Other charts share `global`, so its value may have any form. A name, a map
+with `name` and a list of those count, and the rest is ignored.
+*/}}
+{{- define "quorate.pullSecrets" -}}
+{{- $global := (.Values.global).imagePullSecrets }}
+{{- $names := list }}
+{{- range concat (.Values.image.pullSecrets | default list) (ternary $global (list $global) (kindIs "slice" $global)) }}
+{{- $name := . }}
+{{- if kindIs "map" . }}
+{{- $name = .name }}
+{{- end }}
+{{- if and $name (has (kindOf $name) (list "string" "int64" "float64")) }}
+{{- $names = append $names (include "quorate.text" $name) }}
+{{- end }}
+{{- end }}
+{{- uniq $names | toJson }}
+{{- end }}
+
 {{/* The pod fields that the nodes, the hooks and the test pod share. */}}
 {{- define "quorate.podSpec" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- with concat (.Values.image.pullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+{{- with include "quorate.pullSecrets" . | fromJsonArray }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
+  - name: {{ quote . }}
   {{- end }}
 {{- end }}
 {{- /* A hook can run before the chart has created the account. */}}
@@ -134,17 +154,6 @@ serviceAccountName: {{ quote .Values.serviceAccountName }}
 {{ toYaml (dict $field $value) }}
 {{- end }}
 {{- end }}
-{{- end }}
-
-{{/* The container fields that the check of the voters and the test pod share. */}}
-{{- define "quorate.toolContainer" -}}
-image: {{ include "quorate.image" . | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
-terminationMessagePolicy: FallbackToLogsOnError
-resources:
-  requests: {cpu: 10m, memory: 64Mi}
-  limits: {memory: 64Mi}
 {{- end }}
 
 {{/* The sources of QUORATE_DATA_DIR. The second exists after a recovery, and overrides the first. */}}

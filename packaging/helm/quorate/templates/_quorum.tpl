@@ -2,7 +2,7 @@
 What an upgrade does to the quorum, as JSON. With podManagementPolicy Parallel, Kubernetes deletes all surplus pods at
 once. At the same time it replaces outdated pods from the highest ordinal down, and waits only for higher ordinals.
 
-  ready       the ordinals of the ready pods
+  ready       the number of ready pods
   changes     whether the pod template changes
   shrinks     whether pods are deleted for good
   rolls       whether Kubernetes replaces pods
@@ -16,21 +16,19 @@ once. At the same time it replaces outdated pods from the highest ordinal down, 
 {{- $changes := ne (dig "metadata" "annotations" "checksum/pod-template" "" $set) (include "quorate.pod" . | sha256sum) }}
 {{- $isRolling := ne (include "quorate.updateStrategy" .) "OnDelete" }}
 {{- $wasRolling := ne (dig "spec" "updateStrategy" "type" "" $set) "OnDelete" }}
+{{- $outdated := sub .running.replicas (dig "status" "updatedReplicas" 0 $set) }}
 
 {{- $ready := list }}
 {{- $replaced := list }}
-{{- range $key, $pod := .running.pods }}
-{{- range dig "status" "conditions" list $pod }}
-{{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}
-{{- $ready = append $ready (int $key) }}
-{{- $isOutdated := ne (dig "metadata" "labels" "controller-revision-hash" "" $pod) (dig "status" "updateRevision" "" $set) }}
+{{- range include "quorate.readyOrdinals" . | fromJsonArray }}
+{{- $ready = append $ready (int .) }}
+{{- /* A rolling update leaves the lowest ordinals outdated. With OnDelete, any pod may be. */}}
+{{- $isOutdated := ternary (lt (int .) $outdated) (gt $outdated 0) $wasRolling }}
 {{- if and $isRolling (or $changes $isOutdated) }}
-{{- $replaced = append $replaced (int $key) }}
+{{- $replaced = append $replaced (int .) }}
 {{- end }}
 {{- end }}
-{{- end }}
-{{- end }}
-{{- $shrinks := lt $replicas (dig "spec" "replicas" (len .running.pods) $set | int) }}
+{{- $shrinks := lt $replicas .running.replicas }}
 
 {{- /* A single voter is unavailable during every restart. */}}
 {{- $safe := list 1 }}
@@ -56,13 +54,12 @@ once. At the same time it replaces outdated pods from the highest ordinal down, 
 
 {{- $rolls := not (empty $replaced) }}
 {{- $disrupts := and (gt $replicas 0) (or $shrinks (and $rolls (or $changes (not $wasRolling)))) }}
-{{- dict "ready" (toStrings $ready) "changes" $changes "shrinks" $shrinks "rolls" $rolls "disrupts" $disrupts "safeVoters" (toStrings $safe) | toJson }}
+{{- dict "ready" (len $ready) "changes" $changes "shrinks" $shrinks "rolls" $rolls "disrupts" $disrupts "safeVoters" (toStrings $safe) | toJson }}
 {{- end }}
 
-{{/* Fails if the upgrade would take the quorum of the declared voters. hooks/voters.yaml checks the actual ones. */}}
+{{/* Fails if the upgrade would take the quorum of the declared voters. */}}
 {{- define "quorate.validateQuorum" -}}
 {{- $upgrade := include "quorate.upgrade" . | fromJson }}
-{{- $name := include "quorate.name" . }}
 {{- $replicas := int .Values.replicas }}
 {{- $wanted := include "quorate.voters" . | int }}
 {{- $current := .running.voters }}
@@ -72,17 +69,17 @@ once. At the same time it replaces outdated pods from the highest ordinal down, 
 {{- end }}
 
 {{- if and $upgrade.disrupts (not $upgrade.ready) }}
-{{- if le (mul 2 $replicas) (dig "spec" "replicas" 0 .running.statefulSet | int) }}
+{{- if le (mul 2 $replicas) .running.replicas }}
 {{- fail (printf "invalid replicas %d: no pod is ready, so the voters are unknown, and the cluster could lose its quorum for good. First repair the cluster with replicas unchanged" $replicas) }}
 {{- end }}
 {{- else if $upgrade.disrupts }}
 {{- range $voters := list $current (min $current $wanted) }}
 {{- if and $voters (not (has (toString $voters) $upgrade.safeVoters)) }}
-{{- $state := printf "the cluster has %d voters and would lose its quorum (ready: %s-{%s})" $voters $name (join "," $upgrade.ready) }}
+{{- $state := printf "the cluster has %d voters and could lose its quorum (%d of %d pods are ready)" $voters (int $upgrade.ready) $.running.replicas }}
 {{- if and $upgrade.shrinks $upgrade.rolls }}
 {{- fail (printf "cannot remove and replace pods at the same time: %s. First change the pods with replicas unchanged. Lower replicas in a second upgrade, when all pods are updated and ready" $state) }}
 {{- else if $upgrade.shrinks }}
-{{- fail (printf "cannot remove pods now: %s. First repair the pods that are not ready" $state) }}
+{{- fail (printf "cannot remove pods now: %s. First repair the pods that are not ready. If you are removing those pods, first upgrade with voters=%d and replicas unchanged, and wait until `quorate cluster status` shows that number of voters" $state $wanted) }}
 {{- end }}
 {{- fail (printf "cannot replace pods now: %s. First repair the pods that are not ready. If that needs this change, upgrade with updateStrategy=OnDelete, delete those pods, and set updateStrategy=RollingUpdate when they are ready" $state) }}
 {{- end }}

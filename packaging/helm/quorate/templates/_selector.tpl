@@ -4,10 +4,10 @@
 {{ .Values.nameOverride | default (ternary "quorate" .Chart.Name (empty .Values.fullnameOverride)) }}
 {{- end }}
 
-{{/* A running store keeps its label, because the selector of a StatefulSet is immutable. */}}
+{{/* A running store keeps its label, because the selector of a StatefulSet is immutable. Its pods may outlive it. */}}
 {{- define "quorate.appName" -}}
 {{- include "quorate.lookup" . -}}
-{{- $labels := dig "spec" "selector" "matchLabels" (dig "0" "metadata" "labels" dict .running.pods) .running.statefulSet -}}
+{{- $labels := dig "spec" "selector" "matchLabels" (dig "metadata" "labels" dict .running.configMap) .running.statefulSet -}}
 {{ get $labels "app.kubernetes.io/name" | default (include "quorate.newAppName" .) }}
 {{- end }}
 
@@ -27,26 +27,23 @@ app.kubernetes.io/component: node
 {{- $name := include "quorate.name" . }}
 {{- $label := include "quorate.appName" . }}
 {{- $new := include "quorate.newAppName" . }}
-{{- $selector := include "quorate.selector" . | fromYaml }}
-{{- $kubectl := printf "kubectl --namespace %s" .Release.Namespace }}
-{{- if ne $label $new }}
-{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "" | default dict).items }}
-{{- if and (ne .metadata.name $name) (deepEqual .spec.selector.matchLabels $selector) }}
-{{- $pods := list }}
-{{- range $.running.pods }}
-{{- $pods = append $pods .metadata.name }}
-{{- end }}
-{{- fail (printf "the stores %s and %s share a selector, so their Services mix clients. A selector is immutable. Run these commands, which restart no pod, and repeat the upgrade at once:\n  %s delete statefulset %s --cascade=orphan\n  %s label pods %s --overwrite app.kubernetes.io/name=%s" $name .metadata.name $kubectl $name $kubectl (join " " $pods) $new) }}
-{{- end }}
-{{- end }}
-{{- end }}
+{{- $store := dict "name" $name "path" (dir .Template.BasePath) "new" $new "running" .running }}
 
 {{- /* All charts of a release share .Release. */}}
 {{- range $claim := list (printf "the name %s" $name) (printf "the label app.kubernetes.io/name=%s" $label) }}
-{{- $owner := get $.Release (printf "quorate: %s" $claim) }}
-{{- if and $owner (ne $owner $.Template.BasePath) }}
-{{- fail (printf "%s and %s both use %s: give each store its own nameOverride" (dir $owner) (dir $.Template.BasePath) $claim) }}
+{{- $other := get $.Release (printf "quorate: %s" $claim) | default $store }}
+{{- if ne $other.path $store.path }}
+{{- $renamed := ternary $store $other (ne $label $new) }}
+{{- if and (ne $other.name $name) (ne $renamed.new $label) $store.running.configMap $other.running.configMap }}
+{{- $kubectl := printf "kubectl --namespace %s" $.Release.Namespace }}
+{{- $objects := list (printf "configmap/%s" $renamed.name) }}
+{{- range until ($renamed.running.replicas | default $renamed.running.voters) }}
+{{- $objects = append $objects (printf "pod/%s-%d" $renamed.name .) }}
 {{- end }}
-{{- $_ := set $.Release (printf "quorate: %s" $claim) $.Template.BasePath }}
+{{- fail (printf "the stores %s and %s share a selector, so their Services mix clients. A selector is immutable. Run these commands, which restart no pod, and repeat the upgrade at once:\n  %s delete statefulset %s --cascade=orphan\n  %s label %s --overwrite app.kubernetes.io/name=%s" $other.name $name $kubectl $renamed.name $kubectl (join " " $objects) $renamed.new) }}
+{{- end }}
+{{- fail (printf "%s and %s both use %s: give each store its own nameOverride" $other.path $store.path $claim) }}
+{{- end }}
+{{- $_ := set $.Release (printf "quorate: %s" $claim) $store }}
 {{- end }}
 {{- end }}

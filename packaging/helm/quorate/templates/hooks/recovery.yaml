@@ -11,7 +11,11 @@ As a hook, the ConfigMap outlives the value and any rollback.
 {{- $current := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-recovery" $name) | default dict | dig "data" "QUORATE_DATA_DIR" "" }}
 {{- if and $recovery.id (ne $current $directory) }}
 {{- include "quorate.lookup" . }}
-{{- if or .running.pods (and .running.statefulSet .Values.replicas) }}
+{{- $hasPods := false }}
+{{- range until 9 }}
+{{- $hasPods = or $hasPods (lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .)) }}
+{{- end }}
+{{- if or $hasPods (and .running.statefulSet .Values.replicas) }}
 {{- fail (printf "recovery %q needs a paused cluster. First upgrade with replicas=0 and without recovery.id. Set recovery.id when the pods are gone, and raise replicas in a third upgrade" $recovery.id) }}
 {{- end }}
 {{- if not .Values.replicas }}

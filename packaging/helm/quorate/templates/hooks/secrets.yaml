@@ -12,8 +12,21 @@ A running Secret stays what it is: Helm 3 cannot roll back across such a change.
 {{- if not .Values.auth.existingNodeSecret }}
 {{- $_ := set $wanted (printf "%s-nodes" $name) (dict "peer-secret" "" "admin-token" "") }}
 {{- end }}
+{{- /* A release with its own Secrets needs no right to read them, unless chart 0.3.0 may have generated them. */}}
+{{- include "quorate.lookup" . }}
+{{- $set := .running.statefulSet }}
+{{- $mayBeOld := and .Release.IsUpgrade (not (dig "metadata" "annotations" "checksum/pod-template" "" $set)) }}
+{{- $mounted := list }}
+{{- range dig "spec" "template" "spec" "volumes" list $set }}
+{{- range dig "projected" "sources" list . }}
+{{- $mounted = append $mounted (dig "secret" "name" "" .) }}
+{{- end }}
+{{- end }}
 {{- range $secret, $keys := $wanted }}
-{{- $running := lookup "v1" "Secret" $.Release.Namespace $secret | default dict }}
+{{- $running := dict }}
+{{- if or $keys (and $mayBeOld (or (not $set) (has $secret $mounted))) }}
+{{- $running = lookup "v1" "Secret" $.Release.Namespace $secret | default dict }}
+{{- end }}
 {{- $labels := dig "metadata" "labels" dict $running }}
 {{- $annotations := dig "metadata" "annotations" dict $running }}
 {{- $isOwn := eq (get $annotations "meta.helm.sh/release-name") $.Release.Name }}

@@ -19,7 +19,13 @@ spec:
   activeDeadlineSeconds: 240
   containers:
     - name: test
-      {{- include "quorate.toolContainer" . | nindent 6 }}
+      image: {{ include "quorate.image" . | quote }}
+      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
+      terminationMessagePolicy: FallbackToLogsOnError
+      resources:
+        requests: {cpu: 10m, memory: 64Mi}
+        limits: {memory: 64Mi}
       command:
         - /bin/sh
         - -ec
