@@ -95,9 +95,9 @@ impl Screen {
         }
     }
 
-    /// Prints a note that does not depend on the data. JSON output omits it, so a short run stays a single object.
+    /// Prints a note that does not depend on the data. Only a terminal gets it: cron would send it as mail.
     pub(crate) fn advise(&mut self, text: &str) {
-        if !self.json {
+        if self.terminal {
             self.event(Event::Note(text.into()));
         }
     }
