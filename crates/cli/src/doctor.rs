@@ -15,12 +15,13 @@ use quorate_server::doctor::{self, Report, Status};
 use quorate_settings::printable;
 use serde_json::json;
 
-use crate::account::{Account, SERVICE_USER};
+use crate::account::Account;
 use crate::credentials::CredentialArgs;
 use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::Failure;
 use crate::http::CallError;
-use crate::local_node::PACKAGED_CONFIG;
+use crate::local_node::{LocalNode, PACKAGED_CONFIG};
+use crate::service_user;
 use crate::settings::{ServeArgs, duration, environment, load};
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
@@ -43,7 +44,8 @@ pub(crate) struct DoctorArgs {
     /// or as the node's user, with the node's QUORATE_* variables.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// With --config, as root: check as this system user [default: quorate for /etc/quorate/quorate.toml, else root].
+    /// With --config, as root: check as this system user [default: the service's user for
+    /// /etc/quorate/quorate.toml, else root].
     #[arg(long, value_name = "USER", requires = "config")]
     run_as: Option<String>,
     #[command(flatten)]
@@ -116,7 +118,10 @@ fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {
     let is_packaged = || rustix::process::geteuid().is_root() && config == Path::new(PACKAGED_CONFIG);
     let account = match user {
         Some(user) => Some(Account::find(user)?),
-        None => is_packaged().then(|| Account::find(SERVICE_USER).ok()).flatten(),
+        None if is_packaged() => {
+            service_user::find(LocalNode::load(config).as_ref().map(|node| node.options.data_dir.as_path()))
+        }
+        None => None,
     };
     if let Some(account) = account {
         account.switch_to()?;

@@ -39,6 +39,7 @@ mod replay;
 mod restore;
 mod serve;
 mod servers;
+mod service_user;
 mod settings;
 mod setup;
 mod systemd;

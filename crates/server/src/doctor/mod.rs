@@ -29,7 +29,7 @@ use quorate_engine::Node;
 use quorate_engine::admin::ClusterStatus;
 
 use self::facts::Facts;
-pub use self::host::{check_host, invalid_config};
+pub use self::host::{check_host, invalid_config, lock_holder};
 use self::node::ExaminedNode;
 pub(crate) use self::observer::Observer;
 pub use self::report::{Finding, Report, Severity, Status};

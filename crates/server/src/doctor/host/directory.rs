@@ -72,7 +72,7 @@ pub(super) async fn check(data_dir: &Path, facts: &mut NodeFacts) -> Vec<Finding
 }
 
 /// Returns the process that has locked the data directory. Trying the lock instead could make a starting node fail.
-pub(super) fn lock_holder(data_dir: &Path) -> Option<u32> {
+pub fn lock_holder(data_dir: &Path) -> Option<u32> {
     let path = data_dir.join("lock");
     let pid: u32 = fs::read_to_string(&path).ok()?.trim().parse().ok()?;
     let inode = fs::metadata(&path).ok()?.ino();

@@ -10,6 +10,7 @@ mod tests;
 
 use std::error::Error;
 
+pub use self::directory::lock_holder;
 use super::facts::{self, NodeFacts};
 use super::report::{Finding, Report, Severity, Status};
 use super::rules::{self, text};
