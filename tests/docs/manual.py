@@ -125,7 +125,7 @@ def with_package(reader: Reader, cluster: Cluster):
 def security(reader: Reader, cluster: Cluster):
     site, a = reader.site, reader.site["a"]
     run(reader, reader.take("Users"))
-    generate, settings, connect = reader.take("TLS")
+    generate, settings, *connect = reader.take("TLS")
     reader.type(generate, a)
     per_host = generate.text[generate.text.index("# For each host") :]
     for name in "bc":
@@ -136,7 +136,7 @@ def security(reader: Reader, cluster: Cluster):
         for target, source in (("ca.crt", "ca.crt"), ("node.crt", f"{name}.crt"), ("node.key", f"{name}.key")):
             site[name].write(f"/etc/quorate/tls/{target}", a.path(f"/root/{source}").read_text())
     cluster.restart(reader, settings.text)
-    run(reader, [connect, *reader.take_rest()])
+    run(reader, [*connect, *reader.take_rest()])
     a.sh("redis-cli --user app --pass new-password GET app:greeting | grep -x hello")
     cluster.restart(reader)
 

@@ -2,12 +2,18 @@
 //!
 //! Flags and variables come first. Without a URL, the [local node](crate::local_node) supplies what they leave open.
 //!
-//! Invariant: the local node's token is sent only to that node's own address.
+//! Invariants:
+//!
+//! - The local node's tokens are sent only to that node's own address, and with TLS if it has that.
+//! - A command that succeeds without the local configuration also succeeds with it, unless `QUORATE_CONFIG` selects
+//!   another node. The file may have been edited since the node read it, so its settings are only a first attempt.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_server::Secret;
+use quorate_server::admin::is_read_only;
 use ureq::tls::TlsConfig;
 
 use crate::credentials::{CredentialArgs, Credentials};
@@ -16,16 +22,22 @@ use crate::http::AdminClient;
 use crate::local_node::{LocalNode, LocalPort};
 use crate::output;
 use crate::tls::TlsArgs;
-use crate::url::{self, UrlArgs};
+use crate::url::{self, UrlArgs, is_listening};
 
 /// The admin API of one or more nodes of a cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Endpoint {
     pub(crate) urls: Vec<String>,
+    /// From flags or variables.
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tls: Option<TlsConfig>,
     /// The address to connect to, whichever host the URLs name.
     pub(crate) address: Option<SocketAddr>,
+    /// From the local configuration.
+    pub(crate) admin_token: Option<Credentials>,
+    pub(crate) read_token: Option<Credentials>,
+    /// The same address without the local configuration, in case its TLS settings fail.
+    pub(crate) unconfigured: Option<Box<Endpoint>>,
 }
 
 /// What a command does if no node of this host is running.
@@ -52,13 +64,9 @@ impl Endpoint {
         fallback: Fallback,
     ) -> Result<Endpoint, Failure> {
         let credentials = credentials.map(CredentialArgs::read).transpose()?.flatten();
-        let local = (!url.is_given()).then(LocalNode::find).flatten().and_then(|node| {
-            let port = node.admin_port()?;
-            // The default address has always been used if it responds.
-            let is_default = port.address == url::DEFAULT;
-            (is_default || node.is_selected || !url::is_listening(url::DEFAULT)).then_some((node, port))
-        });
-        let is_running = local.as_ref().is_some_and(|(_, port)| url::is_listening(port.address));
+        let node = (!url.is_given()).then(LocalNode::find).flatten();
+        let local = node.as_ref().and_then(|node| Some((node, local_port(node, url::DEFAULT)?)));
+        let is_running = local.as_ref().is_some_and(|(_, port)| is_listening(port.address));
         let urls = match fallback {
             _ if is_running => url.given_or_default(),
             Fallback::None => url.given_or_default(),
@@ -66,8 +74,11 @@ impl Endpoint {
             Fallback::DevClusterQuietly => url.resolve(|_| {})?,
         };
         match local.filter(|_| urls == url.given_or_default()) {
-            Some((node, port)) => Endpoint::of(&node, &port, credentials, tls),
-            None => tls.urls(&urls).map(|(urls, tls)| Endpoint { urls, credentials, tls, address: None }),
+            Some((node, port)) if port.address == url::DEFAULT => {
+                Endpoint::with_or_without(node, &port, credentials, tls)
+            }
+            Some((node, port)) => Endpoint::of(node, &port, credentials, tls),
+            None => Endpoint::at(&urls, credentials, tls),
         }
     }
 
@@ -78,16 +89,61 @@ impl Endpoint {
         credentials: Option<Credentials>,
         tls: &TlsArgs,
     ) -> Result<Endpoint, Failure> {
-        // A user who may read only the second token can still see the status.
-        let files = [&node.options.admin_token_file, &node.options.admin_read_token_file];
-        let token =
-            || files.into_iter().flatten().find_map(|file| Secret::read("admin-token-file", file).ok());
-        let (urls, tls) = tls.or_trusting(node.ca_file()).urls(&[port.url()])?;
-        let credentials = credentials.or_else(|| token().map(Credentials::Token));
-        Ok(Endpoint { urls, credentials, tls, address: Some(port.address) })
+        let token = |file: &Option<PathBuf>| {
+            Secret::read("admin-token-file", file.as_deref()?).ok().map(Credentials::Token)
+        };
+        Ok(Endpoint {
+            address: Some(port.address),
+            admin_token: token(&node.options.admin_token_file),
+            read_token: token(&node.options.admin_read_token_file),
+            ..Endpoint::at(&[port.url()], credentials, &tls.or_trusting(node.ca_file()))?
+        })
+    }
+
+    /// Like [`Endpoint::of`], for an address that a command also finds without the node's configuration.
+    fn with_or_without(
+        node: &LocalNode,
+        port: &LocalPort,
+        credentials: Option<Credentials>,
+        tls: &TlsArgs,
+    ) -> Result<Endpoint, Failure> {
+        let unconfigured = || Endpoint::at(&[format!("http://{}", port.address)], credentials.clone(), tls);
+        match Endpoint::of(node, port, credentials.clone(), tls) {
+            Ok(local) if local.tls.is_none() => Ok(local),
+            Ok(local) => Ok(Endpoint { unconfigured: unconfigured().ok().map(Box::new), ..local }),
+            Err(_unusable_ca_file) => unconfigured(),
+        }
+    }
+
+    fn at(urls: &[String], credentials: Option<Credentials>, tls: &TlsArgs) -> Result<Endpoint, Failure> {
+        let (urls, tls) = tls.urls(urls)?;
+        Ok(Endpoint { urls, credentials, tls, ..Endpoint::default() })
+    }
+
+    /// Returns the credentials to try for a request, in order, while the node rejects them.
+    pub(crate) fn credentials_for(&self, method: &str, path: &str) -> Vec<Option<&Credentials>> {
+        if self.credentials.is_some() {
+            return vec![self.credentials.as_ref()];
+        }
+        // On other routes, the node would reject this token, and record that in its audit trail.
+        let read_token = self.read_token.as_ref().filter(|_| method == "GET" && is_read_only(path));
+        self.admin_token.iter().chain(read_token).map(Some).chain([None]).collect()
     }
 
     pub(crate) fn client(self, timeout: Duration) -> AdminClient {
         AdminClient::of(self, timeout)
     }
 }
+
+/// Returns the node's admin port, unless a server on the default address takes precedence.
+fn local_port(node: &LocalNode, default: SocketAddr) -> Option<LocalPort> {
+    let port = node.admin_port()?;
+    // If the selected node is down, another node must not respond in its place. If it runs without this port, it has
+    // not read that setting yet. The port is checked again, because the node may just have started.
+    let has_other_port = || !is_listening(port.address) && node.is_running() && !is_listening(port.address);
+    let is_own = port.address == default || node.is_selected && !has_other_port();
+    (is_own || !is_listening(default)).then_some(port)
+}
+
+#[cfg(test)]
+mod tests;

@@ -13,8 +13,7 @@ use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind, StatusResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::config::Config;
-use ureq::http::{HeaderValue, Request, Response, Uri, header};
-use ureq::tls::TlsConfig;
+use ureq::http::{Request, Response, StatusCode, Uri, header};
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, Body};
@@ -27,15 +26,14 @@ use crate::exit::{Code, Failure};
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 /// Per node; the next node is tried afterwards.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The responses to invalid and to insufficient credentials.
+const REJECTIONS: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
 /// A client for any of several nodes of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct AdminClient {
     agent: Agent,
-    tls: Option<TlsConfig>,
-    address: Option<SocketAddr>,
-    urls: Vec<String>,
-    credentials: Option<Credentials>,
+    endpoint: Endpoint,
     timeout: Duration,
 }
 
@@ -49,6 +47,13 @@ impl Resolver for FixedAddress {
         addresses.push(self.0);
         Ok(addresses)
     }
+}
+
+/// The body of a request.
+#[derive(Debug, Clone, Copy)]
+struct Content<'a> {
+    media_type: &'static str,
+    bytes: &'a [u8],
 }
 
 /// A failed API request.
@@ -69,9 +74,9 @@ impl AdminClient {
     }
 
     /// A client of an endpoint, whose URLs may be `https`.
-    pub(crate) fn of(Endpoint { urls, credentials, tls, address }: Endpoint, timeout: Duration) -> Self {
+    pub(crate) fn of(mut endpoint: Endpoint, timeout: Duration) -> Self {
         let config = Agent::config_builder()
-            .tls_config(tls.clone().unwrap_or_default())
+            .tls_config(endpoint.tls.clone().unwrap_or_default())
             .timeout_global(Some(timeout))
             .timeout_connect(Some(CONNECT_TIMEOUT.min(timeout)))
             .http_status_as_error(false)
@@ -80,36 +85,31 @@ impl AdminClient {
             .proxy(None)
             .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
             .build();
-        let agent = match address {
+        let agent = match endpoint.address {
             Some(address) => Agent::with_parts(config, DefaultConnector::default(), FixedAddress(address)),
             None => config.into(),
         };
-        let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        Self { agent, tls, address, urls, credentials, timeout }
+        endpoint.urls = endpoint.urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
+        Self { agent, endpoint, timeout }
     }
 
     /// A client of the same nodes with another time limit. It shares no connection with this one.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
-        let Self { urls, credentials, tls, address, .. } = self.clone();
-        Self::of(Endpoint { urls, credentials, tls, address }, timeout)
+        Self::of(self.endpoint.clone(), timeout)
     }
 
     /// Makes the next node the first.
     pub(crate) fn rotate(&mut self) {
-        if !self.urls.is_empty() {
-            self.urls.rotate_left(1);
+        if !self.endpoint.urls.is_empty() {
+            self.endpoint.urls.rotate_left(1);
         }
     }
 
     /// Posts binary data to the first node, and parses the JSON response.
     pub(crate) fn post_bytes<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, CallError> {
-        let url = self.urls.first().ok_or_else(no_url)?;
-        let request = self.request::<()>("POST", &format!("{url}{path}"), None);
-        let mut request = request.map_err(CallError::Unreachable)?.map(|_| body);
-        request
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-        self.parse(url, self.agent.run(request).map_err(|error| failure::diagnose(url, error, self.timeout))?)
+        let url = self.endpoint.urls.first().ok_or_else(no_url)?;
+        let content = Content { media_type: "application/octet-stream", bytes: body };
+        self.parse(url, self.run(url, "POST", path, Some(content))?)
     }
 
     /// Whether `GET path` answers with success; for health checks.
@@ -117,13 +117,13 @@ impl AdminClient {
         let answers = |url: &String| {
             self.exchange::<()>(url, "GET", path, None).is_ok_and(|response| response.status().is_success())
         };
-        self.urls.iter().any(answers)
+        self.endpoint.urls.iter().any(answers)
     }
 
     /// Returns the text of the first successful response to `GET path`.
     pub(crate) fn get_text(&self, path: &str) -> Result<String, CallError> {
         let mut last = no_url();
-        for url in &self.urls {
+        for url in &self.endpoint.urls {
             let answer = self.exchange::<()>(url, "GET", path, None);
             match answer.and_then(|response| success(url, response)) {
                 Ok(text) => return Ok(text),
@@ -135,7 +135,7 @@ impl AdminClient {
 
     /// Streams the response of the first node to `GET path`, without a size limit.
     pub(crate) fn get_stream(&self, path: &str) -> Result<Box<dyn Read>, CallError> {
-        let url = self.urls.first().ok_or_else(no_url)?;
+        let url = self.endpoint.urls.first().ok_or_else(no_url)?;
         let response = self.exchange::<()>(url, "GET", path, None)?;
         if response.status().is_success() {
             return Ok(Box::new(response.into_body().into_with_config().limit(u64::MAX).reader()));
@@ -155,7 +155,7 @@ impl AdminClient {
     /// commit index. A node that has just started knows nothing yet.
     pub(crate) fn full_status(&self) -> Result<StatusResponse, CallError> {
         let mut best: Option<Result<StatusResponse, CallError>> = None;
-        for url in &self.urls {
+        for url in &self.endpoint.urls {
             let answer = self.send_to::<(), StatusResponse>(url, "GET", "/v1/cluster", None);
             best = match (best, answer) {
                 (_, Ok(full)) if full.status.quorum && full.status.leader.is_some() => return Ok(full),
@@ -179,7 +179,7 @@ impl AdminClient {
         body: Option<&B>,
     ) -> Result<T, CallError> {
         let mut last_error = no_url();
-        for url in &self.urls {
+        for url in &self.endpoint.urls {
             match self.send_to(url, method, path, body) {
                 Err(error @ CallError::Unreachable(_)) => last_error = error,
                 Err(CallError::Problem(problem)) if problem.kind == ProblemKind::Unavailable => {
@@ -215,7 +215,7 @@ impl AdminClient {
         if let CallError::Problem(problem) = &mut error
             && problem.kind == ProblemKind::Unauthorized
         {
-            let advice = match self.credentials {
+            let advice = match self.endpoint.credentials.as_ref().or(self.endpoint.admin_token.as_ref()) {
                 None => "with this command, pass --token-file FILE, or --user NAME with --password-file FILE",
                 Some(Credentials::Token(_)) => {
                     "the admin API rejected the token; check that --token-file matches the node's \
@@ -237,30 +237,67 @@ impl AdminClient {
         path: &str,
         body: Option<&B>,
     ) -> Result<Response<Body>, CallError> {
-        let request = self.request(method, &format!("{url}{path}"), body).map_err(CallError::Unreachable)?;
-        self.agent.run(request).map_err(|error| failure::diagnose(url, error, self.timeout))
+        let json = body.map(serde_json::to_vec).transpose().map_err(|e| CallError::Unreachable(e.into()))?;
+        let content = json.as_deref().map(|bytes| Content { media_type: "application/json", bytes });
+        self.run(url, method, path, content)
     }
 
-    fn request<B: Serialize>(
+    /// Sends a request to one node. It is repeated, with less of the local configuration, only if it had no effect.
+    fn run(
+        &self,
+        url: &str,
+        method: &str,
+        path: &str,
+        content: Option<Content<'_>>,
+    ) -> Result<Response<Body>, CallError> {
+        let mut first_rejection = None;
+        for credentials in self.endpoint.credentials_for(method, path) {
+            let request = self.request(method, &format!("{url}{path}"), credentials, content);
+            let error = match self.agent.run(request.map_err(CallError::Unreachable)?) {
+                Ok(response) if REJECTIONS.contains(&response.status()) => {
+                    first_rejection.get_or_insert(response);
+                    continue;
+                }
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            // A node that stalls would take the time limit again.
+            let is_timeout = matches!(error, ureq::Error::Timeout(_));
+            let error = failure::diagnose(url, self.endpoint.address, error, self.timeout);
+            return match (&self.endpoint.unconfigured, &error) {
+                (Some(other), CallError::Unreachable(_)) if !is_timeout => {
+                    match other.clone().client(self.timeout).run(&other.urls[0], method, path, content) {
+                        Err(CallError::Unreachable(_)) => Err(error),
+                        result => result,
+                    }
+                }
+                _ => Err(error),
+            };
+        }
+        Ok(first_rejection.expect("every request is sent at least once"))
+    }
+
+    fn request<'a>(
         &self,
         method: &str,
         url: &str,
-        body: Option<&B>,
-    ) -> anyhow::Result<Request<Vec<u8>>> {
+        credentials: Option<&Credentials>,
+        content: Option<Content<'a>>,
+    ) -> anyhow::Result<Request<&'a [u8]>> {
         let mut request =
             Request::builder().method(method).uri(url).header(header::ACCEPT, "application/json");
-        if let Some(credentials) = &self.credentials {
+        // The URL's host is then only a name of the certificate. A node without a token rejects host names.
+        if let Some(address) = self.endpoint.address {
+            request = request.header(header::HOST, address.to_string());
+        }
+        if let Some(credentials) = credentials {
             request = request.header(header::AUTHORIZATION, credentials.header());
         }
-        let bytes = match body {
-            Some(body) => {
-                request = request.header(header::CONTENT_TYPE, "application/json");
-                serde_json::to_vec(body)?
-            }
-            None => Vec::new(),
-        };
+        if let Some(content) = content {
+            request = request.header(header::CONTENT_TYPE, content.media_type);
+        }
         request
-            .body(bytes)
+            .body(content.map(|content| content.bytes).unwrap_or_default())
             .with_context(|| format!("invalid URL {url}: expected HOST:PORT or http://HOST:PORT"))
     }
 }

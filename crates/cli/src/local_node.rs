@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_server::{Binds, HostPort, ServeOptions};
 
 use crate::settings::{ServeArgs, environment, load};
+use crate::url::is_listening;
 
 /// The configuration file of the packages' systemd unit.
 pub(crate) const PACKAGED_CONFIG: &str = "/etc/quorate/quorate.toml";
@@ -48,6 +49,12 @@ impl LocalNode {
     pub(crate) fn resp_port(&self, wants_tls: bool) -> Option<LocalPort> {
         let plain = self.port(&self.options.resp_bind, false).filter(|_| !wants_tls);
         plain.or_else(|| self.port(&self.options.tls_bind()?, true))
+    }
+
+    /// Whether something listens on the node's port for clients or peers.
+    pub(crate) fn is_running(&self) -> bool {
+        let ports = [self.resp_port(false), self.port(&self.options.peer_bind, false)];
+        ports.into_iter().flatten().any(|port| is_listening(port.address))
     }
 
     /// Returns the password that the configuration gives to the user `default`.

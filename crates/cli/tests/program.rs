@@ -2,6 +2,8 @@
 
 #[path = "program/failures.rs"]
 mod failures;
+#[path = "program/local_node.rs"]
+mod local_node;
 #[path = "program/setup.rs"]
 mod setup;
 

@@ -4,7 +4,7 @@
 //! another protocol had no effect.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -27,8 +27,9 @@ enum Protocol {
     Other,
 }
 
-/// Converts a transport error into a [`CallError`] with advice.
-pub(super) fn diagnose(url: &str, error: Error, timeout: Duration) -> CallError {
+/// Converts a transport error into a [`CallError`] with advice. `address` replaces the URL's host, if the request did so.
+pub(super) fn diagnose(url: &str, address: Option<SocketAddr>, error: Error, timeout: Duration) -> CallError {
+    let server = &address.map_or_else(|| url.to_owned(), |address| format!("http://{address}"));
     let unreachable = |why: &str| CallError::Unreachable(anyhow!("cannot reach {url}: {why}"));
     match error {
         Error::HostNotFound => unreachable("unknown host"),
@@ -45,13 +46,13 @@ pub(super) fn diagnose(url: &str, error: Error, timeout: Duration) -> CallError 
             "connection refused; specify a running node with --url HOST:PORT ({PORT_HINT})"
         )),
         Error::Io(error) if was_never_sent(&error) => unreachable(&error.to_string()),
-        Error::Io(error) if was_connected(&error) => broken_connection(url, &error),
-        Error::Io(error) => match host_and_port(url).map(|place| place.to_socket_addrs()) {
+        Error::Io(error) if was_connected(&error) => broken_connection(url, server, &error),
+        Error::Io(error) => match host_and_port(server).map(|place| place.to_socket_addrs()) {
             Some(Err(unknown)) => unreachable(&unknown.to_string()),
-            _ => broken_connection(url, &error),
+            _ => broken_connection(url, server, &error),
         },
-        Error::Rustls(error) => broken_connection(url, &io::Error::other(error)),
-        Error::Protocol(_) => match probe(url) {
+        Error::Rustls(error) => broken_connection(url, server, &io::Error::other(error)),
+        Error::Protocol(_) => match probe(server) {
             found @ (Protocol::Redis | Protocol::Tls) => wrong_port(url, found),
             Protocol::Http => CallError::NoResponse(anyhow!("{url} sent an incomplete response")),
             Protocol::Other => {
@@ -63,10 +64,10 @@ pub(super) fn diagnose(url: &str, error: Error, timeout: Duration) -> CallError 
 }
 
 /// Diagnoses a broken connection or a failed TLS handshake.
-fn broken_connection(url: &str, error: &io::Error) -> CallError {
+fn broken_connection(url: &str, server: &str, error: &io::Error) -> CallError {
     let why = quorate_tls::explain(error);
     if url.starts_with("https://") {
-        return match probe(url) {
+        return match probe(server) {
             Protocol::Http => CallError::Unreachable(anyhow!(
                 "{url} does not use TLS: use http:// instead of https://, and omit --tls"
             )),
@@ -78,7 +79,7 @@ fn broken_connection(url: &str, error: &io::Error) -> CallError {
             _ => CallError::NoResponse(anyhow!("no response from {url}: {why}; {PORT_HINT}")),
         };
     }
-    match probe(url) {
+    match probe(server) {
         found @ (Protocol::Redis | Protocol::Tls) => wrong_port(url, found),
         _ => CallError::NoResponse(anyhow!("{url} closed the connection without a response; {PORT_HINT}")),
     }

@@ -131,7 +131,7 @@ fn existing_certificates_are_checked_and_used() {
     );
 }
 
-struct Running(Child);
+pub(crate) struct Running(pub(crate) Child);
 
 impl Drop for Running {
     fn drop(&mut self) {

@@ -75,6 +75,11 @@ pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) ->
     }
 }
 
+/// Whether the read-only token is enough for `GET path`. The path may have a query.
+pub fn is_read_only(path: &str) -> bool {
+    required_level(&Method::GET, path.split('?').next().unwrap_or(path), false) <= Level::Read
+}
+
 pub(super) fn is_read(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD)
 }

@@ -46,6 +46,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub(crate) use self::access::is_open;
+pub use self::access::is_read_only;
 pub use self::backend::{AdminBackend, BackupPart, SharedBackend};
 pub use self::connections::run;
 pub(crate) use self::connections::run_port;

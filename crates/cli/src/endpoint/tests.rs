@@ -1,0 +1,82 @@
+//! A configuration that differs from the running node. A free port stands for the default address.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::sync::mpsc;
+
+use quorate_server::ServeOptions;
+use quorate_testkit::certificates::{Authority, Valid};
+use quorate_testkit::process::free_ports;
+
+use super::*;
+
+/// Starts a plain HTTP server that accepts every request. Returns its address and the requests.
+fn plain_server() -> (SocketAddr, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, (sender, requests)) = (listener.local_addr().unwrap(), mpsc::channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut bytes = [0; 4096];
+            let length = stream.read(&mut bytes).unwrap_or(0);
+            let _test_is_over = sender.send(String::from_utf8_lossy(&bytes[..length]).to_lowercase());
+            let _client_is_gone = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok");
+        }
+    });
+    (address, requests)
+}
+
+#[test]
+fn tls_that_is_not_in_effect_does_not_lock_out_and_leaks_no_token() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), Authority::new("ca"));
+    let (address, requests) = plain_server();
+    std::fs::write(dir.path().join("token"), "0123456789abcdef").unwrap();
+    for ca_file in [ca.write(dir.path(), "ca"), dir.path().join("missing")] {
+        let options = ServeOptions {
+            admin_bind: address.to_string(),
+            admin_tls: true,
+            admin_token_file: Some(dir.path().join("token")),
+            tls_cert_file: Some(ca.issue(dir.path(), "node", &["localhost"], Valid::Now).0),
+            tls_ca_cert_file: Some(ca_file),
+            ..ServeOptions::default()
+        };
+        let node = LocalNode { options, is_selected: false };
+        let port = node.admin_port().unwrap();
+        let endpoint = Endpoint::with_or_without(&node, &port, None, &TlsArgs::default()).unwrap();
+        assert_eq!(endpoint.client(Duration::from_secs(60)).get_text("/v1/cluster").unwrap(), "ok");
+        let request = requests.try_iter().last().unwrap();
+        assert!(request.starts_with("get /v1/cluster") && !request.contains("authorization"), "{request}");
+    }
+}
+
+#[test]
+fn the_default_address_is_used_unless_another_node_is_selected() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (up, down) = (listener.local_addr().unwrap(), free_ports(1)[0]);
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let other = other.local_addr().unwrap();
+    for (what, is_selected, admin, resp, peer, default, is_local) in [
+        ("admin-bind is edited", true, down, up, up, other, false),
+        ("resp-bind is edited too", true, down, down, up, other, false),
+        ("the selected node is down", true, down, down, down, other, true),
+        ("the selected node runs", true, up, up, up, other, true),
+        ("no node is selected", false, up, up, up, other, false),
+        ("only the configured node runs", false, up, up, up, down, true),
+        ("it has the default address", false, up, up, up, up, true),
+    ] {
+        let options = ServeOptions {
+            admin_bind: admin.to_string(),
+            resp_bind: resp.to_string(),
+            peer_bind: peer.to_string(),
+            ..ServeOptions::default()
+        };
+        assert_eq!(local_port(&LocalNode { options, is_selected }, default).is_some(), is_local, "{what}");
+    }
+}
+
+#[test]
+fn the_read_only_token_is_not_offered_where_it_would_be_rejected() {
+    let endpoint = Endpoint { read_token: Some(Credentials::Token(Secret::new("a"))), ..Endpoint::default() };
+    let has_token = |method, path| endpoint.credentials_for(method, path)[0].is_some();
+    assert!(has_token("GET", "/v1/cluster") && has_token("GET", "/v1/slow?count=1"));
+    assert!(!has_token("POST", "/v1/backups") && !has_token("GET", "/v1/backups/1?offset=0"));
+}
