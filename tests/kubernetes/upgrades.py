@@ -20,6 +20,8 @@ from previous import ROOT, previous_chart
 
 CHART = ROOT / "packaging/helm/quorate"
 LARGER = "resources.limits.memory=2Gi"
+AT_RISK = "WARNING: This upgrade can lose the quorum"
+REPLACES = "Kubernetes replaces pods from the highest ordinal down"
 KINDS = ["secrets", "configmaps", "services", "statefulsets", "poddisruptionbudgets", "networkpolicies"]
 RULES = [
     {"apiGroups": ["*"], "resources": KINDS, "verbs": ["get", "create", "patch", "delete"]},
@@ -71,8 +73,8 @@ class Upgrades(unittest.TestCase):
         return self.helm("upgrade", "quorate", CHART, "--reuse-values", f"--set={values}", *flags, fails=fails)
 
     def plan(self, values):
-        """The output of an upgrade that is accepted."""
-        return self.upgrade(values, "--dry-run=server")
+        """The notes of an upgrade that is accepted."""
+        return self.upgrade(values, "--dry-run=server").split("\nNOTES:\n")[1]
 
     def create_pods(self, name="quorate"):
         spec = self.call("GET", f"statefulsets/{name}")["spec"]
@@ -81,16 +83,8 @@ class Upgrades(unittest.TestCase):
             self.call("POST", "pods", {"metadata": metadata, "spec": {"containers": [{"name": "a", "image": "a"}]}})
 
     def set_status(self, ready: int, outdated: int = 0) -> None:
-        """All pods exist. During an update, the lowest `outdated` of them have the previous revision."""
         pods = self.call("GET", "statefulsets/quorate")["spec"]["replicas"]
-        status = {
-            "replicas": pods,
-            "readyReplicas": ready,
-            "currentReplicas": outdated or pods,
-            "updatedReplicas": pods - outdated,
-            "currentRevision": "a",
-            "updateRevision": "b" if outdated else "a",
-        }
+        status = {"replicas": pods, "readyReplicas": ready, "updatedReplicas": pods - outdated}
         self.call("PATCH", "statefulsets/quorate/status", {"status": status})
 
     def credentials(self):
@@ -185,58 +179,76 @@ class Upgrades(unittest.TestCase):
         self.helm("install", "quorate", CHART, "--set=replicas=5")
         self.set_status(ready=5)
         self.assertIn("at the same time", self.upgrade(f"replicas=3,{LARGER}", fails=True))
-        self.assertIn("shows 3 voters", self.plan("replicas=3"))
-        self.set_status(ready=5, outdated=4)
+        notes = self.plan("replicas=3")
+        self.assertIn("shows 3 voters", notes)
+        self.assertNotIn(AT_RISK, notes)
+        self.set_status(ready=5, outdated=3)
         self.assertIn("at the same time", self.upgrade("replicas=3", fails=True))
-        self.set_status(ready=3)
+        self.set_status(ready=2)
         self.assertIn("cannot remove pods now", self.upgrade("replicas=3", fails=True))
-        # The order that the message names.
+        # Learners are not part of the quorum.
         self.upgrade("voters=3")
-        self.plan("replicas=3")
+        self.assertNotIn(AT_RISK, self.plan("replicas=3"))
         self.upgrade("voters=1")
         self.set_status(ready=0)
         self.assertIn("the voters are unknown", self.upgrade("replicas=1", fails=True))
 
+    def test_the_removed_pods_may_be_the_unready_ones(self) -> None:
+        self.helm("install", "quorate", CHART, "--set=replicas=5")
+        for ready in (4, 3):
+            self.set_status(ready=ready)
+            notes = self.plan("replicas=3")
+            self.assertIn(f"{AT_RISK}. Of 5 pods, {ready} were ready", notes)
+            self.assertIn("set replicas back to 5", notes)
+            self.assertNotIn(REPLACES, notes)
+        self.assertIn("at the same time", self.upgrade(f"replicas=3,{LARGER}", fails=True))
+        self.assertIn("whenScaled=Delete", self.plan("replicas=3,persistence.whenScaled=Delete"))
+
+    def test_the_removed_pods_may_be_the_outdated_ones(self) -> None:
+        """As after the rollback of an update that has reached only the highest pods."""
+        self.helm("install", "quorate", CHART, "--set=replicas=5")
+        self.set_status(ready=5, outdated=2)
+        self.assertIn(REPLACES, self.plan("replicas=3"))
+
     def test_added_pods_that_never_start_can_be_corrected_or_removed(self) -> None:
         self.helm("install", "quorate", CHART)
         self.set_status(ready=3)
-        self.upgrade("replicas=5")
+        self.assertNotIn(AT_RISK, self.upgrade("replicas=5"))
         self.set_status(ready=3)
-        self.upgrade("settings.timeout=1")
-        self.plan(LARGER)
-        self.plan("replicas=3")
-        self.set_status(ready=5)
-        self.upgrade("settings.timeout=2")
-        self.set_status(ready=3)
-        self.assertIn("cannot replace pods now", self.upgrade(LARGER, fails=True))
+        self.assertIn(AT_RISK, self.plan(LARGER))
+        self.assertIn(AT_RISK, self.plan("replicas=3"))
 
-    def test_replacing_pods(self):
+    def test_the_first_replaced_pod_may_be_the_unready_one(self) -> None:
         self.helm("install", "quorate", CHART)
+        self.set_status(ready=3)
+        self.assertNotIn(AT_RISK, self.plan(LARGER))
         self.set_status(ready=2)
-        self.assertIn("updateStrategy=OnDelete", self.upgrade(LARGER, fails=True))
-        self.upgrade(f"{LARGER},updateStrategy=OnDelete")
+        self.assertNotIn(AT_RISK, self.plan("settings.timeout=1"))
+        notes = self.plan(LARGER)
+        self.assertIn(f"{AT_RISK}. Of 3 pods, 2 were ready", notes)
+        self.assertIn(REPLACES, notes)
+        self.assertNotIn("set replicas back", notes)
+        # The order that the warning names.
+        self.assertNotIn(AT_RISK, self.upgrade(f"{LARGER},updateStrategy=OnDelete"))
         self.set_status(ready=2, outdated=2)
-        self.assertIn("cannot replace pods now", self.upgrade("updateStrategy=RollingUpdate", fails=True))
+        self.assertIn(REPLACES, self.plan("updateStrategy=RollingUpdate"))
         self.set_status(ready=3, outdated=2)
-        self.assertNotIn("delete pods", self.upgrade("updateStrategy=RollingUpdate"))
-        # Kubernetes replaces the highest pod first, so a corrected value reaches an update that is stuck there.
-        self.set_status(ready=2, outdated=2)
-        self.plan("resources.limits.memory=3Gi")
-        self.set_status(ready=2, outdated=1)
-        self.assertIn("cannot replace pods now", self.upgrade("resources.limits.memory=3Gi", fails=True))
-        self.upgrade("settings.timeout=1")
+        self.assertNotIn("WARNING", self.upgrade("updateStrategy=RollingUpdate"))
         self.set_status(ready=0)
-        self.assertIn("delete pods", self.upgrade("resources.limits.memory=3Gi"))
+        notes = self.plan("resources.limits.memory=3Gi")
+        self.assertIn("delete pods", notes)
+        self.assertNotIn(AT_RISK, notes)
 
     def test_five_voters_are_updated_with_a_pod_down(self) -> None:
         self.helm("install", "quorate", CHART, "--set=replicas=5")
         self.set_status(ready=4)
-        self.upgrade(LARGER)
+        self.assertNotIn(AT_RISK, self.plan(LARGER))
+        self.assertIn(REPLACES, self.plan(f"{LARGER},voters=3"))
 
     def test_first_upgrade_with_a_pod_down(self):
         self.helm("install", "quorate", self.chart_030)
         self.set_status(ready=2)
-        self.assertIn("cannot replace pods now", self.upgrade(LARGER, fails=True))
+        self.assertIn(REPLACES, self.plan(LARGER))
         flags = ["--server-side=false"] if self.helm("version", "--short").startswith("v4") else []
         self.upgrade(f"{LARGER},updateStrategy=OnDelete", *flags)
         self.set_status(ready=3, outdated=2)

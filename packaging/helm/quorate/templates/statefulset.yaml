@@ -9,11 +9,6 @@ metadata:
   annotations:
     # Tells the next upgrade whether it replaces the pods.
     checksum/pod-template: {{ include "quorate.pod" . | sha256sum | quote }}
-    {{- $scaledFrom := include "quorate.scaledFrom" . | int }}
-    {{- if and $scaledFrom (lt $scaledFrom (int .Values.replicas)) }}
-    # Tells the next upgrade which pods may never have started.
-    quorate/scaled-from: {{ quote $scaledFrom }}
-    {{- end }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-peers
