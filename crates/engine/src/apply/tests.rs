@@ -18,7 +18,7 @@ use super::shared::SharedState;
 use crate::clients::context::ServerContext;
 use crate::clients::notifications::Tracker;
 use crate::clients::registry::{ClientOrigin, ClientRegistry};
-use crate::requests::batcher::{Batcher, Limits};
+use crate::requests::batcher::Batcher;
 use crate::requests::group::{BlockedClientHandle, Queued, Slot, Style, Transaction, Watched};
 use quorate_machine::level::LEVEL;
 use quorate_machine::log::batch::{self, Origin, POSITION_BITS, RequestArgs, Timestamp};

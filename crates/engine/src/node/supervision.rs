@@ -113,14 +113,15 @@ pub(crate) async fn report_key_accesses(inner: Arc<Inner>, pipeline: Arc<Batcher
 /// Writes ended subscriptions to the log.
 pub(crate) async fn report_subscriptions(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
     let me = pipeline.origin().node.0;
-    if inner.shared.read_async(|replicated| replicated.state.subscriptions.has(me)).await {
-        // They belong to an earlier incarnation.
-        inner.context.notifications.request_recount();
-    }
-    tokio::select! {
-        () = inner.stop.cancelled() => {}
-        () = internal_requests::count_subscriptions(&inner.context.notifications, &pipeline) => {}
-    }
+    let reporting = async {
+        // Until then, the applied log may lack the subscriptions of an earlier incarnation.
+        inner.lifecycle.wait_for_start().await;
+        if inner.shared.read_async(|replicated| replicated.state.subscriptions.has(me)).await {
+            inner.context.notifications.request_recount();
+        }
+        internal_requests::count_subscriptions(&inner.context.notifications, &pipeline).await;
+    };
+    inner.stop.run_until_cancelled(reporting).await;
 }
 
 /// On the leader: proposes a node timeout for unreachable nodes. It removes their blocked clients before more elements

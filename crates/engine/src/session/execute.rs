@@ -165,7 +165,7 @@ impl<B: Backend> Session<B> {
                 return Step::Close;
             }
         }
-        if (self.awaits_startup || self.awaits_protected_mode)
+        if (self.awaits_startup || self.is_protected)
             && Box::pin(self.await_start(&request)).await == Flow::Close
         {
             return Step::Close;

@@ -132,8 +132,8 @@ pub struct Session<B: Backend> {
     authenticated: bool,
     /// It connected before the node had caught up, so its authentication is still undecided.
     awaits_startup: bool,
-    /// It is remote, and `protected-mode` must still be checked for it.
-    awaits_protected_mode: bool,
+    /// `protected-mode` rejects it, or may do so once the node has caught up.
+    is_protected: bool,
     user: Arc<User>,
     /// Whether the user lacks any permission.
     restricted: bool,
@@ -205,7 +205,7 @@ impl<B: Backend> Session<B> {
             db: DbIndex::default(),
             authenticated: tunables.default_is_open && !awaits_startup,
             awaits_startup,
-            awaits_protected_mode: false,
+            is_protected: false,
             restricted: !tunables.users.default_user().is_unrestricted(),
             user: Arc::clone(tunables.users.default_user()),
             trusted: false,
@@ -249,7 +249,7 @@ impl<B: Backend> Session<B> {
     /// Subjects a remote client to `protected-mode` once the node knows its password. For a client that the listener
     /// has accepted before that.
     pub fn defer_protected_mode(&mut self) {
-        self.awaits_protected_mode = true;
+        self.is_protected = self.awaits_startup || self.tunables.rejects_remote_clients();
     }
 
     /// Sets the consistency of this connection's reads.
@@ -323,6 +323,7 @@ impl<B: Backend> Session<B> {
         if has_caught_up {
             self.awaits_startup = false;
             self.authenticated = self.tunables.default_is_open;
+            self.is_protected &= self.tunables.rejects_remote_clients();
         }
     }
 

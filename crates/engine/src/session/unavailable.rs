@@ -106,10 +106,7 @@ impl<B: Backend> Session<B> {
             self.backend.wait_for_start(wait).await;
             self.refresh();
         }
-        if !self.awaits_startup
-            && std::mem::take(&mut self.awaits_protected_mode)
-            && self.tunables.rejects_remote_clients()
-        {
+        if self.is_protected && !self.awaits_startup {
             self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
             self.reply.error(PROTECTED);
             return Flow::Close;

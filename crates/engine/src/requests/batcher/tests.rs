@@ -12,6 +12,7 @@ use super::*;
 use crate::requests::group::Style;
 use crate::requests::pacing::{CONCURRENT_GROUPS_MIN, STREAK_MIN};
 use quorate_machine::log::batch::{EntryData, REQUESTS_MAX};
+use quorate_machine::state::internal;
 
 mod late_writes;
 

@@ -182,6 +182,14 @@ async fn protected_mode_is_decided_once_the_password_is_known() {
         assert!(client.run("GET a").await.starts_with(reply), "{reply}");
         assert_eq!(client.closed, password.is_empty());
     }
+
+    // An idle client has been authenticated by the lack of a password, so a later password must not let it in.
+    let mut idle = client_in(STATES[0], false).await;
+    idle.session.defer_protected_mode();
+    idle.backend().set_admission(Admission::Open);
+    idle.session.refresh();
+    idle.backend().configure(&[("requirepass", "secret")]);
+    assert!(idle.run("GET a").await.starts_with("-DENIED "));
 }
 
 #[tokio::test]

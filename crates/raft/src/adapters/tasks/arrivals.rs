@@ -2,7 +2,7 @@
 //!
 //! The transport and openraft each back off from an unreachable peer, and their pauses would add up to a second.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -13,12 +13,9 @@ pub(crate) async fn run(raft: Arc<Consensus>, transport: Transport, members: wat
     let mut arrivals = transport.arrivals();
     while arrivals.changed().await.is_ok() {
         let members = Arc::clone(&members.borrow());
-        let has_returned =
-            |node: &NodeId| transport.is_connected(*node) && transport.connect_error(*node).is_some();
-        let returned: BTreeSet<NodeId> = members.nodes.keys().copied().filter(has_returned).collect();
-        if returned.is_empty() {
-            continue;
-        }
+        // A connection may have succeeded already, while the peer was too early in its start to take entries.
+        let returned: Vec<NodeId> =
+            members.nodes.keys().copied().filter(|node| transport.is_connected(*node)).collect();
         returned.iter().for_each(|node| transport.end_backoff(*node));
         if raft.trigger().reset_backoff(returned.iter().map(|node| node.0)).await.is_err() {
             return;

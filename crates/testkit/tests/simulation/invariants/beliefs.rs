@@ -3,6 +3,7 @@
 //! The client here behaves like such a library. It takes for granted whatever Redis never rejects, and keeps its
 //! connection after an error. It stays with one node, so that it meets that node's starts and outages.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,7 +29,8 @@ struct Library {
     line: SimConnection,
     db: u64,
     is_subscribed: bool,
-    is_watching: bool,
+    /// The databases in which it watches a key.
+    watched: BTreeSet<u64>,
     is_tracking: bool,
 }
 
@@ -41,7 +43,7 @@ pub(crate) async fn run(load: Arc<Clients>, checks_writes: bool) {
         sleep(RETRY_BACKOFF).await;
         let Ok(line) = connect(node).await else { continue };
         let mut library =
-            Library { line, db: 0, is_subscribed: false, is_watching: false, is_tracking: false };
+            Library { line, db: 0, is_subscribed: false, watched: BTreeSet::new(), is_tracking: false };
         let mut result = library.send(&[&["HELLO", "3"]], 1).await.map(drop);
         while result.is_ok() && !is_over() {
             result = library.step(&load, checks_writes).await;
@@ -86,7 +88,7 @@ impl Library {
                 self.send(&[if self.is_tracking { on } else { &["CLIENT", "TRACKING", "OFF"] }], 1).await?;
             }
             3 => {
-                self.is_watching = true;
+                self.watched.insert(self.db);
                 self.send(&[&["WATCH", "belief"]], 1).await?;
             }
             4 => self.transaction(load).await?,
@@ -97,7 +99,7 @@ impl Library {
 
     /// Sends a transaction in two parts, between which the node's state may change.
     async fn transaction(&mut self, load: &Clients) -> Result<(), End> {
-        self.is_watching = false;
+        self.watched.clear();
         let first = self.send(&[&["MULTI"], &["INCR", "belief"]], 2).await?;
         load.pause(200).await;
         let second = self.send(&[&["INCR", "belief"], &["EXEC"]], 2).await?;
@@ -130,7 +132,7 @@ impl Library {
         let fields = [
             format!("db={}", self.db),
             format!("sub={}", u8::from(self.is_subscribed)),
-            format!("watch={}", u8::from(self.is_watching)),
+            format!("watch={}", self.watched.len()),
             format!("redir={}", if self.is_tracking { 0 } else { -1 }),
             "multi=-1".to_owned(),
             "resp=3".to_owned(),
