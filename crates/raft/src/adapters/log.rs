@@ -32,15 +32,12 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{Elections, Replication, Storage, completions::Receipt, now};
+use super::{Elections, Replication, Storage, completions::Receipt, now, payloads};
 use crate::{
     Fault,
     protocol::memory_rule::Confirmation,
     types::{self, OEntry, OLogId, OVote, TypeConfig},
 };
-
-/// Entries that one step of applying reads from the log.
-const APPLY_ENTRIES_MAX: u64 = 4096;
 
 /// The log as openraft sees it; clones serve as its readers.
 #[derive(Clone)]
@@ -143,7 +140,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start..end, self.storage.options.append_bytes_max)
     }
 
-    /// Reads entries to apply in bounded steps, however far behind the state machine is.
+    /// Returns the entries to apply without their [data](payloads), because openraft collects the whole stream.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -157,13 +154,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
             if range.is_empty() {
                 return None;
             }
-            let end = range.end.min(range.start.saturating_add(APPLY_ENTRIES_MAX));
+            let end = range.end.min(range.start.saturating_add(payloads::READ_ENTRIES_MAX));
             let items: Vec<_> = match reader.read(range.start..end, reader.storage.options.append_bytes_max) {
                 // End of the log. `MachineStore` detects missing entries.
                 Ok(entries) if entries.is_empty() => return None,
                 Ok(entries) => {
                     range.start += entries.len() as u64;
-                    entries.into_iter().map(Ok).collect()
+                    entries.into_iter().map(payloads::strip).map(Ok).collect()
                 }
                 Err(error) => {
                     range.start = range.end;

@@ -28,7 +28,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Replication, Storage, blocking, runtime, snapshot_pacing::Pacer};
+use super::{Replication, Storage, blocking, payloads::Payloads, runtime, snapshot_pacing::Pacer};
 use crate::{
     Capture, CapturedSnapshot, Committed, Fault, Members, Payload, StateMachine,
     types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
@@ -160,6 +160,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             // Let the commit notice go out first, so that leader and follower apply in parallel.
             yield_to_ready_tasks().await;
         }
+        let mut payloads = Payloads::new(entries.size_hint().0);
         let mut entries = entries.fuse();
         let mut is_all_data = true;
         while let Some(first) = entries.next().await {
@@ -168,6 +169,8 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
             for item in std::iter::once(first).chain(ready).take(CHUNK_ENTRIES_MAX) {
                 let (entry, responder) =
                     item.map_err(|error| self.storage.fail(Fault::new(error.to_string())))?;
+                let entry =
+                    payloads.restore(&self.storage, entry).map_err(|fault| self.storage.fail(fault))?;
                 if let EntryPayload::Normal(Data(data)) = &entry.payload {
                     bytes += data.len();
                 }

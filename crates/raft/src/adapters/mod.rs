@@ -17,6 +17,7 @@ pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod network;
 mod outflow;
+mod payloads;
 mod replay;
 mod replication;
 pub(crate) mod runtime;

@@ -25,10 +25,34 @@ use tokio::sync::oneshot;
 
 use super::{Elections, Replication, Storage, log::LogStore, machine::MachineStore, now};
 use crate::{
-    Capture, Committed, Fault, Members, RaftOptions, StateMachine,
+    Capture, Committed, Fault, Members, Payload, RaftOptions, StateMachine,
     protocol::votes::Votes,
     types::{self, Data, OEntry, TypeConfig},
 };
+
+/// A state machine that keeps the entries of each call.
+#[derive(Default)]
+struct Steps(Vec<Vec<Committed>>);
+
+impl StateMachine for Steps {
+    fn apply(&mut self, entries: Vec<Committed>) -> Result<(), Fault> {
+        self.0.push(entries);
+        Ok(())
+    }
+
+    fn capture(&mut self) -> Box<dyn Capture> {
+        Box::new(Empty)
+    }
+
+    fn install(
+        &mut self,
+        _: LogId,
+        _: &Members,
+        _: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
+    ) -> Result<(), Fault> {
+        unreachable!("no test has a snapshot")
+    }
+}
 
 /// A state machine that only counts entries.
 #[derive(Clone, Default)]
@@ -192,9 +216,50 @@ async fn reads_are_bounded_by_bytes() {
     append(&mut log, entries.clone()).await.await.expect("called").expect("written");
     let some = log.limited_get_log_entries(0, 20).await.expect("readable");
     assert!((3..=5).contains(&some.len()), "{} entries of 1 MiB in 4 MiB", some.len());
-    // The apply stream returns everything, in steps.
-    let all: Vec<_> = log.entries_stream(0..20).await.map(|entry| entry.expect("readable")).collect().await;
-    assert_eq!(all, entries);
+}
+
+/// Collects the whole stream before it applies any entry, as openraft does.
+#[tokio::test]
+async fn a_backlog_stays_in_the_log_until_it_is_applied() {
+    let mut log = open(&SimDisk::new(1), Executor::Inline);
+    let steps = Arc::new(Mutex::new(Steps::default()));
+    let mut machine = MachineStore::new(&log.storage, &log.replication, steps.clone());
+    let mut entries: Vec<_> = (0..30).map(|index| entry(index, 1 << 20)).collect();
+    entries[2].payload = EntryPayload::Blank;
+    entries[6].payload =
+        EntryPayload::Membership(types::OMembership::new_with_defaults(vec![[1].into()], []));
+    entries[7] = entry(7, 0);
+    append(&mut log, entries.clone()).await.await.expect("called").expect("written");
+    log.storage.log.evict(15);
+
+    let collected: Vec<_> =
+        log.entries_stream(0..25).await.map(|entry| entry.expect("readable")).collect().await;
+    let has_data =
+        |entry: &OEntry| matches!(&entry.payload, EntryPayload::Normal(Data(data)) if !data.is_empty());
+    assert!(!collected.iter().any(has_data));
+    assert_eq!(collected[6], entries[6], "openraft replies with the membership");
+
+    machine.apply(applied(collected)).await.expect("applied");
+    let steps = std::mem::take(&mut steps.lock().0);
+    let bytes = |entry: &Committed| if let Payload::Data(data) = &entry.payload { data.len() } else { 0 };
+    assert!(
+        steps
+            .iter()
+            .all(|step| step.iter().map(bytes).sum::<usize>() <= log.storage.options.append_bytes_max)
+    );
+    let payload = |entry: &OEntry| Payload::try_from(types::stored_entry(entry.clone())).expect("valid");
+    assert!(steps.into_iter().flatten().map(|entry| entry.payload).eq(entries[..25].iter().map(payload)));
+}
+
+#[tokio::test]
+async fn an_entry_that_has_left_the_log_is_never_applied_without_its_data() {
+    let (mut log, mut machine, tally) = stores(&SimDisk::new(1), Executor::Inline);
+    append(&mut log, vec![entry(0, 10), entry(1, 10)]).await.await.expect("called").expect("written");
+    let collected: Vec<_> =
+        log.entries_stream(0..2).await.map(|entry| entry.expect("readable")).collect().await;
+    log.purge(collected[0].log_id).await.expect("purged");
+    assert!(machine.apply(applied(collected)).await.is_err());
+    assert_eq!(tally.0.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]
