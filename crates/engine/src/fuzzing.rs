@@ -38,7 +38,7 @@ pub fn entry(bytes: &[u8]) -> bool {
 
 /// Fuzzes the first block of a snapshot.
 pub fn head(bytes: &[u8]) -> bool {
-    let Some(replicated) = machine::decode_head(bytes) else { return false };
+    let Ok(replicated) = machine::decode_head(bytes) else { return false };
     let written = machine::encode_head(&replicated);
     let again = machine::decode_head(&written).expect("what was just written");
     assert_eq!(machine::encode_head(&again), written);

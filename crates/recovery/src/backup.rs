@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use quorate_commands::{State, StateDecoder};
-use quorate_machine::level;
 use quorate_machine::state::machine::{self, Replicated};
 use quorate_storage::{SnapshotInfo, SnapshotReader};
 
@@ -109,16 +108,7 @@ pub fn verify(file: &Path, checksums_only: bool) -> Result<Contents, BackupError
 pub(crate) fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicated, BackupError> {
     let invalid = |reason: String| BackupError::State { file: file.display().to_string(), reason };
     let head = reader.next_block()?.ok_or_else(|| invalid("the snapshot is empty".to_owned()))?;
-    let mut replicated = machine::decode_head(&head).ok_or_else(|| {
-        invalid("the snapshot header has an unknown version; use a newer binary".to_owned())
-    })?;
-    if replicated.level > level::LEVEL {
-        return Err(invalid(format!(
-            "the snapshot has feature level {}, but this binary supports only up to {}; use a newer binary",
-            replicated.level,
-            level::LEVEL
-        )));
-    }
+    let mut replicated = machine::decode_head(&head).map_err(|error| invalid(error.to_string()))?;
     let mut decoder = StateDecoder::new();
     while let Some(block) = reader.next_block()? {
         decoder.push(&block).map_err(|error| invalid(error.to_string()))?;

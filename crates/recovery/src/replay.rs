@@ -20,7 +20,7 @@ pub use quorate_storage::{Entry, LogId};
 use crate::backup::{Contents, Counts, contents};
 use quorate_machine::level::LEVEL;
 use quorate_machine::log::batch::{BatchItem, BatchRequest, EntryData};
-use quorate_machine::state::machine::{Replicated, decode_head, encode_head};
+use quorate_machine::state::machine::{HeadError, Replicated, decode_head, encode_head};
 
 mod data;
 mod frontend;
@@ -298,9 +298,10 @@ fn decode(
     mut next_block: impl FnMut() -> Result<Option<Bytes>, quorate_storage::Error>,
 ) -> Result<Replicated, ReplayError> {
     let head = next_block()?.ok_or_else(|| invalid(name, "the snapshot is empty"))?;
-    let mut replicated = decode_head(&head)
-        .ok_or_else(|| invalid(name, "the snapshot header has an unknown version; use a newer binary"))?;
-    check_level(replicated.level)?;
+    let mut replicated = decode_head(&head).map_err(|error| match error {
+        HeadError::FeatureLevel(level) => ReplayError::FeatureLevel(level),
+        HeadError::Format(_) | HeadError::Corrupt => invalid(name, error),
+    })?;
     let mut decoder = StateDecoder::new();
     while let Some(block) = next_block()? {
         decoder.push(&block).map_err(|error| invalid(name, error))?;

@@ -39,8 +39,6 @@ enum ApplyError {
     FeatureLevel { level: u32, own: u32 },
     #[error("the snapshot is empty")]
     EmptySnapshot,
-    #[error("the snapshot header is corrupt")]
-    CorruptSnapshot,
 }
 
 /// The only writer of the shared state, and the parts of the node that receive its effects.
@@ -172,7 +170,7 @@ impl StateMachine for Applier {
         blocks: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
     ) -> Result<(), Fault> {
         let head = blocks.next().ok_or_else(|| Fault::new(ApplyError::EmptySnapshot))??;
-        let mut replicated = decode_head(&head).ok_or_else(|| Fault::new(ApplyError::CorruptSnapshot))?;
+        let mut replicated = decode_head(&head).map_err(Fault::new)?;
         self.check_level(replicated.level).map_err(Fault::new)?;
         let last_own_batch = replicated.origins.last(self.batcher.origin());
         let load = || {

@@ -17,6 +17,7 @@ use super::execution::{Batch, BatchId};
 use super::expiry;
 use super::voter_memory::VoterMemory;
 use crate::ids;
+use crate::level::LEVEL;
 use crate::log::batch::{DecodeError, EntryData, Origin, POSITION_BITS, Requests, Timestamp};
 use crate::log::origins::{Order, Origins};
 
@@ -302,12 +303,36 @@ pub fn encode_head(replicated: &Replicated) -> Vec<u8> {
     head
 }
 
+/// Why a snapshot's first block cannot be decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum HeadError {
+    #[error(
+        "the snapshot has feature level {0}, but this binary supports only up to {LEVEL}; use a newer binary"
+    )]
+    FeatureLevel(u32),
+    #[error(
+        "the snapshot header has version {0}, but this binary supports only up to {HEAD_FORMAT}; use a newer binary"
+    )]
+    Format(u8),
+    #[error("the snapshot header is corrupt")]
+    Corrupt,
+}
+
 /// Decodes a snapshot's first block, with an empty `State`.
-pub fn decode_head(head: &[u8]) -> Option<Replicated> {
-    let (fixed, rest) = head.split_first_chunk::<4>()?;
-    if fixed[0] != HEAD_FORMAT {
-        return None;
+///
+/// The feature level is checked first, because a newer level may change everything after it.
+pub fn decode_head(head: &[u8]) -> Result<Replicated, HeadError> {
+    let (&[format, seeded, low, high], rest) = head.split_first_chunk().ok_or(HeadError::Corrupt)?;
+    let level = u16::from_le_bytes([low, high]).into();
+    match format {
+        _ if level > LEVEL => Err(HeadError::FeatureLevel(level)),
+        HEAD_FORMAT => decode_tables(level, seeded == 1, rest).ok_or(HeadError::Corrupt),
+        0 => Err(HeadError::Corrupt),
+        _ => Err(HeadError::Format(format)),
     }
+}
+
+fn decode_tables(level: u32, seeded: bool, rest: &[u8]) -> Option<Replicated> {
     let (origins, rest) = Origins::decode(rest)?;
     let (count, mut rest) = rest.split_first_chunk::<4>()?;
     let mut highest_ids = BTreeMap::new();
@@ -317,8 +342,7 @@ pub fn decode_head(head: &[u8]) -> Option<Replicated> {
         highest_ids.insert(ids::number_of(id), id);
         rest = after;
     }
-    let level = u16::from_le_bytes([fixed[2], fixed[3]]).into();
-    let (seeded, memory) = (fixed[1] == 1, VoterMemory::decode(level, rest)?);
+    let memory = VoterMemory::decode(level, rest)?;
     Some(Replicated {
         state: State::new(Seed([0; 16])),
         origins,

@@ -7,7 +7,7 @@ use quorate_raft_types::NodeId;
 use quorate_resp::Protocol;
 
 use super::effects::{Audience, Effect, Frontend};
-use super::machine::Replicated;
+use super::machine::{HeadError, Replicated, decode_head, encode_head};
 use crate::level::LEVEL;
 use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 
@@ -183,4 +183,18 @@ fn an_eviction_is_not_a_change_by_the_client_that_caused_it() {
     assert_eq!(keys("invalidated", &effects[..end]), 4, "{effects:?}");
     assert_eq!(evicted + keys("invalidated", &effects[end..]), 4 - left, "{effects:?}");
     assert!(evicted > 0);
+}
+
+#[test]
+fn the_head_of_a_newer_version_is_not_called_corrupt() {
+    let head = |level| encode_head(&Replicated { level, ..Replicated::new() });
+    let (own, newer) = (head(LEVEL), head(LEVEL + 1));
+    for (head, expected) in [
+        ([&newer[..4], b"another layout"].concat(), HeadError::FeatureLevel(LEVEL + 1)),
+        ([&[2], &newer[1..]].concat(), HeadError::FeatureLevel(LEVEL + 1)),
+        ([&[2], &own[1..]].concat(), HeadError::Format(2)),
+        (own[..own.len() - 1].to_vec(), HeadError::Corrupt),
+    ] {
+        assert_eq!(decode_head(&head).err(), Some(expected));
+    }
 }

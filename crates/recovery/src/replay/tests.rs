@@ -167,3 +167,18 @@ fn a_saved_replay_continues_like_the_original() {
     let error = Replay::load("saved", &mut &bytes[..bytes.len() / 2]).unwrap_err().to_string();
     assert!(error.starts_with("saved is corrupt"), "{error}");
 }
+
+#[test]
+fn a_snapshot_of_a_newer_feature_level_is_reported_as_such_whatever_its_layout() {
+    let scratch = tempfile::tempdir().unwrap();
+    let disk = Arc::new(RealDisk::new(scratch.path()).unwrap());
+    let mut writer = SnapshotStore::open(disk).unwrap().create().unwrap();
+    let head = encode_head(&Replicated { level: LEVEL + 1, ..Replicated::new() });
+    writer.write_block(&[&head[..4], b"another layout"].concat()).unwrap();
+    let info = writer.finish(Some(LogId::new(1, 1, 1)), Bytes::new(), 0).unwrap();
+    let file = scratch.path().join(format!("snapshots/{}.snap", info.id));
+    let replayed = Replay::load("newer", &mut &std::fs::read(&file).unwrap()[..]).unwrap_err().to_string();
+    for error in [replayed, crate::backup::verify(&file, false).unwrap_err().to_string()] {
+        assert!(error.contains(&format!("has feature level {}", LEVEL + 1)), "{error}");
+    }
+}
