@@ -107,4 +107,9 @@ levels! {
         /// `CLUSTER KEYSLOT` in scripts.
         KEYSLOT_IN_SCRIPTS;
     }
+    7 {
+        /// [Script runtime V4](decisions/0051-script-runtime-v3.md#runtime-v4): `pairs` and `next` visit the items that
+        /// the loop appends to a list.
+        SCRIPT_RUNTIME_V4;
+    }
 }

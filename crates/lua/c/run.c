@@ -104,17 +104,18 @@ static void resetstacks (lua_State *L) {
 
 
 /* The allocator must not fail. */
-lua_State *quorate_open (lua_Alloc allocate, double (*power) (double, double), int sorted) {
+lua_State *quorate_open (lua_Alloc allocate, double (*power) (double, double), int keyorder) {
   lua_State *L = lua_newstate(allocate, NULL);
   global_State *g = G(L);
   g->GCthreshold = MAX_LUMEM;  /* the incremental collector never runs, so write barriers are not needed */
   g->run.enabled = 1;
   g->run.power = power;
+  g->run.keyorder = keyorder;
   removelimits(L);
   g->run.cache = luaH_new(L, 0, 0);
   L->hookmask = LUA_MASKCOUNT;
   luaR_openlibs(L);
-  if (sorted) luaR_opensorted(L);
+  if (keyorder != KEYS_HASHED) luaR_opensorted(L);
   return L;
 }
 

@@ -16,6 +16,9 @@
 /* Mirrored by `Limit' in src/state.rs. */
 enum { ABORT_STEPS = 1, ABORT_MEMORY, ABORT_DEPTH, ABORT_REQUESTED };
 
+/* Mirrored by `KeyOrder' in src/state.rs. */
+enum { KEYS_HASHED, KEYS_SORTED, KEYS_SORTED_APPENDED };
+
 /* The value of a limit outside a run. Adding to it cannot overflow. */
 #define UNLIMITED	(PTRDIFF_MAX / 4)
 
@@ -26,6 +29,7 @@ enum { WALK_TABLE, WALK_CHAIN, WALK_KEY, WALK_FIELDS };
 
 typedef struct Run {
   int enabled;
+  int keyorder;
   int aborted;  /* 0 or the reason */
   int collections;  /* requested by the script so far */
   ptrdiff_t budget;  /* steps at the start; `counts.left' has the rest */

@@ -1,8 +1,8 @@
 /*
-** Sorted table traversal of runtime V3: `next', `pairs' and `table.foreach'.
+** Sorted table traversal of runtimes V3 and V4: `next', `pairs' and `table.foreach'.
 **
 ** The order is that of runtime V1: numbers, strings by their bytes, booleans, then objects. A traversal visits the keys
-** that the table had at its start and still has.
+** that the table had at its start and still has. In V4 it also visits the items that are appended to the table's list.
 **
 ** A table's keys are cached as a chain of sorted lists, each less than half as long as the next older one. The keys of a
 ** list never change, so a traversal only keeps the head of the chain. Added keys become a new list when the next
@@ -297,7 +297,38 @@ static int skipremoved (lua_State *L, Table *list, Table *t) {
 }
 
 
-/* Replaces `key' by the next key of the chain that `t' has, and returns its value, or NULL at the end. */
+/* Whether `t' may have keys that the chain lacks. */
+static int mayhavegrown (lua_State *L, const Table *head, Table *t) {
+  TValue table;
+  if (!t->ordered || !ttisnil(&head->array[ADDED])) return 1;
+  sethvalue(L, &table, t);
+  return hvalue(luaH_get(L, G(L)->run.orders, &table)) != head;
+}
+
+
+/*
+** Returns the first index of the table's list between `key' and `bound', the chain's next key or nil, or 0 if there is
+** none. The list is the array part, which Lua's own `next' reads as it changes, and the items up to `#t'. Other new keys
+** are skipped, so a loop that adds an entry to a map for each of its entries ends.
+*/
+static int appendedindex (lua_State *L, const Table *head, Table *t, const TValue *key, const TValue *bound) {
+  int index, last = MAX_INT - 1;
+  if (!ttisnumber(key) || nvalue(key) < 1 || nvalue(key) >= last) return 0;
+  index = cast_int(nvalue(key)) + 1;
+  if (ttisnumber(bound) && nvalue(bound) <= last) {
+    last = cast_int(nvalue(bound));
+    if (last == nvalue(bound)) last--;
+  }
+  if (index > last || !mayhavegrown(L, head, t)) return 0;
+  for (; index <= t->sizearray && index <= last; index++) {
+    if (!ttisnil(&t->array[index - 1])) return index;
+    if (index % 16 == 0) countextra(L, 1);
+  }
+  return (index <= last && !ttisnil(luaH_getnum(L, t, index)) && index <= luaH_getn(L, t)) ? index : 0;
+}
+
+
+/* Replaces `key' by the next key that the traversal visits, and returns its value, or NULL at the end. */
 static const TValue *advance (lua_State *L, Table *head, Table *t, TValue *key) {
   ptrdiff_t searches = 0;
   for (;;) {
@@ -312,6 +343,10 @@ static const TValue *advance (lua_State *L, Table *head, Table *t, TValue *key) 
         if (ttisnil(&least) || compare(L, &candidate, &least) < 0) least = candidate;
       }
       surcharge(L, ++searches % 2);
+    }
+    if (head && G(L)->run.keyorder == KEYS_SORTED_APPENDED) {
+      int index = appendedindex(L, head, t, key, &least);
+      if (index > 0) setnvalue(&least, cast_num(index));
     }
     if (ttisnil(&least)) return NULL;
     *key = least;

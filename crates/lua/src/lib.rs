@@ -2,7 +2,7 @@
 //!
 //! All runtimes of `quorate-script`, which owns the sandbox and Redis' libraries, use this crate:
 //! - V1 (below feature level 5) only links it as the library behind `mlua`.
-//! - V2 and V3 use [`State`] and [`Frame`].
+//! - V2 and later use [`State`] and [`Frame`].
 //!
 //! Invariants: all threads of a state share one budget. From V2 on, the step count, the heap size, the timing of collections
 //! and the order of `next` depend only on the script and its inputs.

@@ -64,6 +64,8 @@ pub enum KeyOrder {
     Hashed,
     /// Numbers, strings by their bytes, booleans, then objects.
     Sorted,
+    /// The same, including the items that are appended to the table's list during the traversal.
+    SortedWithAppended,
 }
 
 /// A Lua state with the base, table, string and math libraries. After an abort it runs no more code: drop it.
@@ -79,7 +81,7 @@ impl State {
     /// A new state. `power` computes the operator `^`.
     pub fn new(power: extern "C" fn(f64, f64) -> f64, order: KeyOrder) -> State {
         // SAFETY: `allocate` has the contract of `lua_Alloc`, and never fails.
-        State { lua: unsafe { sys::quorate_open(allocate, power, (order == KeyOrder::Sorted).into()) } }
+        State { lua: unsafe { sys::quorate_open(allocate, power, order as c_int) } }
     }
 
     /// Gives access to the stack and the heap. The values on the stack are the frame's arguments.

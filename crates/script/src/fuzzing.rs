@@ -11,8 +11,12 @@ use crate::{
 /// Small, as tests are not compiled to be fast.
 const LIMITS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 << 20, ..Limits::RUN };
 
-const RUNTIMES: [Runtime; 3] =
-    [Runtime::V1, Runtime::V2 { redis_version: "7.4.0" }, Runtime::V3 { redis_version: "7.4.0" }];
+const RUNTIMES: [Runtime; 4] = [
+    Runtime::V1,
+    Runtime::V2 { redis_version: "7.4.0" },
+    Runtime::V3 { redis_version: "7.4.0" },
+    Runtime::V4 { redis_version: "7.4.0" },
+];
 
 /// A host without commands.
 struct EchoHost;
@@ -63,7 +67,7 @@ fn script_accepts(code: &str, argument: &[u8]) -> bool {
         Value::Error(error) if error.windows(12).any(|part| part == b"Script ended") => false,
         other => panic!("{runtime:?}: {other:?}"),
     };
-    RUNTIMES.map(takes) == [true; 3]
+    RUNTIMES.map(takes) == [true; RUNTIMES.len()]
 }
 
 /// Checks that decoded JSON survives encoding and decoding again.
@@ -128,7 +132,7 @@ pub fn code(code: &[u8]) -> bool {
         assert_eq!(reply(), reply(), "a script does the same again");
         is_script
     };
-    RUNTIMES.map(compiles) == [true; 3]
+    RUNTIMES.map(compiles) == [true; RUNTIMES.len()]
 }
 
 #[cfg(test)]

@@ -10,8 +10,13 @@ pub enum Runtime {
         /// `redis.REDIS_VERSION`, as `major.minor.patch`.
         redis_version: &'static str,
     },
-    /// From feature level 6. It is V2 with V1's sorted `pairs`, a reserve of steps, and correctly rounded powers.
+    /// At feature level 6. It is V2 with V1's sorted `pairs`, a reserve of steps, and correctly rounded powers.
     V3 {
+        /// `redis.REDIS_VERSION`, as `major.minor.patch`.
+        redis_version: &'static str,
+    },
+    /// From feature level 7. It is V3, but `pairs` and `next` visit the items that the loop appends to a list.
+    V4 {
         /// `redis.REDIS_VERSION`, as `major.minor.patch`.
         redis_version: &'static str,
     },

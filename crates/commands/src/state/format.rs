@@ -1,4 +1,4 @@
-//! The snapshot format of the state, versions 1 to 4: this crate's blocks, then the keyspace's.
+//! The snapshot format of the state, versions 1 to 5: this crate's blocks, then the keyspace's.
 //!
 //! Numbers are little-endian. Storage frames and checksums each block, and keeps their order.
 //!
@@ -6,9 +6,9 @@
 //! snapshot := header settings* users* scripts* waiters* subscriptions* deliveries* keyspace
 //! header   := 0x41 "QSTA" version:u16 clock:i64     clock in milliseconds since the Unix epoch
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
-//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2 to 4: a library loaded by runtime V1 to V3
-//!                                                   (3 from version 3, 4 from 4). Code may span blocks; `last` marks
-//!                                                   the final one. Scripts are in load order.
+//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2 to 5: a library loaded by runtime V1 to V4
+//!                                                   (3 to 5 from the version of that number). Code may span blocks;
+//!                                                   `last` marks the final one. Scripts are in load order.
 //! waiters  := 0x44 bytes                            concatenated: the blocked requests, see blocking/waiters.rs
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
@@ -41,9 +41,7 @@ use crate::{Settings, Users};
 
 const MAGIC: &[u8; 4] = b"QSTA";
 /// The highest snapshot version that this binary writes.
-pub const VERSION: u16 = 4;
-/// The version without libraries of runtime V3, which 0.3.0 reads.
-const VERSION_WITHOUT_V3_LIBRARIES: u16 = 3;
+pub const VERSION: u16 = 5;
 /// The version without libraries of runtime V2, which 0.2.0 reads.
 const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
 /// The version without pending deliveries, which older binaries read too.
@@ -59,6 +57,7 @@ const SCRIPT: u8 = 1;
 const LIBRARY_V1: u8 = 2;
 const LIBRARY_V2: u8 = 3;
 const LIBRARY_V3: u8 = 4;
+const LIBRARY_V4: u8 = 5;
 /// A block of settings is closed once it is this long; with one more record it stays below 64 KiB.
 const BLOCK_BYTES_FULL: usize = 48 * 1024;
 
@@ -147,16 +146,11 @@ impl Iterator for StateEncoder {
 pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     let mut head = vec![HEADER];
     head.extend_from_slice(MAGIC);
-    let has_library =
-        |kind| snapshot.scripts.libraries().any(|library| library_kind(library.runtime) == kind);
-    let version = if has_library(LIBRARY_V3) {
-        VERSION
-    } else if has_library(LIBRARY_V2) {
-        VERSION_WITHOUT_V3_LIBRARIES
-    } else if snapshot.deliveries.is_empty() {
-        VERSION_WITHOUT_DELIVERIES
-    } else {
-        VERSION_WITHOUT_V2_LIBRARIES
+    let version = match snapshot.scripts.libraries().map(|library| library_kind(library.runtime)).max() {
+        // Each of these kinds came with the version of its number.
+        Some(kind @ LIBRARY_V2..) => u16::from(kind),
+        _ if snapshot.deliveries.is_empty() => VERSION_WITHOUT_DELIVERIES,
+        _ => VERSION_WITHOUT_V2_LIBRARIES,
     };
     head.extend_from_slice(&version.to_le_bytes());
     head.extend_from_slice(&snapshot.clock.0.to_le_bytes());
@@ -246,6 +240,7 @@ fn library_kind(runtime: Runtime) -> u8 {
         Runtime::V1 => LIBRARY_V1,
         Runtime::V2 { .. } => LIBRARY_V2,
         Runtime::V3 { .. } => LIBRARY_V3,
+        Runtime::V4 { .. } => LIBRARY_V4,
     }
 }
 
@@ -381,11 +376,12 @@ impl StateDecoder {
                     self.scripts.cache(&sha, Arc::new(Script { code: code.into(), flags }));
                 }
             }
-            LIBRARY_V1..=LIBRARY_V3 => {
+            LIBRARY_V1..=LIBRARY_V4 => {
                 let runtime = match *kind {
                     LIBRARY_V1 => Runtime::V1,
                     LIBRARY_V2 => runtime(State::SCRIPT_RUNTIME_V2),
-                    _ => runtime(State::SCRIPT_RUNTIME_V3),
+                    LIBRARY_V3 => runtime(State::SCRIPT_RUNTIME_V3),
+                    _ => runtime(State::SCRIPT_RUNTIME_V4),
                 };
                 let library = quorate_script::load_library(runtime, &code)
                     .map_err(|error| DecodeError::Script(error.to_string()))?;
@@ -575,8 +571,8 @@ mod tests {
         assert!(matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot)));
         assert!(matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_))));
         let mut later = blocks;
-        later[0][5] = 5;
-        assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 5 })));
+        later[0][5] = 6;
+        assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 6 })));
     }
 
     proptest! {

@@ -79,7 +79,7 @@ fn head_blocks_match_the_released_format() {
     assert!(read.waiters.iter().eq(state.waiters.iter()));
 }
 
-/// Version 2 adds pending deliveries, and version 3 libraries of runtime V2.
+/// Version 2 adds pending deliveries, and versions 3 to 5 libraries of runtimes V2 to V4.
 #[test]
 fn deliveries_and_v2_libraries_match_the_released_formats() {
     let check = |state: &State, file: &str| {
@@ -104,4 +104,9 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
     let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V3), code);
     state.scripts.add_library(library.expect("a good library"));
     check(&state, "fixtures/v4/state-head.txt");
+
+    let code = b"#!lua name=appended\nredis.register_function('h', function() return 1 end)";
+    let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V4), code);
+    state.scripts.add_library(library.expect("a good library"));
+    check(&state, "fixtures/v5/state-head.txt");
 }

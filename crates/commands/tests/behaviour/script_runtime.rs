@@ -155,3 +155,33 @@ fn a_snapshot_restores_a_library_on_the_runtime_that_loaded_it() {
     let names: Vec<_> = restored.scripts.libraries().map(|library| &*library.functions[0].name).collect();
     assert_eq!(names, ["new459776", "old459268", "d", "a"]);
 }
+
+/// Counts to 5 if the loop visits what it appends, and to 2 if not.
+const WORKLIST: &str = "local t = {1} for i in pairs(t) do if i < 5 then t[i + 1] = 1 end end";
+
+#[test]
+fn entries_of_runtime_v3_skip_appended_items() {
+    let script = format!("{WORKLIST} return #t");
+    let levels = [State::SCRIPT_RUNTIME_V2, State::SCRIPT_RUNTIME_V3, State::SCRIPT_RUNTIME_V4];
+    assert_eq!(levels.map(|level| eval(&mut node_at(level), &script)), ["5", "2", "5"]);
+}
+
+#[test]
+fn a_library_of_runtime_v3_keeps_its_functions_which_then_run_on_v4() {
+    let library = |name: &str| {
+        format!(
+            "#!lua name={name}\n{WORKLIST}
+             for i = 1, #t do redis.register_function('{name}' .. i, function() {WORKLIST} return #t end) end"
+        )
+    };
+    let mut node = node_at(State::SCRIPT_RUNTIME_V3);
+    assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("old")]), "old");
+    assert_eq!(request(&mut node, &["FCALL", "old1", "0"]), "2");
+    node.state.feature_level = State::SCRIPT_RUNTIME_V4;
+    assert_eq!(request(&mut node, &["FCALL", "old1", "0"]), "5");
+    assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("new")]), "new");
+    let restored = State::decode(node.state.capture().encode()).expect("a valid snapshot");
+    assert_eq!(restored.scripts, node.state.scripts);
+    let counts: Vec<_> = restored.scripts.libraries().map(|library| library.functions.len()).collect();
+    assert_eq!(counts, [5, 2]);
+}

@@ -1,4 +1,4 @@
-//! The differences between runtimes V2 and V3 (decision 0051).
+//! The differences between runtimes V2, V3 and V4 (decision 0051).
 
 use quorate_lua::KeyOrder;
 
@@ -33,6 +33,10 @@ impl Revision {
                 key_order: KeyOrder::Sorted,
                 power: power::rounded,
                 reserve_factor: 8,
+            },
+            Runtime::V4 { redis_version } => Revision {
+                key_order: KeyOrder::SortedWithAppended,
+                ..Revision::of(Runtime::V3 { redis_version })
             },
         }
     }

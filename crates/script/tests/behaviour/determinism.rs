@@ -10,9 +10,9 @@ use quorate_script::{Interpreter, Limits};
 use super::{Echo, LIMITS, RUNTIMES, run_within};
 
 /// The replies of all runtimes.
-fn run(code: &str) -> [String; 3] {
-    // A thread replaces its machine when the runtime changes between V2 and V3, so each needs its own.
-    thread_local!(static INTERPRETERS: RefCell<[Interpreter; 3]> = RefCell::default());
+fn run(code: &str) -> [String; 4] {
+    // A thread replaces its machine when the runtime changes among V2 to V4, so each needs its own.
+    thread_local!(static INTERPRETERS: RefCell<[Interpreter; 4]> = RefCell::default());
     INTERPRETERS.with_borrow_mut(|interpreters| {
         std::array::from_fn(|i| {
             let limits = Limits { runtime: RUNTIMES[i], ..LIMITS };
@@ -41,7 +41,7 @@ const SCRIPTS: [&str; 15] = [
 ];
 
 /// Runs a script on a fresh machine.
-fn fresh(code: &'static str) -> [String; 3] {
+fn fresh(code: &'static str) -> [String; 4] {
     thread::spawn(move || run(code)).join().expect("scripts do not panic")
 }
 

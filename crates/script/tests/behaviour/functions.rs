@@ -7,21 +7,21 @@ use super::{Echo, LIMITS, RUNTIMES, reply_text};
 
 fn call(code: &str, function: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
     let sha = sha1_hex(code.as_bytes());
-    let [v1, v2, v3] = RUNTIMES.map(|runtime| {
+    let [v1, v2, v3, v4] = RUNTIMES.map(|runtime| {
         let mut reply = Reply::new(Protocol::Resp3);
         let call =
             Call { sha: &sha, code: code.as_bytes(), keys, args, limits: Limits { runtime, ..LIMITS } };
         call_function(call, function, &mut Echo::default(), &mut reply).expect("within its limits");
         reply_text(&mut reply)
     });
-    assert_eq!([&v1, &v3], [&v2; 2]);
+    assert_eq!([&v1, &v3, &v4], [&v2; 3]);
     v2
 }
 
 fn load(code: &str) -> Result<Library, LoadError> {
-    let [v1, v2, v3] = RUNTIMES.map(|runtime| load_library(runtime, code.as_bytes()));
-    let functions = [&v1, &v2, &v3].map(|loaded| loaded.as_ref().map(|library| &library.functions));
-    assert_eq!([functions[0], functions[2]], [functions[1]; 2]);
+    let [v1, v2, v3, v4] = RUNTIMES.map(|runtime| load_library(runtime, code.as_bytes()));
+    let functions = [&v1, &v2, &v3, &v4].map(|loaded| loaded.as_ref().map(|library| &library.functions));
+    assert_eq!(functions, [functions[1]; 4]);
     v2
 }
 

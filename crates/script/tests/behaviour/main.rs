@@ -1,7 +1,7 @@
 //! Black-box tests of script behaviour, one topic per file.
 //!
 //! `bounds`, `counts` and `sandbox` pin runtime V1. `garbage`, `globals`, `growth` and `limits` test V2, and
-//! `order` and `reserve` V3. The others test all.
+//! `order` and `reserve` V3 and V4. The others test all.
 
 mod abuse;
 mod bounds;
@@ -89,13 +89,14 @@ pub(crate) const LIMITS: Limits =
 
 pub(crate) const V2: Runtime = Runtime::V2 { redis_version: "7.4.0" };
 pub(crate) const V3: Runtime = Runtime::V3 { redis_version: "7.4.0" };
-pub(crate) const RUNTIMES: [Runtime; 3] = [Runtime::V1, V2, V3];
+pub(crate) const V4: Runtime = Runtime::V4 { redis_version: "7.4.0" };
+pub(crate) const RUNTIMES: [Runtime; 4] = [Runtime::V1, V2, V3, V4];
 
 /// Runs a script on all runtimes, which must agree; its reply in RESP3, line ends as spaces.
 pub(crate) fn run_on(host: &mut Echo, code: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
     let before = host.clone();
     let reply = run_within(LIMITS, host, code, keys, args);
-    for runtime in [V2, V3] {
+    for runtime in [V2, V3, V4] {
         let mut other = before.clone();
         assert_eq!(
             run_within(Limits { runtime, ..LIMITS }, &mut other, code, keys, args),

@@ -1,8 +1,9 @@
-//! Sorted traversal in runtime V3: it visits what V1 visits, at a cost that V2's scripts can afford.
+//! Sorted traversal in runtimes V3 and V4: it visits what V1 visits, at a cost that V2's scripts can afford. V4 also
+//! visits appended items, as V2 does.
 
 use quorate_script::{Limits, Runtime};
 
-use super::{Echo, V3, abort_of, run_within};
+use super::{Echo, V2, V3, V4, abort_of, run_within};
 
 fn run(runtime: Runtime, code: &str) -> String {
     run_within(Limits { runtime, ..Limits::RUN }, &mut Echo::default(), code, &[], &[])
@@ -37,6 +38,83 @@ fn traversals_visit_what_they_visit_in_v1() {
         let expected = run(Runtime::V1, &code);
         assert!(expected.starts_with('$'), "{code}: {expected}");
         assert_eq!(run(V3, &code), expected, "{code}");
+        assert_eq!(run(V4, &code), expected, "{code}");
+    }
+}
+
+/// Each is a loop over `t` whose body is `step(k, v)`.
+const LOOPS: [&str; 6] = [
+    "for k, v in pairs(t) do step(k, v) end",
+    "for k, v in next, t do step(k, v) end",
+    "table.foreach(t, step)",
+    "local k, v = next(t) while k do step(k, v) k, v = next(t, k) end",
+    "for k, v in pairs(t) do for _ in pairs(t) do end step(k, v) end",
+    "for k, v in pairs(t) do step(k, v) collectgarbage() end",
+];
+
+/// Returns the numeric keys that a loop visits. Its body runs for them only.
+fn visited(runtime: Runtime, table: &str, traversal: &str, body: &str) -> String {
+    let code = format!(
+        "local seen, t = {{}} {table}
+         local function step(k, v) if type(k) == 'number' then seen[#seen + 1] = k {body} end end
+         {traversal} return table.concat(seen, ' ')"
+    );
+    let reply = run(runtime, &code);
+    assert!(reply.starts_with('$'), "{code}: {reply}");
+    reply.split_once(' ').expect("a bulk string").1.to_owned()
+}
+
+#[test]
+fn a_loop_visits_the_items_that_it_appends_to_a_list() {
+    const LISTS: [&str; 4] = [
+        "t = {1}",
+        "t = {1, 2, 3}",
+        "t = {} for i = 1, 33 do t[i] = i end",
+        "t = {1, 2, 3, 4, 5, 6, 7, 8} for i = 1, 6 do table.remove(t) end",
+    ];
+    const BODIES: [&str; 6] = [
+        "if #t < 70 then table.insert(t, 0) end",
+        "if k < 40 then t[#t + 1] = 0 t[#t + 1] = 0 end",
+        "if k == #t and k < 70 then rawset(t, k + 1, false) end",
+        "if #t < 70 then table.insert(t, k + 1, 0) end",
+        "if #t < 70 then table.insert(t, 0) table.insert(t, 0) table.remove(t, k) end",
+        // An appended item is removed again, and leaves a hole.
+        "if k == 1 then for i = 1, 5 do table.insert(t, 0) end t[#t - 1] = nil end",
+    ];
+    for (list, traversal) in LISTS.into_iter().flat_map(|list| LOOPS.map(|each| (list, each))) {
+        for body in BODIES {
+            let [hashed, sorted] = [V2, V4].map(|runtime| visited(runtime, list, traversal, body));
+            assert_eq!(sorted, hashed, "{list} {traversal} {body}");
+        }
+    }
+}
+
+#[test]
+fn a_list_may_share_its_table_with_other_keys() {
+    for (table, expected) in [
+        ("t = {1, a = 1, b = 1, c = 1, d = 1, e = 1}", "1 2 3 4 5 6"),
+        ("t = {[1] = 1, [2] = 1, [3] = 1}", "1 2 3 4 5 6"),
+        ("t = {1, [0] = 1, [1.5] = 1, [100] = 1, [1 / 0] = 1}", "0 1 1.5 2 3 4 5 6 100 inf"),
+    ] {
+        for traversal in LOOPS {
+            let body = "if #t < 6 then table.insert(t, 0) end";
+            assert_eq!(visited(V4, table, traversal, body), expected, "{table} {traversal}");
+        }
+    }
+}
+
+/// A loop that followed these keys would never end.
+#[test]
+fn other_added_keys_are_skipped() {
+    for (table, body, expected) in [
+        ("t = {[1000] = 1, [2000] = 1}", "t[k + 1] = 1", "1000 2000"),
+        ("t = {1, 2, [1000] = 1}", "if k > 2 then t[k + 1] = 1 end", "1 2 1000"),
+        ("t = {1, 2}", "t[k + 100] = 1 t[k + 0.25] = 1 t[-k] = 1", "1 2"),
+        ("t = {[-1] = 1, [2 ^ 31 - 1] = 1}", "t[k + 1] = 1", "-1 2147483647"),
+    ] {
+        for runtime in [V3, V4] {
+            assert_eq!(visited(runtime, table, LOOPS[0], body), expected, "{table} {body}");
+        }
     }
 }
 
@@ -73,7 +151,7 @@ fn the_order_follows_random_changes() {
           end
         end
         return 1";
-    assert_eq!(run(V3, code), ":1");
+    assert_eq!([V3, V4].map(|runtime| run(runtime, code)), [":1"; 2]);
 }
 
 #[test]
@@ -109,11 +187,20 @@ fn large_and_changing_tables_take_almost_linear_steps() {
         "while next(map) do map[next(map)] = nil end",
         "for i = 1, n do map[next(map)] = nil map[i * 7919 % n + 0.5] = i end",
         "local sets = {} for i = 1, 100 do sets[i] = {} end for i = 1, n do local t = sets[i % 100 + 1] t[-i] = next(t) or 1 end",
+        "local t = {1} for k in pairs(t) do if k < n then t[k + 1] = k end end",
+        "local t = {1} for k in next, t do next({1}) if k < n / 4 then t[k + 1] = k end end",
+        "local t = {} for i = 1, n do t[i] = i end for i = 2, n do t[i] = nil end for i = 1, n do for _ in pairs(t) do end end",
     ] {
         let code =
             format!("local n, map = {ITEMS}, {{}} for i = 1, n do map[i + 0.25] = i end {work} return 1");
-        let limits = Limits { runtime: V3, steps_max: 50 * ITEMS, ..Limits::RUN };
-        assert_eq!(run_within(limits, &mut Echo::default(), &code, &[], &[]), ":1", "{work}");
+        for runtime in [V3, V4] {
+            let limits = Limits { runtime, steps_max: 50 * ITEMS, ..Limits::RUN };
+            assert_eq!(
+                run_within(limits, &mut Echo::default(), &code, &[], &[]),
+                ":1",
+                "{runtime:?}: {work}"
+            );
+        }
     }
 }
 
