@@ -62,6 +62,7 @@ impl Node {
                 lookups: None,
                 user: None,
                 memory_limit: None,
+                used: None,
             };
             read(&context, command, args, &mut self.reply);
         } else {

@@ -4,6 +4,7 @@
 //! command and checked permissions and the memory limit. Error replies are written only here, and a failed command has
 //! no other effect.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,9 +23,9 @@ pub struct Read<'a> {
     pub db: DbIndex,
     /// Keys that expire at or before this time do not exist. Never earlier than the state's clock.
     pub now: Millis,
-    /// The time that replies report and compute TTLs from.
+    /// The time that replies report and compute TTLs from. Commands get it from [`Read::clock`].
     pub reply_time: ReplyTime,
-    /// The seed for commands with random replies.
+    /// The seed for commands with random replies. They use it through [`Read::rng`].
     pub seed: u64,
     /// The local node, if it replies to this request.
     pub node: Option<&'a dyn LocalNode>,
@@ -34,6 +35,15 @@ pub struct Read<'a> {
     pub user: Option<&'a User>,
     /// The memory limit of the node, if the read runs on that node alone. With `None`, the voters' limits bound it.
     pub memory_limit: Option<u64>,
+    /// Records the inputs that the command uses, in the trial of a script.
+    pub used: Option<&'a UsedInputs>,
+}
+
+/// Which inputs a read has used that would differ in another run on the same state.
+#[derive(Debug, Default)]
+pub struct UsedInputs {
+    pub(crate) random: Cell<bool>,
+    pub(crate) clock: Cell<bool>,
 }
 
 /// `keyspace_hits` and `keyspace_misses` of `INFO`.
@@ -152,6 +162,7 @@ pub fn write_or_block(
             lookups: None,
             user,
             memory_limit: None,
+            used: None,
         };
         self::read(&read, command, args, reply);
         return None;
@@ -210,7 +221,18 @@ impl<'a> Read<'a> {
 
     /// Returns a random number generator for this read.
     pub fn rng(&self) -> Rng {
+        if let Some(used) = self.used {
+            used.random.set(true);
+        }
         Rng::from_u64(self.seed)
+    }
+
+    /// Returns the time that replies report.
+    pub fn clock(&self) -> ReplyTime {
+        if let Some(used) = self.used {
+            used.clock.set(true);
+        }
+        self.reply_time
     }
 }
 
@@ -227,6 +249,7 @@ impl Write<'_> {
             lookups: None,
             user: self.user,
             memory_limit: None,
+            used: None,
         }
     }
 

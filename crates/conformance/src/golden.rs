@@ -292,6 +292,7 @@ impl Local {
                     lookups: None,
                     user: None,
                     memory_limit: None,
+                    used: None,
                 };
                 read(&context, command, args, &mut reply);
             }

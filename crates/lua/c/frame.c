@@ -16,6 +16,7 @@
 #include "ldo.h"
 #include "lfunc.h"
 #include "lgc.h"
+#include "lopcodes.h"
 #include "lstate.h"
 #include "lstring.h"
 #include "ltable.h"
@@ -240,6 +241,31 @@ void quorate_extend (lua_State *L, ptrdiff_t steps) {
 ptrdiff_t quorate_steps (lua_State *L) { return G(L)->run.budget - G(L)->counts.left; }
 ptrdiff_t quorate_heapbytes (lua_State *L) { return G(L)->run.bytes; }
 void quorate_setlimit (lua_State *L, ptrdiff_t bytesmax) { luaR_setlimit(L, bytesmax); }
+
+
+/* Whether the instructions after a call only put values into the function's result: no branch, and no other call. */
+static int isreturning (const Instruction *pc) {
+  if (GET_OPCODE(pc[-1]) != OP_CALL && GET_OPCODE(pc[-1]) != OP_TAILCALL) return 0;
+  for (;; pc++) {
+    switch (GET_OPCODE(*pc)) {
+      case OP_RETURN: return 1;
+      case OP_MOVE: case OP_LOADK: case OP_LOADNIL: case OP_NEWTABLE: break;
+      case OP_LOADBOOL: if (GETARG_C(*pc) != 0) return 0; break;  /* it skips an instruction */
+      case OP_SETLIST: if (GETARG_C(*pc) == 0) return 0; break;  /* an operand follows */
+      default: return 0;
+    }
+  }
+}
+
+
+/* Whether all callers of the running native function return as soon as it does. Counts no steps. */
+int quorate_onlyreturns (lua_State *L) {
+  CallInfo *ci;
+  if (L != G(L)->mainthread) return 0;
+  for (ci = L->ci - 1; ci > L->base_ci; ci--)
+    if (!isLua(ci) || !isreturning(ci->savedpc)) return 0;
+  return 1;
+}
 
 
 /* Returns the current line of the innermost function whose source starts with `prefix', or 0. */

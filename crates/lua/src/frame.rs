@@ -228,6 +228,12 @@ impl<'f> Frame<'f> {
         unsafe { sys::quorate_setlimit(self.lua, clamped(bytes_max)) }
     }
 
+    /// In a native function: whether the rest of the run only builds its result, without a branch or a call.
+    pub fn only_returns(self) -> bool {
+        // SAFETY: see the module's invariant.
+        unsafe { sys::quorate_onlyreturns(self.lua) != 0 }
+    }
+
     /// The chunk name and the current line of the innermost function whose chunk name starts with `prefix`.
     pub fn location(self, prefix: &CStr) -> Option<(&'f [u8], u32)> {
         let mut source = ptr::null();

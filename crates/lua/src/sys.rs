@@ -44,7 +44,7 @@ unsafe extern "C" {
     pub(crate) fn quorate_open(
         allocate: Allocate,
         power: extern "C" fn(f64, f64) -> f64,
-        sorted: c_int,
+        key_order: c_int,
     ) -> *mut lua_State;
     pub(crate) fn quorate_seal(lua: *mut lua_State);
     pub(crate) fn quorate_begin(lua: *mut lua_State, steps: isize, reserve: isize, bytes_max: isize);
@@ -98,6 +98,7 @@ unsafe extern "C" {
     pub(crate) fn quorate_steps(lua: *mut lua_State) -> isize;
     pub(crate) fn quorate_heapbytes(lua: *mut lua_State) -> isize;
     pub(crate) fn quorate_setlimit(lua: *mut lua_State, bytes_max: isize);
+    pub(crate) fn quorate_onlyreturns(lua: *mut lua_State) -> c_int;
     pub(crate) fn quorate_location(
         lua: *mut lua_State,
         prefix: *const c_char,

@@ -51,6 +51,25 @@ pub trait Host {
 
     /// Returns the seed for `math.random`.
     fn seed(&mut self) -> u64;
+
+    /// Whether the reply of the last command depends on the current time. Queried after each [`Host::call`].
+    fn has_read_clock(&self) -> bool {
+        false
+    }
+
+    /// Reports that the rest of the run may depend on this input. Runtime V1 reports nothing.
+    fn depends_on(&mut self, _input: Input) {}
+}
+
+/// An input of a script other than its arguments and the data. Another run of the same call may get another value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Input {
+    /// `math.random`.
+    Random,
+    /// A reply that [depends on the current time](Host::has_read_clock), unless the script only returns it.
+    Clock,
+    /// `os.clock`, which counts more steps if a smaller budget exhausts its reserve.
+    Budget,
 }
 
 /// Redis' log levels.

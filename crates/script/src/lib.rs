@@ -7,7 +7,7 @@
 //!  EVAL ──► commands ──► eval() ──► runtime (a reused Lua state) ──► script ──► redis.call ──► Host ──► commands
 //! ```
 //!
-//! The module `v2` implements the [`Runtime`]s V2 and V3, from feature level 5. The frozen `v1` runs older log entries.
+//! The module `v2` implements the [`Runtime`]s V2 to V4, from feature level 5. The frozen `v1` runs older log entries.
 //!
 //! Invariants:
 //! - Given the same arguments and host replies, a script behaves alike on every node. It sees no clock, randomness or
@@ -36,7 +36,7 @@ pub use self::sha1::sha1_hex;
 pub use abort::Abort;
 pub use engine::{Call, call_function, check_script, eval, load_library};
 pub use error::{CompileError, LoadError};
-pub use host::{Host, LogLevel};
+pub use host::{Host, Input, LogLevel};
 pub use library::{Function, Library};
 pub use limits::{Limits, Runtime};
 pub use shebang::{Flag, Flags, script_flags};

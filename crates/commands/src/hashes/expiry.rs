@@ -66,12 +66,12 @@ pub(crate) fn hpersist(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 
 /// `HTTL key FIELDS numfields field [field ...]`
 pub(crate) fn httl(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    expiries(read, args, reply, |at| seconds(read.reply_time.remaining(at)))
+    expiries(read, args, reply, |at| seconds(read.clock().remaining(at)))
 }
 
 /// `HPTTL key FIELDS numfields field [field ...]`
 pub(crate) fn hpttl(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    expiries(read, args, reply, |at| read.reply_time.remaining(at))
+    expiries(read, args, reply, |at| read.clock().remaining(at))
 }
 
 /// `HEXPIRETIME key FIELDS numfields field [field ...]`

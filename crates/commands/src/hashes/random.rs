@@ -7,10 +7,9 @@ use crate::{Args, Error, Read, sampling};
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 pub(crate) fn hrandfield(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let mut rng = read.rng();
     if args.len() == 2 {
         match read.hash(&args[1])? {
-            Some(hash) => reply.bulk(hash.random(&mut rng).expect("a hash has fields").0),
+            Some(hash) => reply.bulk(hash.random(&mut read.rng()).expect("a hash has fields").0),
             None => reply.null(),
         }
         return Ok(());
@@ -28,7 +27,7 @@ pub(crate) fn hrandfield(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
         return Ok(());
     };
     let output = Output { with_values };
-    let ranks = hash.ranks();
+    let (ranks, mut rng) = (hash.ranks(), read.rng());
     if count < 0 {
         let bounded = (reply, read.state.settings.proto_max_bulk_len());
         return sampling::with_replacement(

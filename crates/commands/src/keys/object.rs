@@ -38,7 +38,7 @@ pub(crate) fn object_idletime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply
              between policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
-    let clock = access_clock(&read.state.settings, read.reply_time.time());
+    let clock = access_clock(&read.state.settings, read.clock().time());
     reply.integer(clock.idle_seconds(entry.accessed()).into());
     Ok(())
 }
@@ -55,7 +55,7 @@ pub(crate) fn object_freq(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
              switching between policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
-    let clock = access_clock(&read.state.settings, read.reply_time.time());
+    let clock = access_clock(&read.state.settings, read.clock().time());
     reply.integer(clock.counter(entry.accessed()).into());
     Ok(())
 }

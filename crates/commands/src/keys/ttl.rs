@@ -34,7 +34,7 @@ fn expiry(read: &Read<'_>, args: Args<'_>, relative: bool) -> Result<i64, i64> {
     const NO_EXPIRY: i64 = -1;
     let entry = read.get(&args[1]).ok_or(NO_KEY)?;
     let expires = entry.expires().ok_or(NO_EXPIRY)?;
-    Ok(if relative { read.reply_time.remaining(expires) } else { expires.0 })
+    Ok(if relative { read.clock().remaining(expires) } else { expires.0 })
 }
 
 /// Rounded to the nearest second, as Redis does.

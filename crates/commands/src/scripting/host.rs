@@ -5,7 +5,7 @@
 
 use quorate_keyspace::{DbIndex, Millis, Rng};
 use quorate_resp::{Reply, Value};
-use quorate_script::{Abort, Flag as ScriptFlag, Flags, Host, Limits, LogLevel};
+use quorate_script::{Abort, Flag as ScriptFlag, Flags, Host, Input, Limits, LogLevel};
 
 use super::abort::{self, Checkpoint, Effect};
 use super::meter::Meter;
@@ -261,6 +261,13 @@ impl Host for WriteHost<'_, '_> {
     fn seed(&mut self) -> u64 {
         self.write.rng.next_u64()
     }
+
+    fn depends_on(&mut self, input: Input) {
+        // A dry run has the time and the seed of its entry, but a smaller budget.
+        if input == Input::Budget {
+            self.write.state.keyspace.charge_fork(usize::MAX);
+        }
+    }
 }
 
 impl Host for ReadHost<'_> {
@@ -284,16 +291,12 @@ impl Host for ReadHost<'_> {
         let bytes_max = read.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
         let value = stats.run_counted(read.db, command, args, || {
             let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
-                Route::Session(_) => run_session_command(
-                    read.state,
-                    command,
-                    &mut read.db,
-                    read.reply_time.time(),
-                    args,
-                    reply,
-                ),
+                Route::Session(_) => {
+                    let now = read.clock().time();
+                    run_session_command(read.state, command, &mut read.db, now, args, reply)
+                }
                 Route::Read(run) => {
-                    read.seed = read.rng().next_u64();
+                    read.seed = Rng::from_u64(read.seed).next_u64();
                     run(read, args, reply)
                 }
                 Route::Write(_) if crate::try_no_op(read, command, args, reply) => Ok(()),

@@ -1,16 +1,20 @@
 //! Trial runs of scripts that may write, to find the calls that [change nothing](crate::no_op).
 //!
 //! A trial runs on a state that is only read. It is abandoned at anything that a run through the log could do differently:
-//! a real write, an error, a log line, a command that shows the time or the node, and much work.
+//! a real write, an error, a log line, a command that shows the node, much work, and an input that the log would supply anew.
+//!
+//! Invariant: whether a trial counts never depends on the value of a random number or of the time. Otherwise the values
+//! that lead to no write would be kept and the others drawn again, and a write of probability p would happen with p². So
+//! a trial is abandoned as soon as it could act on such a value, whatever it would then do.
 
 use quorate_keyspace::DbIndex;
 use quorate_resp::{Reply, Value};
-use quorate_script::{Call, Flag, Flags, Host, Limits, LogLevel};
+use quorate_script::{Call, Flag, Flags, Host, Input, Limits, LogLevel};
 
 use super::host::ReadHost;
 use super::{digest, function, function_arguments, keys_and_arguments, limits, run, value_steps};
 use crate::key_search::all_keys;
-use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, State, resolve};
+use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, State, UsedInputs, resolve};
 
 /// A longer script goes through the log, so that a wasted trial is short.
 pub(super) const STEPS_MAX: u64 = 10_000;
@@ -54,8 +58,9 @@ fn trial(
 ) -> bool {
     let limits = Limits { steps_max: call.limits.steps_max.min(STEPS_MAX), ..call.limits };
     let may_write = !flags.is_some_and(|flags| flags.has(Flag::NoWrites));
-    let mut host =
-        TrialHost { read: *read, host: ReadHost::for_trial(*read, may_write), is_abandoned: false };
+    let used = &UsedInputs::default();
+    let read = Read { used: Some(used), ..*read };
+    let mut host = TrialHost { read, used, host: ReadHost::for_trial(read, may_write), is_abandoned: false };
     run(read.state.feature_level, Call { limits, ..call }, function, &mut host, reply).is_ok()
         && !host.is_abandoned
 }
@@ -63,6 +68,8 @@ fn trial(
 /// Once abandoned, it fails every command, which ends most scripts. An abort would cost the thread its interpreter.
 struct TrialHost<'a> {
     read: Read<'a>,
+    /// The inputs of the last command.
+    used: &'a UsedInputs,
     host: ReadHost<'a>,
     is_abandoned: bool,
 }
@@ -104,8 +111,10 @@ impl Host for TrialHost<'_> {
         if self.is_abandoned {
             return Value::Error("ERR the trial is abandoned".into());
         }
+        self.used.clock.set(false);
         let value = self.host.call(args, resp3);
-        self.is_abandoned = matches!(value, Value::Error(_));
+        // Even a random reply that is only returned would be selected: a large one exhausts the budget.
+        self.is_abandoned = matches!(value, Value::Error(_)) || self.used.random.get();
         value
     }
 
@@ -141,5 +150,13 @@ impl Host for TrialHost<'_> {
 
     fn seed(&mut self) -> u64 {
         self.host.seed()
+    }
+
+    fn has_read_clock(&self) -> bool {
+        self.used.clock.get()
+    }
+
+    fn depends_on(&mut self, _: Input) {
+        self.is_abandoned = true;
     }
 }

@@ -13,10 +13,9 @@ pub(crate) fn srandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
     if args.len() > 3 {
         return Err(Error::Syntax);
     }
-    let mut rng = read.rng();
     if args.len() == 2 {
         match read.set(&args[1])? {
-            Some(set) => write_item(member_at(set, rng.index(set.len())), reply),
+            Some(set) => write_item(member_at(set, read.rng().index(set.len())), reply),
             None => reply.null(),
         }
         return Ok(());
@@ -26,6 +25,7 @@ pub(crate) fn srandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
         reply.array(0);
         return Ok(());
     };
+    let mut rng = read.rng();
     if count < 0 {
         let bounded = (reply, read.state.settings.proto_max_bulk_len());
         return sampling::with_replacement(

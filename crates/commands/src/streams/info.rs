@@ -179,9 +179,9 @@ pub(crate) fn consumers(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> R
         reply.bulk(b"pending");
         reply.count(consumer.pending_len());
         reply.bulk(b"idle");
-        reply.integer(read.reply_time.since(consumer.seen()));
+        reply.integer(read.clock().since(consumer.seen()));
         reply.bulk(b"inactive");
-        reply.integer(consumer.active().map_or(-1, |active| read.reply_time.since(active)));
+        reply.integer(consumer.active().map_or(-1, |active| read.clock().since(active)));
     }
     Ok(())
 }

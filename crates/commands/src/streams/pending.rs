@@ -98,7 +98,7 @@ fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'
     let (mut visited, mut written) = (0, 0);
     let mut write = |pending: &Pending| {
         visited += 1;
-        let idle = read.reply_time.since(pending.delivered);
+        let idle = read.clock().since(pending.delivered);
         if query.min_idle == 0 || idle >= query.min_idle {
             reply.array(4);
             write_id(pending.id, reply);

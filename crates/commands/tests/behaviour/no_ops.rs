@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_commands::{Args, Read, ReplyTime, State, all_commands, resolve, try_no_op};
-use quorate_keyspace::DbIndex;
+use quorate_conformance::random::{Generator, Known, seeded};
+use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::{Protocol, Reply};
 
 use crate::node::Node;
@@ -45,17 +46,23 @@ fn prepared(protocol: Protocol) -> Node {
 
 fn no_op(node: &Node, request: &[&str]) -> Option<Bytes> {
     let request: Vec<&[u8]> = request.iter().map(|word| word.as_bytes()).collect();
-    let (args, now, mut reply) = (Args::new(&request), node.clock, Reply::new(node.protocol));
+    no_op_with(node, &request, 0, 0)
+}
+
+/// Tries a request with this seed, on a node whose estimate of the time is `ahead` milliseconds after the state's.
+fn no_op_with(node: &Node, request: &[&[u8]], seed: u64, ahead: i64) -> Option<Bytes> {
+    let (args, now, mut reply) = (Args::new(request), node.clock, Reply::new(node.protocol));
     let read = Read {
         state: &node.state,
         db: DbIndex::ZERO,
         now,
-        reply_time: ReplyTime::new(now, now),
-        seed: 0,
+        reply_time: ReplyTime::new(Millis(now.0 + ahead), now),
+        seed,
         node: None,
         lookups: None,
         user: None,
         memory_limit: None,
+        used: None,
     };
     let is_no_op = try_no_op(&read, resolve(args).expect("a command"), args, &mut reply);
     assert_eq!(reply.as_bytes().is_empty(), !is_no_op);
@@ -119,4 +126,76 @@ fn what_the_log_must_see_or_may_reject_is_no_no_op() {
     assert!(no_op(&node, &held).is_some());
     node.run(&format!("CONFIG SET maxmemory {}", State::BASE_BYTES));
     assert_eq!(no_op(&node, &held), None, "it gets -OOM");
+}
+
+fn try_script(node: &mut Node, script: &str) -> Option<Bytes> {
+    node.apply(&[b"SCRIPT", b"LOAD", script.as_bytes()]);
+    no_op(node, &["EVAL", script, "0"])
+}
+
+/// None of them writes here. But they could for another value, and the log would then draw a new one.
+#[test]
+fn a_trial_that_could_act_on_a_random_value_or_the_time_is_abandoned() {
+    let mut node = prepared(Protocol::Resp2);
+    node.run("SET lock v PX 1000");
+    for script in [
+        "if math.random() < 0 then redis.call('INCR', 'sampled') end",
+        "pcall(math.random) return 1",
+        "#!lua flags=no-writes\nassert(math.random() >= 0)",
+        "return redis.call('SRANDMEMBER', 'set')",
+        "return redis.call('HRANDFIELD', 'hash', -2)",
+        "return redis.call('ZRANDMEMBER', 'zset', 1)",
+        "return redis.call('RANDOMKEY')",
+        "return os.clock()",
+        "if redis.call('PTTL', 'lock') % 50 == 1 then redis.call('INCR', 'sampled') end",
+        "local ttl = redis.call('PTTL', 'lock') redis.call('LREM', 'missing', 0, ttl) return ttl",
+        "local function ttl() return redis.call('PTTL', 'lock') end return ttl() == 1 or 0",
+        "return pcall(redis.call, 'PTTL', 'lock')",
+        "return coroutine.wrap(function() return redis.call('PTTL', 'lock') end)() == 1 or 0",
+        "return redis.call('OBJECT', 'IDLETIME', 'lock') == 1 or 0",
+    ] {
+        assert_eq!(try_script(&mut node, script), None, "{script}");
+        let (reply, _) = node.apply(&[b"EVAL", script.as_bytes(), b"0"]);
+        assert!(!reply.starts_with(b"-"), "{script}: {reply:?}");
+    }
+}
+
+#[test]
+fn a_trial_may_return_a_ttl_and_sample_a_missing_key() {
+    let mut node = prepared(Protocol::Resp2);
+    node.run("SET lock v PX 1000");
+    for script in [
+        "if redis.call('SET', 'lock', 'w', 'NX') then return nil end return redis.call('PTTL', 'lock')",
+        "local ttl = redis.call('PTTL', 'lock') return {0, false, ttl}",
+        "local function ttl() return redis.call('TTL', 'lock') end return {ttl()}",
+        "if redis.call('PTTL', 'missing') > 0 or redis.call('PTTL', 'string') > 0 then return 1 end return 0",
+        "return redis.call('SRANDMEMBER', 'missing') or redis.call('HRANDFIELD', 'missing') or 0",
+        "if redis.call('EXISTS', 'missing') == 1 then return math.random(9) end return 0",
+    ] {
+        let predicted = try_script(&mut node, script);
+        assert_eq!(predicted, Some(node.apply(&[b"EVAL", script.as_bytes(), b"0"]).0.freeze()), "{script}");
+    }
+}
+
+/// Finds a command that uses the seed or the time without [`Read::rng`] or [`Read::clock`].
+#[test]
+fn no_command_lets_the_seed_or_the_time_decide_a_trial() {
+    let script: &[u8] = b"local reply = redis.call(unpack(ARGV)) if reply then return reply end";
+    let (known, mut answered) = (Known::default(), 0);
+    for seed in 0..40 {
+        let (mut node, mut generator) = (Node::new(), Generator::new(seeded(seed, 0), &known, ""));
+        for request in (0..300).flat_map(|_| generator.step()) {
+            let request: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
+            if resolve(Args::new(&request)).is_err() {
+                continue;
+            }
+            node.apply(&[b"SCRIPT", b"LOAD", script]);
+            let call = [&[&b"EVAL"[..], script, b"0"][..], &request].concat();
+            let first = no_op_with(&node, &call, 1, 0);
+            assert_eq!(first, no_op_with(&node, &call, 2, 100_000), "seed {seed}: {:?}", Args::new(&request));
+            answered += usize::from(first.is_some());
+            node.apply(&request);
+        }
+    }
+    assert!(answered > 1000, "{answered}");
 }

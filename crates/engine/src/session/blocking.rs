@@ -346,6 +346,7 @@ impl<B: Backend> Session<B> {
                 lookups: None,
                 user: None,
                 memory_limit: None,
+                used: None,
             };
             quorate_commands::resolve_last_ids(&read, Args::new(&args))
         });

@@ -147,6 +147,7 @@ impl<B: Backend> Session<B> {
                     lookups: None,
                     user: user.flatten().map(|user| &**user),
                     memory_limit: None,
+                    used: None,
                 };
                 let (args, start): (ArgList<'_>, _) = (request.args().collect(), reply.len());
                 reply.set_protocol(style.protocol);

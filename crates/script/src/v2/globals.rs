@@ -8,6 +8,7 @@ use quorate_lua::{Aborted, Frame, Raise, Table, Value};
 use super::args::{Args, Native, coerced_bytes, message, wrapped};
 use super::run::{Run, describe_error, record_failure};
 use super::{bit, json, math, msgpack, redis, register, structs};
+use crate::Input;
 
 /// Lua's own globals that all code sees. `quorate-lua` has made them deterministic.
 const BUILTINS: &[&str] = &[
@@ -87,7 +88,7 @@ pub(super) enum Module {
 /// In the order of [`Module`].
 const MODULES: [&[(&str, Native)]; 9] = [
     &[("handler", record_failure), ("__index", missing_global), ("describe", describe_error)],
-    &[("clock", |_, args| args.push_result(args.steps() as f64 / STEPS_PER_SECOND))],
+    &[("clock", clock)],
     bit::FUNCTIONS,
     json::FUNCTIONS,
     math::FUNCTIONS,
@@ -189,6 +190,11 @@ pub(super) fn build(frame: Frame<'_>, redis_version: &str) -> Result<(), Aborted
 pub(super) fn show_to_libraries(frame: Frame<'_>, globals: Slot) -> Result<(), Aborted> {
     let forward = Slot::LibraryGlobals.table(frame).metatable().expect("`build` has set it");
     frame.set_field(forward, "__index", globals.get(frame))
+}
+
+fn clock(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
+    run.depends_on(Input::Budget);
+    args.push_result(args.steps() as f64 / STEPS_PER_SECOND)
 }
 
 fn missing_global(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {

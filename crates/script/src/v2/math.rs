@@ -4,6 +4,7 @@ use quorate_lua::Raise;
 
 use super::args::{Args, Native, message};
 use super::run::Run;
+use crate::Input;
 
 /// The cost of a transcendental function beyond its call.
 const FUNCTION_STEPS: usize = 2;
@@ -43,6 +44,7 @@ fn randomseed(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
 }
 
 fn random(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
+    run.depends_on(Input::Random);
     let fraction = f64::from(run.random.next() % i32::MAX as u32) / f64::from(i32::MAX);
     let bound = |number| args.integer(number).map(|bound| f64::from(bound as i32));
     let (lower, upper) = match args.count() {

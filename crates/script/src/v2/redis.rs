@@ -6,7 +6,7 @@ use quorate_resp::{Value as Resp, format_double};
 use super::args::{Args, Native, coerced_bytes, error_table, wrapped};
 use super::convert::to_lua;
 use super::run::Run;
-use crate::{Abort, LogLevel, sha1_hex};
+use crate::{Abort, Input, LogLevel, sha1_hex};
 
 /// `server.VALKEY_VERSION`: the Valkey release whose scripting API is implemented.
 const VALKEY_VERSION: &str = "8.0.0";
@@ -82,6 +82,9 @@ fn command(run: &mut Run<'_>, args: Args<'_>, raises: bool) -> Result<(), Raise>
     // A quarter more for the allocator's size classes. The command may store its arguments, which copies them again.
     host.set_heap_bytes(args.heap_bytes() / 4 * 5 + 2 * argument_bytes);
     let reply = host.call(&run.command, run.resp3);
+    if host.has_read_clock() && !args.only_returns() {
+        host.depends_on(Input::Clock);
+    }
     let added_steps = host.stored_bytes().saturating_sub(stored_bytes) / ADDED_BYTES_PER_STEP;
     let surcharge = host.surcharge();
     let steps = added_steps.saturating_add(host.steps_done().saturating_sub(surcharge));

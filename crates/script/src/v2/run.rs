@@ -8,7 +8,7 @@ use super::register::Registration;
 use super::revision::Revision;
 use crate::codec::json::JsonOptions;
 use crate::random::Rand48;
-use crate::{Abort, Host, Limits};
+use crate::{Abort, Host, Input, Limits};
 
 pub(super) struct Run<'h> {
     pub(super) limits: Limits,
@@ -59,6 +59,12 @@ impl<'h> Run<'h> {
             failure: None,
             error_propagated: false,
             abort: None,
+        }
+    }
+
+    pub(super) fn depends_on(&mut self, input: Input) {
+        if let Some(host) = &mut self.host {
+            host.depends_on(input);
         }
     }
 

@@ -79,6 +79,14 @@ fn a_long_or_sweeping_run_has_no_result() {
     assert_eq!(changes(&["BLPOP a 0"; 200], &["INCR b"]), None);
 }
 
+/// A dry run has a smaller reserve of steps, and `os.clock` counts the work that the reserve does not pay for.
+#[test]
+fn a_script_that_reads_its_step_count_has_no_result() {
+    assert_eq!(changes(&[], &["EVAL redis.call('set','k',os.clock()) 0"]), None);
+    let from_the_entry = "EVAL redis.call('set','k',math.random()..redis.call('time')[2]) 0";
+    assert_eq!(changes(&[], &[from_the_entry]).as_deref(), Some("k"));
+}
+
 #[test]
 fn entries_that_the_state_includes_do_not_run_again() {
     let mut machine = machine(&[]);
