@@ -5,6 +5,7 @@ A suite's `run` script puts tests/ on PYTHONPATH. A script that is executed dire
 
 from .client import Client, ErrorReply, call, encode, http
 from .cluster import QUORATE, Cluster, Node, Ports, three_nodes
+from .relay import Relay
 from .servers import Process, Redis, Servers
 from .wait import TIMEOUT, UNAVAILABLE, Failed, until
 
@@ -20,6 +21,7 @@ __all__ = [
     "Ports",
     "Process",
     "Redis",
+    "Relay",
     "Servers",
     "call",
     "encode",

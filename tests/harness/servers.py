@@ -73,6 +73,9 @@ class Process:
             self.process.wait(STOP_TIMEOUT)
             self.process = None
 
+    def send_signal(self, number: int) -> None:
+        os.kill(self.pid, number)
+
     @property
     def pid(self) -> int:
         assert self.process, f"{self.name} is stopped"

@@ -1,15 +1,17 @@
 """The requests of all golden scripts, and the fields of INFO and CONFIG GET."""
 
 import codecs
+import collections
 import pathlib
 import re
 import time
 from collections.abc import Iterator
 from typing import Any
 
+from checks import Check, Probe, Results
 from differences import ABSENT
-from harness import Node
-from nodes import UNKNOWN_COMMAND, Connection, Probe, is_error, single_nodes
+from harness import Client, Servers
+from nodes import UNKNOWN_COMMAND, Connection, is_error, single_nodes, start_redis
 
 GOLDEN = pathlib.Path(__file__).parents[3] / "crates/commands/tests/golden"
 WORD = re.compile(r'"((?:[^"\\]|\\.)*)"|\'((?:[^\'\\]|\\.)*)\'|(\S+)')
@@ -21,54 +23,67 @@ OWN_SETTINGS = {"port", "dir"}
 
 def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
     with single_nodes(release, subject) as (old, new):
-        yield "INFO", info(old), info(new)
-        yield "CONFIG GET", settings(old), settings(new)
+        yield "INFO", info(old.port), info(new.port)
+        yield "CONFIG GET", settings(old.port), settings(new.port)
         yield "JSON.GET", *(Connection(node.port)("JSON.GET") for node in (old, new))
         for path in sorted(GOLDEN.glob("*/*.golden")):
             with Connection(old.port) as first, Connection(new.port) as second:
                 yield from replay(path, first, second)
 
 
-def info(node: Node) -> dict[str, str]:
-    with node.client() as client:
+def on_redis() -> Results:
+    with Servers() as servers:
+        port = start_redis(servers).port
+        yield "INFO", info(port)
+        yield "CONFIG GET", settings(port)
+        for path in sorted(GOLDEN.glob("*/*.golden")):
+            with Connection(port) as redis:
+                yield from ((name, reply) for name, reply, *_ in replay(path, redis))
+
+
+def info(port: int) -> dict[str, str]:
+    with Client(port) as client:
         fields = re.findall(r"^(\w+):(.*)\r$", client("INFO").decode(), re.MULTILINE)
     return {name: value if name in STABLE_INFO else "present" for name, value in fields}
 
 
-def settings(node: Node) -> dict[str, str]:
-    with node.client() as client:
+def settings(port: int) -> dict[str, str]:
+    with Client(port) as client:
         words = [word.decode() for word in client("CONFIG", "GET", "*")]
     return {name: "own" if name in OWN_SETTINGS else value for name, value in zip(words[::2], words[1::2], strict=True)}
 
 
-def replay(path: pathlib.Path, old: Connection, new: Connection) -> Iterator[Probe]:
-    """Sends each request to both nodes, except those that the release does not support: their data must stay equal."""
+def replay(path: pathlib.Path, old: Connection, *others: Connection) -> Iterator[tuple[Any, ...]]:
+    """Sends each request to all servers, except those that the first does not support: their data must stay equal."""
 
-    def both(*command: object) -> None:
-        for connection in (old, new):
+    def send_to_all(*command: object) -> None:
+        for connection in (old, *others):
             connection(*command)
 
-    both("HELLO", 3)
+    send_to_all("HELLO", 3)
     for command in (["FLUSHALL"], ["SCRIPT", "FLUSH"], ["FUNCTION", "FLUSH"]):
-        both(*command)
-    lines = path.read_text().splitlines()
+        send_to_all(*command)
+    lines, seen = path.read_text().splitlines(), collections.Counter[str]()
     for line, expected in zip(lines, [*lines[1:], ""], strict=True):
         directive, _, rest = line.partition(" ")
         if directive in ("resp2", "resp3"):
-            both("HELLO", directive[-1])
+            send_to_all("HELLO", directive[-1])
         elif directive == "db":
-            both("SELECT", rest)
+            send_to_all("SELECT", rest)
         elif directive == "time":
             time.sleep(int(rest) / 1000)
         elif directive.startswith(">") and "!" not in directive:
             name, command = f"{path.parent.name}/{path.stem}: {rest}", split(rest)
+            seen[rest] += 1
+            name += f" (call {seen[rest]})" if seen[rest] > 1 else ""
             before = old(*command)
             if is_unsupported(before, expected):
-                if command[0].upper() == b"EXEC":
-                    new("DISCARD")
+                for other in others if command[0].upper() == b"EXEC" else ():
+                    other("DISCARD")
                 yield name, ABSENT, expected
             else:
-                yield name, *(comparable(directive, command, reply) for reply in (before, new(*command)))
+                replies = [before, *(other(*command) for other in others)]
+                yield name, *(comparable(directive, command, reply) for reply in replies)
 
 
 def is_unsupported(reply: Any, expected: str) -> bool:
@@ -108,3 +123,6 @@ def split(line: str) -> list[bytes]:
 
 def unordered(reply: Any) -> Any:
     return sorted(map(unordered, reply), key=repr) if isinstance(reply, list) else reply
+
+
+CHECK = Check("commands", probes, on_redis)

@@ -8,8 +8,8 @@ import tempfile
 from collections.abc import Iterator
 from typing import Any
 
+from checks import Check, Probe
 from differences import ABSENT
-from nodes import Probe
 
 MEMBER = 'node = 1\npeers = "1=127.0.0.1:14421"\npeer-bind = "127.0.0.1:14421"\n'
 # The text of a file after MEMBER, or environment variables.
@@ -61,3 +61,6 @@ def observe(binary: pathlib.Path, configuration: str | dict[str, str]) -> dict[s
         command = [binary, "serve", "--config", file.name, "--print-config"]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
     return {"exit": done.returncode} | dict(re.findall(r'^([a-z-]+) *= *("[^"]*"|\S+)', done.stdout, re.MULTILINE))
+
+
+CHECK = Check("configuration", probes)

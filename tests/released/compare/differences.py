@@ -1,13 +1,9 @@
-"""Differences between two results, and the reasons that can explain them."""
+"""Differences between two results."""
 
 import dataclasses
-import pathlib
-import re
-import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
-KINDS = ("addition", "corrected", "security")
 # The result of a field that is missing, or of a request that a binary does not support.
 ABSENT = "(absent)"
 # The key for the merged elements of a list whose length varies.
@@ -24,34 +20,6 @@ class Difference:
         return f"{self.name[:200]}\n      was {self.old[:200]!a}\n      is  {self.new[:200]!a}"
 
 
-@dataclasses.dataclass
-class Reason:
-    """An entry of reasons.toml."""
-
-    kind: str
-    why: str
-    releases: list[str]
-    probe: str
-    now: str | None = None
-
-    def __post_init__(self) -> None:
-        if self.kind not in KINDS:
-            raise ValueError(f"invalid kind {self.kind!r}: expected one of {', '.join(KINDS)}")
-        if self.kind != "addition" and self.now is None:
-            raise ValueError(f"the reason for {self.probe!r} needs `now`, or it would also explain a later change")
-
-    def explains(self, version: str, difference: Difference) -> bool:
-        return (
-            version in self.releases
-            and re.fullmatch(self.probe, difference.name, re.DOTALL) is not None
-            and (difference.old == ABSENT if self.now is None else bool(re.fullmatch(self.now, difference.new)))
-        )
-
-
-def load_reasons(path: pathlib.Path) -> list[Reason]:
-    return [Reason(**entry) for entry in tomllib.loads(path.read_text())["reason"]]
-
-
 def differences(name: str, old: Any, new: Any) -> Iterator[Difference]:
     """Compares dictionaries by key, and anything else as a whole."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -60,6 +28,17 @@ def differences(name: str, old: Any, new: Any) -> Iterator[Difference]:
             yield from differences(f"{name}/{key}", old.get(key, ABSENT), new.get(key, ABSENT))
     elif old != new:
         yield Difference(name, str(old), str(new))
+
+
+def result_at(name: str, results: Iterable[tuple[str, Any]]) -> str:
+    """Returns the part of the results that a difference of this name refers to."""
+    for prefix, value in results:
+        if name == prefix:
+            return str(value)
+        if isinstance(value, dict) and name.startswith(f"{prefix}/"):
+            if (found := result_at(name.removeprefix(f"{prefix}/"), value.items())) != ABSENT:
+                return found
+    return ABSENT
 
 
 def shape(value: Any) -> Any:

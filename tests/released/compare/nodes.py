@@ -1,16 +1,18 @@
-"""Nodes of any version, and a client whose replies can be compared."""
+"""Nodes of any version, a real Redis, and a client whose replies can be compared."""
 
 import contextlib
+import functools
+import os
 import pathlib
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
-from harness import UNAVAILABLE, Client, Cluster, Node, Ports, Servers, until
+from harness import UNAVAILABLE, Client, Cluster, Node, Ports, Redis, Servers, until
 
-# A name, the result of the release, and the result of the binary under test.
-Probe = tuple[str, Any, Any]
 # Generous, so that no leader changes on a busy machine.
 FLAGS = ["--election=3s", "--threads=2"]
+REDIS_PORT = 14400
 # Clients detect features by this text.
 UNKNOWN_COMMAND = "-ERR unknown command"
 
@@ -41,6 +43,22 @@ class Connection(Client):
 
 def is_error(reply: Any) -> bool:
     return isinstance(reply, str) and reply.startswith("-")
+
+
+@functools.cache
+def has_setting(binary: pathlib.Path, name: str) -> bool:
+    return f"--{name} " in subprocess.check_output([binary, "serve", "--help"], text=True)
+
+
+def start_redis(servers: Servers, *flags: Any) -> Redis:
+    return Redis(servers, REDIS_PORT, *flags, binary=os.environ["REDIS"])
+
+
+def preload(servers: Servers, source: pathlib.Path, *flags: str) -> None:
+    """Compiles a library, and loads it into the servers that start from now on."""
+    library = servers.directory / f"{source.stem}.so"
+    subprocess.run(["cc", "-shared", "-fPIC", *flags, "-o", library, source], check=True)
+    servers.environment["LD_PRELOAD"] = str(library)
 
 
 def wait_for_feature_level(cluster: Cluster) -> None:

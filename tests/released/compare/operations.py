@@ -10,9 +10,10 @@ import subprocess
 from collections.abc import Iterator
 from typing import Any
 
+from checks import Probe, Scenario
 from differences import ABSENT, shape
 from harness import UNAVAILABLE, Cluster, Servers, until
-from nodes import FLAGS, Probe, wait_for_feature_level
+from nodes import FLAGS, has_setting, wait_for_feature_level
 
 OTHER_USER = 4321
 # METHOD PATH [BODY], in order. Node 1 receives them, and is the leader.
@@ -84,8 +85,7 @@ COMMAND_LINES = [
 FILES = {"data directory": "node-1", "restored directory": "restored", "backup": "backup", "export": "export.rdb"}
 
 
-def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
-    old, new = dict(observe(release)), dict(observe(subject))
+def pair(old: dict[str, Any], new: dict[str, Any]) -> Iterator[Probe]:
     for name in old | new:
         before, after = old.get(name, ABSENT), new.get(name, ABSENT)
         yield name, ABSENT if is_unknown(before) and not is_unknown(after) else before, after
@@ -100,7 +100,7 @@ def observe(binary: pathlib.Path) -> Iterator[tuple[str, Any]]:
     with Servers() as servers:
         rdb_file = servers.directory / "dump.rdb"
         rdb_file.touch()
-        has_rdb_file = b"--rdb-file" in subprocess.check_output([binary, "serve", "--help"])
+        has_rdb_file = has_setting(binary, "rdb-file")
         cluster = Cluster(servers, binary, *FLAGS, *([f"--rdb-file={rdb_file}"] if has_rdb_file else []))
         wait_for_feature_level(cluster)
         operator, first = Operator(binary, cluster), cluster[1]
@@ -188,3 +188,6 @@ class Operator:
     def as_other_user(self, situation: str) -> Iterator[tuple[str, Any]]:
         for line in ("health", "cluster status", "cluster snapshot 1"):
             yield f"as another user, {situation}: {line}", self.run(line + " --url http://{admin}", OTHER_USER)
+
+
+CHECK = Scenario("operations", observe, pair=pair)

@@ -5,8 +5,10 @@ import tomllib
 from collections.abc import Iterator
 from typing import Any
 
+from checks import Check, Probe, Results
 from differences import ABSENT
-from nodes import Connection, Probe, is_error, single_nodes
+from harness import Servers
+from nodes import Connection, is_error, single_nodes, start_redis
 
 CORPUS = tomllib.loads((pathlib.Path(__file__).parent / "scripts.toml").read_text())
 # The default budget of releases that lack `script-max-steps`, by whether they have feature levels above 1.
@@ -32,6 +34,11 @@ def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
             yield f"budget: {name}", "fits", fits(new, code, (steps + UNCOUNTED_STEPS) * new_budget // old_budget)
 
 
+def on_redis() -> Results:
+    with Servers() as servers, Connection(start_redis(servers).port) as redis:
+        return [(f"script: {name}", redis("EVAL", code, 0)) for name, code in CORPUS["results"].items()]
+
+
 def default_budget(connection: Connection) -> int:
     _, *found = connection("CONFIG", "GET", "script-max-steps")
     return int(found[1][1:]) if found else 0
@@ -40,3 +47,6 @@ def default_budget(connection: Connection) -> int:
 def fits(connection: Connection, code: str, budget: int) -> Any:
     assert connection("CONFIG", "SET", "script-max-steps", budget) == "+OK"
     return f"exceeds {budget} steps" if is_error(connection("EVAL", code, 0)) else "fits"
+
+
+CHECK = Check("scripts", probes, on_redis)

@@ -3,101 +3,59 @@
 import argparse
 import os
 import pathlib
-import subprocess
+import signal
 import sys
-from collections.abc import Callable, Iterator
 
-import commands
-import configuration
-import operations
-import scripts
-from differences import Difference, Reason, differences, load_reasons
+import self_test
+from comparison import CHECKS, Comparison, binary_of, select, unexplained
 from harness import QUORATE
-from nodes import Probe
+from reasons import Reason, load_reasons
 
 HERE = pathlib.Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.parent.glob("*/version.json"))
-PARTS: dict[str, Callable[[pathlib.Path, pathlib.Path], Iterator[Probe]]] = {
-    "commands": commands.probes,
-    "scripts": scripts.probes,
-    "operations": operations.probes,
-    "configuration": configuration.probes,
-}
-# The differences between 0.2.0 and 0.3.0 that users found, and whether they have a reason.
-KNOWN_IN_0_3_0 = {
-    "script: order of pairs": False,
-    "script: order of next": False,
-    "script: powers of ten": False,
-    "budget: ipairs": False,
-    "budget: string.format": False,
-    "budget: XPENDING IDLE": False,
-    "http: POST /v1/backups?_=1/status": False,
-    'http: PUT /v1/nodes/3/drain {"reason": "kernel update"}/status': False,
-    "mode: rdb-file": False,
-    "script: zero byte in a pattern": True,
-    "as another user, without a quorum: cluster snapshot 1/exit": True,
-}
+PARTS = sorted({name for check in CHECKS for name in (check.name, check.name.split("/")[0])})
 
 
-def binary_of(version: str) -> pathlib.Path:
-    built = subprocess.run([HERE.parent / "build", version], stdout=subprocess.PIPE, text=True, check=True)
-    return pathlib.Path(built.stdout.strip())
-
-
-def compare(
-    version: str, subject: pathlib.Path, parts: list[str], reasons: list[Reason]
-) -> dict[Difference, Reason | None]:
-    """Returns each difference with its reason."""
-    release, found, count = binary_of(version), {}, 0
-    for part in parts:
-        for name, old, new in PARTS[part](release, subject):
-            count += 1
-            for difference in differences(name, old, new):
-                found[difference] = next((reason for reason in reasons if reason.explains(version, difference)), None)
-    unexplained = list(found.values()).count(None)
-    print(f"{version}: {count} probes, {len(found)} differences, {unexplained} without a reason", flush=True)
-    return found
-
-
-def self_test(reasons: list[Reason]) -> int:
-    found = compare("0.2.0", binary_of("0.3.0"), ["scripts", "operations"], reasons)
-    has_reason = {difference.name: reason is not None for difference, reason in found.items()}
-    missed = [name for name, expected in KNOWN_IN_0_3_0.items() if has_reason.get(name) != expected]
-    for name in KNOWN_IN_0_3_0:
-        print("MISSED" if name in missed else "found ", name)
-    return 1 if missed else 0
+def compare(version: str, parts: list[str] | None, reasons: list[Reason], is_verbose: bool) -> int:
+    """Returns the number of failures."""
+    found = Comparison(version, QUORATE, reasons).run(select(parts or PARTS))
+    for difference, (reason, objections) in found.items():
+        if not reason or is_verbose:
+            print(f"  {reason.kind if reason else 'UNEXPLAINED'}: {difference}", *objections, sep="\n      ")
+    used = [verdict.reason for verdict in found.values()]
+    expects_all = not parts and QUORATE != binary_of(version)
+    stale = [reason for reason in reasons if expects_all and version in reason.releases and reason not in used]
+    for reason in stale:
+        print(f"  UNUSED reason: {reason.why}")
+    print(f"{version}: {len(found)} differences, {len(unexplained(found))} without a reason", flush=True)
+    return len(unexplained(found)) + len(stale)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--part", action="append", choices=PARTS, help="run only this part of the corpus")
+    parser.add_argument("--part", action="append", choices=PARTS, metavar="PART", help=f"run only: {', '.join(PARTS)}")
     parser.add_argument("--verbose", action="store_true", help="also print the differences that have a reason")
-    parser.add_argument("--self-test", action="store_true", help="check that the known breaks of 0.3.0 are found")
+    parser.add_argument("--self-test", action="store_true", help="check that the known breaks of releases are found")
     parser.add_argument("--build-only", action="store_true", help="only build the released binaries")
     parser.add_argument("versions", nargs="*")
     args = parser.parse_args()
-    versions = ["0.2.0", "0.3.0"] if args.self_test else args.versions or RELEASES
+    known = list(self_test.KNOWN) if args.self_test else RELEASES
+    versions = args.versions or known
+    if unknown := set(versions) - set(known):
+        parser.error(f"invalid version {unknown.pop()}: expected one of {', '.join(known)}")
+    reasons = load_reasons(HERE / "reasons.toml")
     if args.build_only:
-        for version in versions:
+        witnesses = [reason.as_in for reason in reasons if reason.as_in and set(versions) & set(reason.releases)]
+        for version in RELEASES if args.self_test else versions + witnesses:
             binary_of(version)
         return 0
     # As for a backup job that reads the node's files through their group.
     os.umask(0o027)
-    reasons = load_reasons(HERE / "reasons.toml")
+    # The observers stop their servers when this process exits.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     if args.self_test:
-        return self_test(reasons)
-    failures = 0
-    for version in versions:
-        found = compare(version, QUORATE, args.part or list(PARTS), reasons)
-        for difference, reason in found.items():
-            if not reason or args.verbose:
-                print(f"  {reason.kind if reason else 'UNEXPLAINED'}: {difference}")
-        stale = [reason for reason in reasons if version in reason.releases and reason not in found.values()]
-        for reason in stale if not args.part else []:
-            print(f"  UNUSED reason: {reason.why}")
-            failures += 1
-        failures += list(found.values()).count(None)
-    return 1 if failures else 0
+        return self_test.run(versions, reasons)
+    return 1 if sum(compare(version, args.part, reasons, args.verbose) for version in versions) else 0
 
 
 if __name__ == "__main__":

@@ -1,0 +1,110 @@
+"""The frequency of random results, on a follower in each read mode.
+
+Each draw has one chance in eight. A count is compared with that expectation, not with the other binary's count.
+"""
+
+import contextlib
+import pathlib
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from checks import Results, Scenario
+from harness import Client, Cluster, ErrorReply, Servers
+from nodes import FLAGS, start_redis, wait_for_feature_level
+
+CHOICES = 8
+CONNECTIONS, ROUNDS = 32, 25
+EXPECTED = CONNECTIONS * ROUNDS // CHOICES
+# 4.8 standard deviations: a correct server exceeds it in about one of 400,000 counts.
+TOLERANCE = 45
+READ_MODES = ("index", "lease", "local")
+# Database 1 has only the keys 1 to 8, for RANDOMKEY.
+DATA = """
+for i = 1, 8 do
+  redis.call('SADD', 'set', 'm' .. i) redis.call('HSET', 'hash', 'm' .. i, i) redis.call('ZADD', 'sorted', i, 'm' .. i)
+end
+redis.call('SET', 'lease', 1, 'EX', 86400)
+redis.call('SELECT', 1)
+for i = 1, 8 do redis.call('SET', 'm' .. i, 0) end
+"""
+# Calls in the same millisecond must be independent, so a time is hashed with the number of the call.
+PRELUDE = "local function by(time) return tonumber(redis.sha1hex(time .. ':' .. ARGV[1]):sub(1, 2), 16) % 8 == 0 end"
+# The conditions under which a script writes.
+CONDITIONS = {
+    "math.random": "math.random() < 1 / 8",
+    "SRANDMEMBER": "redis.call('SRANDMEMBER', 'set') == 'm1'",
+    "HRANDFIELD": "redis.call('HRANDFIELD', 'hash') == 'm1'",
+    "ZRANDMEMBER": "redis.call('ZRANDMEMBER', 'sorted') == 'm1'",
+    "RANDOMKEY": "redis.call('SELECT', 1) and redis.call('RANDOMKEY') == 'm1' and redis.call('SELECT', 0)",
+    "TIME": "by(table.concat(redis.call('TIME'), '.'))",
+    "PTTL": "by(redis.call('PTTL', 'lease'))",
+}
+LIBRARY = """#!lua name=sampling
+redis.register_function('sample', function(keys) return math.random(8) == 1 and redis.call('INCR', keys[1]) end)
+"""
+# Reads, and the reply that counts.
+READS: dict[str, tuple[list[object], object]] = {
+    "SRANDMEMBER": (["SRANDMEMBER", "set"], b"m1"),
+    "HRANDFIELD": (["HRANDFIELD", "hash"], b"m1"),
+    "ZRANDMEMBER": (["ZRANDMEMBER", "sorted"], b"m1"),
+    "math.random in EVAL_RO": (["EVAL_RO", "return math.random(8)", 0], 1),
+}
+
+
+def observe(binary: pathlib.Path) -> Results:
+    with Servers() as servers:
+        cluster = Cluster(servers, binary, *FLAGS, "--segment-bytes=8mb")
+        wait_for_feature_level(cluster)
+        yield from measure(cluster.roles()[1].port, has_read_modes=True)
+
+
+def on_redis() -> Results:
+    with Servers() as servers:
+        yield from measure(start_redis(servers).port, has_read_modes=False)
+
+
+def measure(port: int, has_read_modes: bool) -> Iterator[tuple[str, Any]]:
+    with Client(port) as client:
+        client("EVAL", DATA, 0)
+        client("FUNCTION", "LOAD", LIBRARY)
+        writers: dict[str, list[object]] = {"math.random in a function": ["FCALL", "sample"]}
+        for name, condition in CONDITIONS.items():
+            script = f"{PRELUDE} if {condition} then return redis.call('INCR', KEYS[1]) end"
+            writers[f"{name} in a script"] = ["EVALSHA", client("SCRIPT", "LOAD", script)]
+        for mode in READ_MODES:
+            setup = [["CLIENT", "READMODE", mode]] if has_read_modes else []
+            for name, command in writers.items():
+                client("DEL", "writes")
+                reported = count(port, setup, [*command, 1, "writes"], bool, is_numbered=True)
+                writes = int(client("GET", "writes") or 0)
+                result = {"writes": frequency(writes), "replies": "match" if reported == writes else "differ"}
+                yield f"frequency, {mode}: {name}", result
+            for name, (command, hit) in READS.items():
+                yield f"frequency, {mode}: {name}", frequency(count(port, setup, command, lambda r, hit=hit: r == hit))
+
+
+def count(
+    port: int, setup: list[list[str]], command: list[object], is_hit: Callable[[Any], bool], is_numbered: bool = False
+) -> int:
+    """Each connection has one call in flight: a pipeline would take another path through the node."""
+    with contextlib.ExitStack() as stack:
+        clients, hits = [stack.enter_context(Client(port)) for _ in range(CONNECTIONS)], 0
+        for client in clients:
+            client.pipeline(setup)
+        for first in range(0, CONNECTIONS * ROUNDS, CONNECTIONS):
+            for number, client in enumerate(clients, first):
+                client.send(*command, *([number] if is_numbered else []))
+            for client in clients:
+                if isinstance(reply := client.reply(), ErrorReply):
+                    raise reply
+                hits += is_hit(reply)
+        return hits
+
+
+def frequency(hits: int) -> str:
+    if abs(hits - EXPECTED) <= TOLERANCE:
+        return "as expected"
+    return "too seldom" if hits < EXPECTED else "too often"
+
+
+CHECK = Scenario("frequencies", observe, on_redis)
