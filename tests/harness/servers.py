@@ -73,8 +73,13 @@ class Process:
             self.process.wait(STOP_TIMEOUT)
             self.process = None
 
-    def send_signal(self, number: int) -> None:
-        os.kill(self.pid, number)
+    def pause(self) -> None:
+        """Returns once all threads have stopped."""
+        os.kill(self.pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, self.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self) -> None:
+        os.kill(self.pid, signal.SIGCONT)
 
     @property
     def pid(self) -> int:

@@ -73,10 +73,10 @@ class Stage:
 @contextlib.contextmanager
 def paused(*processes: Process) -> Iterator[None]:
     for process in processes:
-        process.send_signal(signal.SIGSTOP)
+        process.pause()
     yield
     for process in processes:
-        process.send_signal(signal.SIGCONT)
+        process.resume()
 
 
 def sleep_until(moment: float) -> None:
@@ -110,7 +110,7 @@ def leader_restart(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     connected, (leader, _) = stage.connect(kinds), stage.others
     if stage.cluster.leader() is not leader:
         raise Spoiled("the leader has changed by itself")
-    leader.send_signal(signal.SIGSTOP)
+    leader.pause()
     connected.send()
     leader.stop(signal.SIGKILL)
     start = time.monotonic()
@@ -156,8 +156,8 @@ def no_quorum(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     connected, down = stage.connect(kinds), stage.others or [stage.near]
     for server in down:
         server.stop(signal.SIGKILL)
-    if stage.binary:
-        until("the leader to be missed", lambda: stage.near.api("/v1/cluster")["leader"] is None)
+    # The node notices the loss of its connections, so it sends the requests to nobody.
+    time.sleep(SHORT_HOLD if stage.binary else 0)
     connected.send()
     time.sleep(OUTAGE_DURATION if stage.binary else 0)
     for server in down:
@@ -185,20 +185,27 @@ def narrow_link(stage: Stage, _: list[Kind]) -> dict[str, Any]:
     until("a later write", lambda: call(port, "INCR", "recovered"), retry=UNAVAILABLE)
     copies = call(port, "STRLEN", "large") / LARGE_VALUE_BYTES
     crossings = "one" if relay.forwarded_bytes < 1.5 * LARGE_VALUE_BYTES else "several"
-    return {"large write": {"told": told, "effect": {0: "none", 1: "all"}.get(copies, "repeated"), "crossings": crossings}}
+    return {
+        "large write": {"told": told, "effect": {0: "none", 1: "all"}.get(copies, "repeated"), "crossings": crossings}
+    }
 
 
 def slow_disk(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
-    """One fsync stalls on every node."""
+    """The requests queue behind a write whose fsync stalls on every node."""
     switch = stage.servers.directory / "slow"
-    preload(stage.servers, SLOW_DISK, f"-DDELAY_MS={int(QUEUE_DURATION * 1000)}")
+    preload(stage.servers, SLOW_DISK, f"-DDELAY_MS={int((QUEUE_DURATION + 1.5) * 1000)}")
     stage.servers.environment["SLOW_DISK_SWITCH"] = str(switch)
-    stage.start(60, "--election=10s")
+    # With several batches in flight, timing would decide which requests wait in the node's queue.
+    stage.start(60, "--election=10s", "--batches-in-flight-max=1")
     connected = stage.connect(kinds)
     switch.touch()
-    connected.send()
-    time.sleep(QUEUE_DURATION / 2)
-    switch.unlink()
+    with Caller(stage.near.port) as first:
+        first.post(["INCR", "stalled"])
+        time.sleep(0.5)
+        connected.send()
+        switch.unlink()
+        if first.has_input(QUEUE_DURATION - clients.IMPATIENT_TIMEOUT):
+            raise Spoiled("the stalled fsync has ended too soon")
     return connected.results()
 
 

@@ -34,7 +34,9 @@ def restart(server: Node | Redis) -> Results:
     with Client(server.port, timeout=120) as client:
         client("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
         keys = [f"session:{number}" for number in range(SESSIONS)]
-        client.pipeline([step for key in keys for step in (["SETRANGE", key, SESSION_BYTES, "x"], ["EXPIRE", key, 86400])])
+        client.pipeline(
+            [step for key in keys for step in (["SETRANGE", key, SESSION_BYTES, "x"], ["EXPIRE", key, 86400])]
+        )
         client("SAVE")
         before = kept(client)
     server.stop()

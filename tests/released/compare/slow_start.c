@@ -8,14 +8,13 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <time.h>
 #include <unistd.h>
 
 #define LARGE_BYTES (64 << 20)
 #define DISK_STALL_SECONDS 2
-#define MEASUREMENT_STALL_SECONDS 4
+#define MEASUREMENT_STALL_SECONDS 6
 
-static _Atomic time_t measurements_resume;
+static atomic_bool stalls_next_measurement;
 
 static int is_end_of_snapshot(int file, size_t count, off64_t offset) {
     struct stat status;
@@ -30,9 +29,9 @@ static int is_end_of_snapshot(int file, size_t count, off64_t offset) {
 
 ssize_t pread64(int file, void *bytes, size_t count, off64_t offset) {
     if (is_end_of_snapshot(file, count, offset)) {
-        measurements_resume = 0;
         sleep(DISK_STALL_SECONDS);
-        measurements_resume = time(NULL) + MEASUREMENT_STALL_SECONDS;
+        stalls_next_measurement = 1;
+        sleep(1);
     }
     return syscall(SYS_pread64, file, bytes, count, offset);
 }
@@ -42,7 +41,7 @@ int open64(const char *path, int flags, ...) {
     va_start(arguments, flags);
     mode_t mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(arguments, mode_t) : 0;
     va_end(arguments);
-    while (time(NULL) < measurements_resume && strcmp(path, "/proc/self/status") == 0)
-        usleep(10000);
+    if (strcmp(path, "/proc/self/status") == 0 && atomic_exchange(&stalls_next_measurement, 0))
+        sleep(MEASUREMENT_STALL_SECONDS);
     return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
