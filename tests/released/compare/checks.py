@@ -80,7 +80,7 @@ def pair_by_name(old: dict[str, Any], new: dict[str, Any]) -> Iterable[Probe]:
     return [(name, old.get(name, ABSENT), new.get(name, ABSENT)) for name in old | new]
 
 
-def isolated(observers: list[Callable[[], Results]]) -> list[Results]:
+def isolated(observers: list[Callable[[], Iterable[Any]]]) -> list[list[Any]]:
     """Runs the observers concurrently, each in a process with its own network and mounts."""
     context, running = multiprocessing.get_context("fork"), []
     for observe in observers:
@@ -100,7 +100,7 @@ def isolated(observers: list[Callable[[], Results]]) -> list[Results]:
             process.join()
 
 
-def observe_on_own_host(observe: Callable[[], Results], sender: Connection) -> None:
+def observe_on_own_host(observe: Callable[[], Iterable[Any]], sender: Connection) -> None:
     for _ in range(SPOILED_RUNS_MAX):
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), f"cannot create namespaces: {os.strerror(ctypes.get_errno())}")

@@ -2,13 +2,14 @@
 
 import codecs
 import collections
+import functools
 import pathlib
 import re
 import time
 from collections.abc import Iterator
 from typing import Any
 
-from checks import Check, Probe, Results
+from checks import Check, Probe, Results, isolated
 from differences import ABSENT
 from harness import Client, Servers
 from nodes import UNKNOWN_COMMAND, Connection, is_error, single_nodes, start_redis
@@ -19,14 +20,22 @@ WORD = re.compile(r'"((?:[^"\\]|\\.)*)"|\'((?:[^\'\\]|\\.)*)\'|(\S+)')
 STABLE_INFO = {"redis_version", "redis_mode", "server_name", "role", "loading", "cluster_enabled", "maxmemory_policy"}
 # Settings that the suite gives each node its own value of.
 OWN_SETTINGS = {"port", "dir"}
+# The scripts mostly wait, for fsync and for keys to expire, so several pairs of nodes share them.
+SHARES = 3
 
 
 def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
+    for found in isolated([functools.partial(probe_share, release, subject, share) for share in range(SHARES)]):
+        yield from found
+
+
+def probe_share(release: pathlib.Path, subject: pathlib.Path, share: int) -> Iterator[Probe]:
     with single_nodes(release, subject) as (old, new):
-        yield "INFO", info(old.port), info(new.port)
-        yield "CONFIG GET", settings(old.port), settings(new.port)
-        yield "JSON.GET", *(Connection(node.port)("JSON.GET") for node in (old, new))
-        for path in sorted(GOLDEN.glob("*/*.golden")):
+        if share == 0:
+            yield "INFO", info(old.port), info(new.port)
+            yield "CONFIG GET", settings(old.port), settings(new.port)
+            yield "JSON.GET", *(Connection(node.port)("JSON.GET") for node in (old, new))
+        for path in sorted(GOLDEN.glob("*/*.golden"))[share::SHARES]:
             with Connection(old.port) as first, Connection(new.port) as second:
                 yield from replay(path, first, second)
 

@@ -35,9 +35,9 @@ def result_at(name: str, results: Iterable[tuple[str, Any]]) -> str:
     for prefix, value in results:
         if name == prefix:
             return str(value)
-        if isinstance(value, dict) and name.startswith(f"{prefix}/"):
-            if (found := result_at(name.removeprefix(f"{prefix}/"), value.items())) != ABSENT:
-                return found
+        is_inside = isinstance(value, dict) and name.startswith(f"{prefix}/")
+        if is_inside and (found := result_at(name.removeprefix(f"{prefix}/"), value.items())) != ABSENT:
+            return found
     return ABSENT
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from checks import Check, Probe, Results
 from differences import ABSENT
-from harness import Servers
+from harness import TIMEOUT, Servers
 from nodes import Connection, is_error, single_nodes, start_redis
 
 CORPUS = tomllib.loads((pathlib.Path(__file__).parent / "scripts.toml").read_text())
@@ -18,7 +18,11 @@ UNCOUNTED_STEPS = 1000
 
 
 def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
-    with single_nodes(release, subject) as nodes, Connection(nodes[0].port) as old, Connection(nodes[1].port) as new:
+    with (
+        single_nodes(release, subject) as nodes,
+        Connection(nodes[0].port, timeout=TIMEOUT) as old,
+        Connection(nodes[1].port, timeout=TIMEOUT) as new,
+    ):
         for name, code in CORPUS["results"].items():
             before, after = (connection("EVAL", code, 0) for connection in (old, new))
             yield f"script: {name}", ABSENT if is_error(before) and not is_error(after) else before, after
