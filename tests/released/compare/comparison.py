@@ -72,12 +72,12 @@ class Comparison(NamedTuple):
         if not check.depends_on_timing or not unexplained(runs[0]):
             return runs[0]
         runs.append(self.judge(check, 1))
-        if unexplained(runs[0]).keys() != unexplained(runs[1]).keys():
+        if unexplained(runs[0]) != unexplained(runs[1]):
             runs.append(self.judge(check, 2))
-        counts = collections.Counter(name for run in runs for name in unexplained(run))
+        counts = collections.Counter(difference for run in runs for difference in unexplained(run))
         found = {}
         for difference, verdict in (item for run in runs for item in run.items()):
-            if bool(verdict.reason) != (counts[difference.name] >= 2):
+            if bool(verdict.reason) != (counts[difference] >= 2):
                 found[difference] = verdict
             elif not verdict.reason:
                 print(f"  only in one of three runs: {difference}", flush=True)
@@ -103,5 +103,5 @@ class Comparison(NamedTuple):
         return Verdict(None, objections)
 
 
-def unexplained(verdicts: dict[Difference, Verdict]) -> dict[str, Difference]:
-    return {difference.name: difference for difference, verdict in verdicts.items() if not verdict.reason}
+def unexplained(verdicts: dict[Difference, Verdict]) -> set[Difference]:
+    return {difference for difference, verdict in verdicts.items() if not verdict.reason}

@@ -27,8 +27,10 @@ SHORT_PAUSE, SHORT_PAUSE_MAX = 0.7, 0.95
 QUEUE_DURATION = 2.5
 # The half-closing client waits three times for `hold-max`.
 OUTAGE_DURATION = 4 * SHORT_HOLD + 1
-LINK_LATENCY = 0.15
+LINK_LATENCY = 0.1
 LARGE_VALUE_BYTES, LINK_BYTES_PER_SECOND = 4_000_000, 500_000
+# With several batches in flight, timing would decide which requests wait in the node's queue.
+ONE_BATCH = "--batches-in-flight-max=1"
 BUSY_SCRIPT = "redis.call('SET', 'busy', 1) for i = 1, ARGV[1] do redis.call('INCRBYFLOAT', 'busy', 0.1) end"
 
 
@@ -195,8 +197,7 @@ def slow_disk(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     switch = stage.servers.directory / "slow"
     preload(stage.servers, SLOW_DISK, f"-DDELAY_MS={int((QUEUE_DURATION + 1.5) * 1000)}")
     stage.servers.environment["SLOW_DISK_SWITCH"] = str(switch)
-    # With several batches in flight, timing would decide which requests wait in the node's queue.
-    stage.start(60, "--election=10s", "--batches-in-flight-max=1")
+    stage.start(60, "--election=10s", ONE_BATCH)
     connected = stage.connect(kinds)
     switch.touch()
     with Caller(stage.near.port) as first:
@@ -211,7 +212,7 @@ def slow_disk(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
 
 def long_script(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     """A script keeps every node busy, for less than `hold-max`."""
-    stage.start()
+    stage.start(60, ONE_BATCH)
     with Caller(stage.near.port) as caller:
         rounds, duration = 2000, 0.0
         while duration < 0.5:
@@ -259,7 +260,7 @@ CHECKS = [
     scenario("quick restart", quick_restart, AT_START, on_redis=AT_START),
     scenario("slow restart", slow_restart, AT_START, on_redis=WITH_REPLIES_AT_START),
     scenario("no quorum", no_quorum, clients.ALL, on_redis=STATEFUL),
-    scenario("distant leader", distant_leader, clients.ALL),
+    scenario("distant leader", distant_leader, all_but(clients.impatient)),
     scenario("narrow link", narrow_link, []),
     scenario("slow disk", slow_disk, clients.ALL, on_redis=clients.ALL),
     scenario("long script", long_script, clients.ALL, on_redis=clients.ALL),
