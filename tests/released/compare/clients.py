@@ -172,6 +172,7 @@ ALL: list[Kind] = [
     subscribing,
     impatient,
 ]
+LEAVING: list[Kind] = [fire_and_forget, half_closing, impatient]
 
 
 def all_but(*kinds: Kind) -> list[Kind]:
@@ -183,14 +184,13 @@ class Clients:
 
     def __init__(self, port: int, kinds: list[Kind]):
         self.port, self.steps = port, {kind.__name__: kind(port, kind.__name__) for kind in kinds}
-        self.step()
-
-    def step(self) -> None:
         for steps in self.steps.values():
             next(steps)
 
-    def send(self) -> None:
-        self.step()
+    def send(self, kinds: list[Kind] | None = None) -> None:
+        """Makes these clients, or all, send their requests."""
+        for name in [kind.__name__ for kind in kinds] if kinds else self.steps:
+            next(self.steps[name])
 
     def results(self) -> dict[str, dict[str, str]]:
         """Call it when the disturbance has ended."""

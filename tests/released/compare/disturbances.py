@@ -103,6 +103,8 @@ def long_pause(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     with paused(stage.near):
         connected.send()
         time.sleep(3 * SHORT_HOLD)
+    # A node takes the requests that closely follow a pause to be as old as the pause.
+    time.sleep(SHORT_HOLD)
     return connected.results()
 
 
@@ -220,10 +222,15 @@ def long_script(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
             caller("EVAL", BUSY_SCRIPT, 0, rounds)
             duration = time.monotonic() - start
         connected = stage.connect(kinds)
-        caller.post(["EVAL", BUSY_SCRIPT, 0, int(rounds * 3 * QUEUE_DURATION / duration)])
+        # A busy node may or may not read its sockets, so the clients that leave do so just before the script starts.
+        with paused(*stage.others[:1]):
+            caller.post(["EVAL", BUSY_SCRIPT, 0, int(rounds * 3 * QUEUE_DURATION / duration)])
+            time.sleep(0.2)
+            connected.send(clients.LEAVING)
+            time.sleep(0.2)
         time.sleep(1)
-        connected.send()
-        if caller.has_input(QUEUE_DURATION - clients.IMPATIENT_TIMEOUT):
+        connected.send(all_but(*clients.LEAVING))
+        if caller.has_input(QUEUE_DURATION - 1):
             raise Spoiled("the long script has ended too soon")
         told = caller.told()
     return connected.results() | {"script": {"told": told}}
