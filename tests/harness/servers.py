@@ -73,6 +73,14 @@ class Process:
             self.process.wait(STOP_TIMEOUT)
             self.process = None
 
+    def pause(self) -> None:
+        """Returns once all threads have stopped."""
+        os.kill(self.pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, self.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self) -> None:
+        os.kill(self.pid, signal.SIGCONT)
+
     @property
     def pid(self) -> int:
         assert self.process, f"{self.name} is stopped"
