@@ -25,6 +25,7 @@ class Library:
     name: str
     version: str
     program: list[str]
+    outage_program: list[str]
     ways: list[str]
     settings: str
     know: str
@@ -63,6 +64,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         "node-redis 6",
         npm("redis6"),
         ["node", str(node / "node_redis.mjs"), "redis6"],
+        ["node", str(node / "outage/node_redis.mjs"), "redis6"],
         [*both, "cluster"],
         "as for node-redis; in cluster mode, `useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100`",
         "Without `useReplicas`, list all nodes in `rootNodes`.",
@@ -72,6 +74,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "redis-py",
             pypi("redis"),
             script("redis_py.py", "redis"),
+            script("outage/redis_py.py", "redis"),
             ["one", "several", "sentinels", "cluster"],
             "`retry=Retry(ExponentialBackoff(cap=1, base=0.05), 10)`",
             "A list needs the experimental `MultiDBClient`.",
@@ -80,6 +83,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "valkey-py",
             pypi("valkey"),
             script("redis_py.py", "valkey"),
+            script("outage/redis_py.py", "valkey"),
             both,
             "as for redis-py, plus `retry_on_error=[ConnectionError, TimeoutError]`",
             "",
@@ -88,6 +92,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "Valkey GLIDE",
             pypi("valkey-glide"),
             script("glide_client.py"),
+            script("outage/glide_client.py"),
             ["one", "several", "cluster"],
             "`request_timeout=5000`",
             'A command in flight fails. A list needs `roles = "leader"`.',
@@ -96,6 +101,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "ioredis",
             npm("ioredis"),
             ["node", str(node / "ioredis.mjs"), "ioredis"],
+            ["node", str(node / "outage/ioredis.mjs"), "ioredis"],
             [*both, "cluster"],
             "`maxRetriesPerRequest: null`",
             "Leave `failoverDetector` off: it can stop the client from reconnecting.",
@@ -104,6 +110,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "iovalkey",
             npm("iovalkey"),
             ["node", str(node / "ioredis.mjs"), "iovalkey"],
+            ["node", str(node / "outage/ioredis.mjs"), "iovalkey"],
             both,
             "as for ioredis",
             "",
@@ -112,6 +119,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "node-redis",
             npm("redis"),
             ["node", str(node / "node_redis.mjs"), "redis"],
+            ["node", str(node / "outage/node_redis.mjs"), "redis"],
             both,
             "`createSentinel` with `replicaPoolSize: 1` to read from replicas",
             "A command in flight fails, and `-LOADING` is not retried. Cluster mode needs version 6.",
@@ -121,6 +129,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "redis-rb",
             debian("ruby-redis"),
             ["ruby", str(HERE / "redis_rb.rb")],
+            ["ruby", str(HERE / "outage/redis_rb.rb")],
             both,
             "`reconnect_attempts: 10, reconnect_delay: 0.05, reconnect_delay_max: 1.0`",
             "`-LOADING` is not retried.",
@@ -129,6 +138,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "phpredis",
             debian("php-redis"),
             ["php", "-d", "display_errors=stderr", str(HERE / "phpredis.php")],
+            ["php", "-d", "display_errors=stderr", str(HERE / "outage/phpredis.php")],
             [*both, "masters"],
             "`OPT_MAX_RETRIES`, `OPT_BACKOFF_ALGORITHM`",
             "Query `RedisSentinel` again after an error.",
@@ -136,6 +146,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         Library(
             "redis-rs",
             crate("redis"),
+            [str(redis_rs)],
             [str(redis_rs)],
             both,
             "",
@@ -145,6 +156,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "hiredis",
             debian("libhiredis-dev"),
             [str(work / "hiredis")],
+            [str(work / "hiredis-outage")],
             ["one"],
             "",
             "Call `redisReconnect` after a lost connection.",
@@ -152,6 +164,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         Library(
             "go-redis",
             said(str(go_redis), "version"),
+            [str(go_redis)],
             [str(go_redis)],
             [*both, "cluster"],
             "`MaxRetries: 10`",

@@ -2,7 +2,11 @@
 //!
 //! ```text
 //! redis-rs WAY KEY HOST:PORT…
+//! redis-rs ROLE KEY HOST:PORT
 //! ```
+
+#[path = "outage/redis_rs.rs"]
+mod outage;
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -54,6 +58,9 @@ impl Connections {
 fn main() -> RedisResult<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [way, key, nodes @ ..] = args.as_slice() else { panic!("WAY KEY HOST:PORT…") };
+    if way == "subscriber" || way == "transactions" {
+        return outage::run(way, key, &nodes[0]);
+    }
     let urls: Vec<String> = nodes.iter().map(|node| format!("redis://{node}")).collect();
     let [mut writer, mut reader] = if way == "one" {
         let client = Client::open(urls[0].as_str())?;

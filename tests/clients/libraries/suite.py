@@ -19,6 +19,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 
+import outages
 from dev import DevCluster
 from harness import Failed, call, until
 from libraries import WAYS, Library, compare, libraries
@@ -138,7 +139,9 @@ def main() -> int:
     parser.add_argument("--redis-rs", type=pathlib.Path, required=True)
     parser.add_argument("--go-redis", type=pathlib.Path, required=True)
     parser.add_argument("--base-port", type=int, required=True)
-    parser.add_argument("--way", choices=WAYS, help="run only this way's cluster; cluster mode runs only then")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--outages", action="store_true", help="run the scenarios of outages.py instead")
+    mode.add_argument("--way", choices=WAYS, help="run only this way's cluster; cluster mode runs only then")
     parser.add_argument("libraries", nargs="*")
     args = parser.parse_args()
     found = libraries(args.work, args.redis_rs, args.go_redis)
@@ -146,6 +149,8 @@ def main() -> int:
     if unknown := set(args.libraries) - known:
         parser.error(f"no such library: {', '.join(unknown)}; there are: {', '.join(sorted(known))}")
     found = [library for library in found if library.name in (args.libraries or known)]
+    if args.outages:
+        return outages.run(args.quorate, found, args.work, args.base_port)
     failed: dict[str, str] = {}
     count = 0
     for number, (ways, flags) in enumerate(SETUPS):

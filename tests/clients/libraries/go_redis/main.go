@@ -1,6 +1,7 @@
 // go-redis.
 //
 //	go-redis WAY KEY HOST:PORT…
+//	go-redis ROLE KEY HOST:PORT
 //	go-redis version
 package main
 
@@ -34,6 +35,10 @@ func main() {
 		return
 	}
 	way, key, nodes := os.Args[1], os.Args[2], os.Args[3:]
+	if way == "subscriber" || way == "transactions" {
+		runRole(way, key, nodes[0])
+		return
+	}
 	var writer, reader redis.Cmdable
 	if way == "one" {
 		writer = redis.NewClient(&redis.Options{Addr: nodes[0], MaxRetries: 10})
