@@ -144,8 +144,8 @@ def restart(site: Site) -> Scenario:
 
 
 def quorum_loss(site: Site) -> Scenario:
-    """Four nodes crash. One of them restarts at once, and the others after 30 s."""
-    survivor, starting, *absent = site.cluster
+    """The leader and three followers crash. One follower restarts at once, and the others after 30 s."""
+    *absent, starting, survivor = site.cluster.roles()
     relay = Relay(survivor.port)
 
     def outage(connect_late: Callable[[], None]) -> None:
@@ -232,6 +232,9 @@ def run_scenario(site: Site, scenario: Scenario, libraries: list[Library], direc
             for kind in target.kinds:
                 programs.append(Program(library, kind, target, directory))
                 cleanup.callback(programs[-1].stop)
+            # A few at a time: a hundred starting interpreters would starve the nodes of CPU.
+            group = programs[-len(target.kinds) :]
+            wait_for_each(group, "the program to load", lambda program: bool(program.printed("loaded")))
         early = [program for program in programs if program.kind != LATE_SUBSCRIBER]
         late = [program for program in programs if program.kind == LATE_SUBSCRIBER]
 
@@ -244,7 +247,6 @@ def run_scenario(site: Site, scenario: Scenario, libraries: list[Library], direc
             if broken := [describe(program) for program in programs if program.failure]:
                 raise Failed("\n".join(["programs failed before the outage:", *broken]))
 
-        wait_for_each(programs, "the program to load", lambda program: bool(program.printed("loaded")))
         require_no_failure()
         connect(early)
         wait_until_working(site, early, "before")

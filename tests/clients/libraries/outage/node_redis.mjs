@@ -6,7 +6,8 @@ import { password, pause, report, transactions, waitForStart } from "./roles.mjs
 const [name, role, key, address] = process.argv.slice(2);
 const { createClient, ErrorReply, WatchError } = await import(name);
 await waitForStart();
-const client = createClient({ url: `redis://${address}`, password });
+// Commands from the offline queue can finish on a new connection before the library notes that the watches are gone.
+const client = createClient({ url: `redis://${address}`, password, disableOfflineQueue: role === "transactions" });
 client.on("error", report);
 await client.connect();
 
