@@ -19,8 +19,6 @@ function connect(string $address): Redis
 function subscribe(Redis $client, string $key): void
 {
     $client->setOption(Redis::OPT_READ_TIMEOUT, -1);
-    // The library would reconnect without subscribing again.
-    $client->setOption(Redis::OPT_MAX_RETRIES, 0);
     $client->subscribe([$key], fn ($client, $channel, $message) => print("received $message\n"));
     throw new RedisException("the subscription ended: {$client->getLastError()}");
 }
