@@ -1,4 +1,4 @@
-// node-redis. It renews subscriptions, and fails a transaction whose connection was lost after WATCH.
+// node-redis. It renews subscriptions. Version 5 does not always notice a connection that was lost after WATCH.
 //
 //     node_redis.mjs MODULE ROLE KEY HOST:PORT
 import { password, pause, report, transactions, waitForStart } from "./roles.mjs";
@@ -32,6 +32,7 @@ async function conflict(number) {
     await client.watch(`${key}:watched`);
     await pause();
     await client.incr(`${key}:watched`);
+    if (!client.isReady) throw new Error("the connection was lost after WATCH");
     try {
         await client.multi().sAdd(`${key}:unguarded`, number).exec();
     } catch (error) {

@@ -30,13 +30,10 @@ def pair(client, key, number)
 end
 
 def conflict(client, key, number)
-  # A new connection would have no watches.
-  client.without_reconnect do
-    client.watch("#{key}:watched")
-    sleep PAUSE
-    client.incr("#{key}:watched")
-    puts "aborted #{number}" unless client.multi { |transaction| transaction.sadd?("#{key}:unguarded", number) }
-  end
+  client.watch("#{key}:watched")
+  sleep PAUSE
+  client.incr("#{key}:watched")
+  puts "aborted #{number}" unless client.multi { |transaction| transaction.sadd?("#{key}:unguarded", number) }
 end
 
 $stdout.sync = true
@@ -44,6 +41,8 @@ role, key, address = ARGV
 puts "loaded"
 $stdin.gets
 options = { reconnect_attempts: 10, reconnect_delay: 0.05, reconnect_delay_max: 1.0, timeout: 5 }
+# A new connection has no watches, and `multi` reconnects even inside `without_reconnect`.
+options[:reconnect_attempts] = 0 if role == "transactions"
 client = Redis.new(url: "redis://#{address}", password: ENV.fetch("PASSWORD"), **options)
 if role == "subscriber"
   subscriber(client, key)
