@@ -7,8 +7,9 @@ use std::time::Duration;
 use quorate_commands::{Args, Error, State};
 use quorate_keyspace::{Entry, Millis, Seed, StreamId, Value};
 
+use super::Session;
 use super::backend::Backend;
-use super::{Session, read_error};
+use super::unavailable::Failed;
 
 const NOT_ALLOWED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", \
                            you can run it from a local connection, otherwise you need to set this option in the \
@@ -20,9 +21,9 @@ const WRONG_TYPE_NAME: &str = "ERR Wrong protocol type name. Please use one of t
 const SLEEP_SECONDS_MAX: f64 = 60.0;
 
 impl<B: Backend> Session<B> {
-    pub(super) async fn debug(&mut self, args: Args<'_>) -> Result<(), Error> {
+    pub(super) async fn debug(&mut self, args: Args<'_>) -> Result<(), Failed> {
         if !self.backend.context().debug_allowed(self.client.origin.local) {
-            return Err(Error::text(NOT_ALLOWED));
+            return Err(Error::text(NOT_ALLOWED).into());
         }
         let sub = args[1].to_ascii_lowercase();
         match (sub.as_slice(), args.len()) {
@@ -30,7 +31,7 @@ impl<B: Backend> Session<B> {
                 tracing::info!(message = %String::from_utf8_lossy(&args[2]), "DEBUG LOG");
                 self.reply.ok();
             }
-            (b"error", 3) => return Err(Error::text(String::from_utf8_lossy(&args[2]).into_owned())),
+            (b"error", 3) => return Err(Error::text(String::from_utf8_lossy(&args[2]).into_owned()).into()),
             (b"object", 3) => self.debug_object(args).await?,
             (b"digest-value", _) => self.debug_digest_value(args).await?,
             (b"protocol", 3) => self.debug_protocol(args)?,
@@ -46,7 +47,9 @@ impl<B: Backend> Session<B> {
             (b"panic", 2 | 3) => {
                 let task = args.get(2).map_or("leader".into(), String::from_utf8_lossy);
                 if !self.backend.end_task(&task) {
-                    return Err(Error::text(format!("ERR No task named {task:?} is running on this node")));
+                    return Err(
+                        Error::text(format!("ERR No task named {task:?} is running on this node")).into()
+                    );
                 }
                 self.reply.ok();
             }
@@ -61,19 +64,20 @@ impl<B: Backend> Session<B> {
                 let name = String::from_utf8_lossy(&args[1]).into_owned();
                 return Err(Error::text(format!(
                     "ERR DEBUG subcommand '{name}' is not supported by Quorate. Try DEBUG HELP.",
-                )));
+                ))
+                .into());
             }
         }
         Ok(())
     }
 
     /// Runs a function on the state and the cluster time, with the consistency of a read.
-    async fn read_state<R>(&self, f: impl FnOnce(&State, Millis) -> R) -> Result<R, Error> {
-        let now = self.backend.confirm_read(self.read_mode).await.map_err(read_error)?;
+    async fn read_state<R>(&self, f: impl FnOnce(&State, Millis) -> R) -> Result<R, Failed> {
+        let now = self.backend.confirm_read(self.read_mode).await?;
         Ok(self.backend.with_state(|state| f(state, now.max(state.clock))))
     }
 
-    async fn debug_object(&mut self, args: Args<'_>) -> Result<(), Error> {
+    async fn debug_object(&mut self, args: Args<'_>) -> Result<(), Failed> {
         let db = self.db;
         let found = self.read_state(|state, now| {
             let entry = state.keyspace.db(db).get(&args[2], now)?;
@@ -88,7 +92,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    async fn debug_digest_value(&mut self, args: Args<'_>) -> Result<(), Error> {
+    async fn debug_digest_value(&mut self, args: Args<'_>) -> Result<(), Failed> {
         let db = self.db;
         let digests = self.read_state(|state, now| -> Vec<String> {
             let entry = |key: &&[u8]| state.keyspace.db(db).get(key, now);

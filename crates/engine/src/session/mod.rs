@@ -54,7 +54,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_commands::{Command, Error, User, Users};
+use quorate_commands::{Command, User, Users};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::{Limits, Protocol, Reply};
 
@@ -80,7 +80,7 @@ pub use crate::clients::slowlog::{SlowEntry, Slowlog};
 pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, StatsIndex};
 use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
 use crate::host::process;
-use crate::requests::group::{Failure, Slot, Style};
+use crate::requests::group::{Slot, Style};
 use quorate_machine::level::LEVEL;
 
 /// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
@@ -396,14 +396,6 @@ impl<B: Backend> Session<B> {
     fn set_db(&mut self, db: DbIndex) {
         self.db = db;
         self.client.db.store(db.as_u8(), Relaxed);
-    }
-}
-
-/// Returns the error reply of a session command that could not obtain a read index.
-fn read_error(failure: Failure) -> Error {
-    match failure {
-        Failure::Refused(text) => Error::text(text),
-        Failure::Unknown => Error::text("CLUSTERDOWN The cluster is down"),
     }
 }
 

@@ -7,9 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::{Args, Error};
 
+use super::Session;
 use super::backend::{Backend, ReadMode};
 use super::replica_feed::{SyncRequest, feed};
-use super::{Session, read_error};
+use super::unavailable::Failed;
 use crate::clients::audit;
 use crate::clients::replicas::{RdbParts, Replica};
 
@@ -77,21 +78,21 @@ impl<B: Backend> Session<B> {
     }
 
     /// `PSYNC replicationid offset`
-    pub(super) async fn psync(&mut self, args: Args<'_>) -> Result<(), Error> {
+    pub(super) async fn psync(&mut self, args: Args<'_>) -> Result<(), Failed> {
         let next = args.integer(2)?;
         self.start_replication(Some((args.at(1), next))).await
     }
 
     /// `SYNC`: like `PSYNC ? -1`, for replicas without partial resync.
-    pub(super) async fn sync(&mut self) -> Result<(), Error> {
+    pub(super) async fn sync(&mut self) -> Result<(), Failed> {
         self.start_replication(None).await
     }
 
-    async fn start_replication(&mut self, position: Option<(&[u8], i64)>) -> Result<(), Error> {
+    async fn start_replication(&mut self, position: Option<(&[u8], i64)>) -> Result<(), Failed> {
         if self.client.replica.get().is_some() {
-            return Err(Error::text("ERR This connection is already a replica"));
+            return Err(Error::text("ERR This connection is already a replica").into());
         }
-        self.backend.confirm_read(ReadMode::Index).await.map_err(read_error)?;
+        self.backend.confirm_read(ReadMode::Index).await?;
         audit::accepted(&self.client, if position.is_some() { "PSYNC" } else { "SYNC" });
         let host = self.handshake.host.clone().unwrap_or_else(|| {
             let (host, _) = super::server::host_and_port(&self.client.origin.addr);

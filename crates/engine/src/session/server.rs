@@ -7,7 +7,8 @@ use quorate_commands::{Args, Error, UNBLOCKED, Unblock};
 use super::backend::Backend;
 use super::blocking::{BLOCK_TIMEOUT_MAX, LocalBlockGuard};
 use super::client::timeout_millis;
-use super::{Flow, NodeFacts, Session, read_error, signed};
+use super::unavailable::Failed;
+use super::{Flow, NodeFacts, Session, signed};
 
 impl<B: Backend> Session<B> {
     pub(super) fn last_save(&mut self) {
@@ -29,8 +30,8 @@ impl<B: Backend> Session<B> {
     }
 
     /// Replies with cluster time, so that all nodes agree to within milliseconds.
-    pub(super) async fn time(&mut self) -> Result<(), Error> {
-        let now = self.backend.confirm_read(self.read_mode).await.map_err(read_error)?;
+    pub(super) async fn time(&mut self) -> Result<(), Failed> {
+        let now = self.backend.confirm_read(self.read_mode).await?;
         let now = now.max(self.backend.time()).max(self.backend.with_state(|state| state.clock)).0;
         self.reply.array(2);
         self.reply.bulk_integer(now.div_euclid(1000));

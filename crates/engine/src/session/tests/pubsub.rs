@@ -88,8 +88,7 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
     assert_eq!(talk.run(&asked).await, expected.concat());
     // Changes that are logged together fail together.
     solo.fail_next(crate::requests::group::Failure::Refused("CLUSTERDOWN not now".to_owned()));
-    assert_eq!(talk.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await, "-CLUSTERDOWN not now|".repeat(2));
-    assert_eq!(talk.run("SUBSCRIBE c1").await, ack("subscribe", "c1", ":501"));
+    assert_eq!((talk.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await.as_str(), talk.closed), ("", true));
     assert_eq!(TestClient::to(&solo).run("PUBLISH new x").await, ":0|");
 }
 

@@ -121,8 +121,7 @@ async fn a_refused_transaction_is_over() {
         solo.fail_next(Failure::Refused("CLUSTERDOWN no".to_owned()));
         check(&mut talk, &[("EXEC", "-CLUSTERDOWN no|"), ("EXEC", "-ERR EXEC without MULTI|")]).await;
     }
-    solo.fail_next(Failure::Refused("CLUSTERDOWN no".to_owned()));
-    check(&mut talk, &[("WATCH n", "-CLUSTERDOWN no|"), ("GET n", "$-1|")]).await;
+    check(&mut talk, &[("GET n", "$-1|")]).await;
     for commands in ["INCR n", "PING\nINCR n"] {
         let mut talk = TestClient::to(&solo);
         talk.run("MULTI").await;

@@ -70,7 +70,8 @@ async fn client_in(state: State, is_silent: bool) -> TestClient {
 async fn outcome(state: State, request: &str, is_silent: bool) -> Outcome {
     let mut client = client_in(state, is_silent).await;
     let reply = tokio::time::timeout(Duration::from_secs(60), client.run(request)).await.unwrap_or_default();
-    let is_transient = |text: &str| ["LOADING", "CLUSTERDOWN", "BUSY"].iter().any(|code| text.contains(code));
+    let is_transient =
+        |text: &str| text.split(['-', ' ']).any(|word| ["LOADING", "CLUSTERDOWN", "BUSY"].contains(&word));
     let errors = client.backend().context().stats.errors();
     let has_failed = errors.iter().any(|(code, _)| is_transient(code) || code == "EXECABORT");
     match (has_failed, client.closed) {

@@ -62,6 +62,8 @@ impl Library {
         let mut replies = Vec::new();
         while replies.len() < count {
             match timeout(STEP_TIMEOUT, self.line.reply()).await {
+                // A node that has loaded a snapshot invalidates all keys.
+                Ok(Ok(Value::Push(items))) if items[0].as_str() == Some("invalidate") => {}
                 Ok(Ok(value)) => replies.push(Some(value)),
                 Ok(Err(RequestError::Rejected(_))) => replies.push(None),
                 Ok(Err(RequestError::Lost(_))) | Err(_) => return Err(End::Closed),
