@@ -306,12 +306,24 @@ static int mayhavegrown (lua_State *L, const Table *head, Table *t) {
 }
 
 
+/* Whether the chain has `key', other than as one of the leading items 1 to COUNT. */
+static int ismapkey (lua_State *L, Table *head, const TValue *key) {
+  Table *list;
+  for (list = head; list; list = older(list)) {
+    int position = (list->sizearray > HEADER) ? search(L, list, key) : 0;
+    if (position > 0 && luaO_rawequalObj(&keysof(list)[position - 1], key)) return 1;
+  }
+  return 0;
+}
+
+
 /*
 ** Returns the first index of the table's list between `key' and `bound', the chain's next key or nil, or 0 if there is
-** none. The list is the array part, which Lua's own `next' reads as it changes, and the items up to `#t'. Other new keys
-** are skipped, so a loop that adds an entry to a map for each of its entries ends.
+** none. The list is the array part, which Lua's own `next' reads as it changes, the items up to `#t', and the successor of
+** an item: a queue may clear its visited items. Other new keys are skipped, so a loop that adds an entry to a map for each
+** of its entries ends.
 */
-static int appendedindex (lua_State *L, const Table *head, Table *t, const TValue *key, const TValue *bound) {
+static int appendedindex (lua_State *L, Table *head, Table *t, const TValue *key, const TValue *bound) {
   int index, last = MAX_INT - 1;
   if (!ttisnumber(key) || nvalue(key) < 1 || nvalue(key) >= last) return 0;
   index = cast_int(nvalue(key)) + 1;
@@ -324,7 +336,8 @@ static int appendedindex (lua_State *L, const Table *head, Table *t, const TValu
     if (!ttisnil(&t->array[index - 1])) return index;
     if (index % 16 == 0) countextra(L, 1);
   }
-  return (index <= last && !ttisnil(luaH_getnum(L, t, index)) && index <= luaH_getn(L, t)) ? index : 0;
+  if (index > last || ttisnil(luaH_getnum(L, t, index))) return 0;
+  return (!ismapkey(L, head, key) || index <= luaH_getn(L, t)) ? index : 0;
 }
 
 

@@ -103,6 +103,17 @@ fn a_list_may_share_its_table_with_other_keys() {
     }
 }
 
+/// Lua moves such a queue into the hash part, where its own `next` finds some of the items.
+#[test]
+fn a_queue_may_clear_the_items_that_it_has_visited() {
+    let body = "if tail < 9 then tail = tail + 1 t[tail] = 0 end t[k] = nil";
+    for table in ["t = {1} local tail = 1", "t = {1, 2, 3, a = 1} local tail = 3"] {
+        for traversal in LOOPS {
+            assert_eq!(visited(V4, table, traversal, body), "1 2 3 4 5 6 7 8 9", "{table} {traversal}");
+        }
+    }
+}
+
 /// A loop that followed these keys would never end.
 #[test]
 fn other_added_keys_are_skipped() {
