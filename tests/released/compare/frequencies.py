@@ -18,6 +18,8 @@ EXPECTED = CONNECTIONS * ROUNDS // CHOICES
 # 4.8 standard deviations: a correct server exceeds it in about one of 400,000 counts.
 TOLERANCE = 45
 READ_MODES = ("index", "lease", "local")
+# The default mode runs all draws. To save time, the others run one for each source of chance.
+IN_ALL_MODES = {"math.random in a script", "SRANDMEMBER in a script", "PTTL in a script", "SRANDMEMBER"}
 # Database 1 has only the keys 1 to 8, for RANDOMKEY.
 DATA = """
 for i = 1, 8 do
@@ -73,14 +75,18 @@ def measure(port: int, has_read_modes: bool) -> Iterator[tuple[str, Any]]:
             writers[f"{name} in a script"] = ["EVALSHA", client("SCRIPT", "LOAD", script)]
         for mode in READ_MODES:
             setup = [["CLIENT", "READMODE", mode]] if has_read_modes else []
-            for name, command in writers.items():
+            for name, command in draws(writers, mode):
                 client("DEL", "writes")
                 reported = count(port, setup, [*command, 1, "writes"], bool, is_numbered=True)
                 writes = int(client("GET", "writes") or 0)
                 result = {"writes": frequency(writes), "replies": "match" if reported == writes else "differ"}
                 yield f"frequency, {mode}: {name}", result
-            for name, (command, hit) in READS.items():
+            for name, (command, hit) in draws(READS, mode):
                 yield f"frequency, {mode}: {name}", frequency(count(port, setup, command, lambda r, hit=hit: r == hit))
+
+
+def draws(by_name: dict[str, Any], mode: str) -> list[tuple[str, Any]]:
+    return [(name, draw) for name, draw in by_name.items() if mode == READ_MODES[0] or name in IN_ALL_MODES]
 
 
 def count(

@@ -54,7 +54,8 @@ KNOWN = {
         {
             "restart of a full cache/keys after": False,
             "frequency, index: math.random in a script/writes": False,
-            "frequency, lease: math.random in a function/writes": False,
+            "frequency, index: math.random in a function/writes": False,
+            "frequency, lease: math.random in a script/writes": False,
             "frequency, local: SRANDMEMBER in a script/writes": False,
             APPENDED: False,
             "script: items appended during next": False,
