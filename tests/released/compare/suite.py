@@ -18,13 +18,15 @@ PARTS = sorted({name for check in CHECKS for name in (check.name, check.name.spl
 
 def compare(version: str, parts: list[str] | None, reasons: list[Reason], is_verbose: bool) -> int:
     """Returns the number of failures."""
+    if QUORATE == binary_of(version):
+        # Nothing excuses a difference between a release and itself.
+        reasons = []
     found = Comparison(version, QUORATE, reasons).run(select(parts or PARTS))
     for difference, (reason, objections) in found.items():
         if not reason or is_verbose:
             print(f"  {reason.kind if reason else 'UNEXPLAINED'}: {difference}", *objections, sep="\n      ")
     used = [verdict.reason for verdict in found.values()]
-    expects_all = not parts and QUORATE != binary_of(version)
-    stale = [reason for reason in reasons if expects_all and version in reason.releases and reason not in used]
+    stale = [reason for reason in reasons if not parts and version in reason.releases and reason not in used]
     for reason in stale:
         print(f"  UNUSED reason: {reason.why}")
     print(f"{version}: {len(found)} differences, {len(unexplained(found))} without a reason", flush=True)
