@@ -158,7 +158,8 @@ def no_quorum(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     """The other two nodes are down for longer than `hold-max`. The counterpart is a Redis that is down."""
     stage.start(SHORT_HOLD)
     connected, down = stage.connect(kinds), stage.others or [stage.near]
-    for server in down:
+    # The leader is last, or the followers could elect a new one.
+    for server in reversed(down):
         server.stop(signal.SIGKILL)
     # The node notices the loss of its connections, so it sends the requests to nobody.
     time.sleep(SHORT_HOLD if stage.binary else 0)
