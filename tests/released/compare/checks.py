@@ -29,15 +29,14 @@ class Spoiled(Exception):
 class Check:
     """Runs a release and the binary under test together. `on_redis` is missing if Redis has no such behaviour."""
 
-    depends_on_timing = False
-
     def __init__(
         self,
         name: str,
         probes: Callable[[pathlib.Path, pathlib.Path], Iterable[Probe]],
         on_redis: Callable[[], Results] | None = None,
+        depends_on_timing: bool = False,
     ):
-        self.name, self.run, self.on_redis = name, probes, on_redis
+        self.name, self.run, self.on_redis, self.depends_on_timing = name, probes, on_redis, depends_on_timing
         self.known: dict[object, Any] = {}
 
     def probes(self, release: pathlib.Path, subject: pathlib.Path, attempt: int) -> list[Probe]:

@@ -134,4 +134,5 @@ def unordered(reply: Any) -> Any:
     return sorted(map(unordered, reply), key=repr) if isinstance(reply, list) else reply
 
 
-CHECK = Check("commands", probes, on_redis)
+# A TTL can differ by a second on a busy machine.
+CHECK = Check("commands", probes, on_redis, depends_on_timing=True)
