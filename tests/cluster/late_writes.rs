@@ -61,6 +61,22 @@ fn fire_and_forget_writes_survive_a_short_pause() {
 }
 
 #[test]
+fn a_single_node_drops_nothing_after_a_long_pause() {
+    let cluster = start_cluster(1, &[]);
+    let mut departs = cluster.client(0);
+    call_ok(&mut departs, &["SET", "key", "value"]);
+    cluster.pause(0, true);
+    for mut client in [departs, cluster.client(0)] {
+        client.send(&[&["RPUSH", "lines", "a"]]).unwrap();
+    }
+    // The length of the pause is the subject of the test: it exceeds a failover.
+    std::thread::park_timeout(Duration::from_secs(5));
+    cluster.pause(0, false);
+    let mut reader = cluster.client(0);
+    wait_until("both writes have run", || reader.integer(&["LLEN", "lines"]) == 2);
+}
+
+#[test]
 fn a_client_may_send_a_write_and_close() {
     let cluster = start_cluster(3, &[]);
     for node in 0..3 {

@@ -68,10 +68,7 @@ fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script() {
         let mut cluster = start_cluster(1, &["--drain-max", "1s"]);
         let mut runaway = cluster.client(0);
         call_ok(&mut runaway, &["CLIENT", "SETNAME", "report"]);
-        call_ok(
-            &mut runaway,
-            &["CONFIG", "SET", "script-max-steps", "1000000000000", "requirepass", "secret"],
-        );
+        call_ok(&mut runaway, &["CONFIG", "SET", "script-max-steps", "10000000000", "requirepass", "secret"]);
         runaway.send(&[&[eval, "while true do end", "0"]]).unwrap();
         let mut finding = serde_json::Value::Null;
         wait_until("the doctor names the script", || {

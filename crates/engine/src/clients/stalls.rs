@@ -30,6 +30,7 @@ struct State {
     periods: VecDeque<Range<Instant>>,
     last_seen: Option<Instant>,
     last_freeze: Option<Range<Instant>>,
+    is_only_voter: bool,
 }
 
 impl State {
@@ -68,6 +69,11 @@ impl Stalls {
         }
     }
 
+    /// Says whether this node is the only voter. Its stalls then do not count, because no other node can go on.
+    pub(crate) fn set_only_voter(&self, is_only_voter: bool) {
+        self.0.lock().is_only_voter = is_only_voter;
+    }
+
     /// Returns the last moment at which a socket that is read now was known to be empty. A running node reads its input
     /// as it arrives, so that is the present, except right after a freeze.
     pub(crate) fn input_arrival(&self) -> Instant {
@@ -83,6 +89,9 @@ impl Stalls {
     /// Returns for how long the node has been stalled since `start`.
     pub(crate) fn since(&self, start: Instant) -> Duration {
         let mut state = self.0.lock();
+        if state.is_only_voter {
+            return Duration::ZERO;
+        }
         state.detect_freeze(Instant::now());
         let later = state.periods.iter().rev().take_while(|period| period.end > start);
         later.map(|period| period.end - period.start.max(start)).sum()
@@ -109,6 +118,16 @@ mod tests {
         assert_eq!(stalls.input_arrival(), start);
         advance(BACKLOG_DURATION).await;
         assert_eq!(stalls.input_arrival(), Instant::now());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_start_of_a_node_that_turns_out_to_be_the_only_voter_is_no_stall() {
+        let (stalls, start) = (Stalls::default(), Instant::now());
+        advance(8 * SECOND).await;
+        stalls.record(start);
+        assert_eq!(stalls.since(start), 8 * SECOND);
+        stalls.set_only_voter(true);
+        assert_eq!(stalls.since(start), Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]

@@ -74,6 +74,7 @@ async fn apply_up_to(inner: &Arc<Inner>, source: &ReadIndexSource, read_index: R
         );
     }
     memory_limit::report_at_start(inner).await;
+    super::stalls::note_voters(inner);
     inner.lifecycle.advance(Transition::CaughtUp);
 }
 

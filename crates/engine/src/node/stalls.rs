@@ -29,10 +29,21 @@ pub(super) async fn watch(inner: Arc<Inner>) {
             Stage::Configuring | Stage::Leaderless | Stage::Reloading | Stage::Removed | Stage::Ended => true,
         };
         clients.stalls.note_running(is_stalled);
+        if inner.lifecycle.stage().has_caught_up() {
+            note_voters(&inner);
+        }
         applied_elsewhere = inner.telemetry.peers.lock().highest_applied();
         log.update(clients.incidents.total(IncidentKind::WriteDropped), LOG_INTERVAL);
     }
     log.update(clients.incidents.total(IncidentKind::WriteDropped), Duration::ZERO);
+}
+
+/// Records whether other nodes could go on without this one. Only a node that has caught up knows its voters.
+pub(super) fn note_voters(inner: &Inner) {
+    let is_only_voter = inner.running.get().is_some_and(|running| {
+        rules::voters(&running.raft.members_watch().borrow()).into_iter().eq([running.identity.node])
+    });
+    inner.context.clients.stalls.set_only_voter(is_only_voter);
 }
 
 /// Whether enough voters have replied to their last ping. Peers reply from memory, even during a script or an fsync.

@@ -72,7 +72,7 @@ pub enum NotReady {
         bottleneck: Bottleneck,
     },
     /// A script or another long command is running, and all later requests wait for it.
-    #[error("{command} is still running, and other requests wait for it; `quorate doctor` names its client")]
+    #[error("{command} is still running, and other requests wait for it")]
     LongCommand {
         /// The command's name, such as `EVAL`.
         command: String,

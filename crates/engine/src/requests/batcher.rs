@@ -20,7 +20,8 @@
 //! - A batch gets its sequence number when it is sealed, which happens only while there is a link to a leader. So a
 //!   queued group has never entered a log and may be rejected. A group in flight is rejected only once a copy
 //!   without it is applied.
-//! - No group is sent later than [`Limits::hold`] after its arrival, and no copy is valid for longer than that.
+//! - No group is sent later than [`Limits::hold`] after its arrival, apart from the time of long commands. No copy is
+//!   valid for longer than that.
 //! - Every group that is given up for its age or its client's departure is counted ([`pending`]).
 //! - Batches complete in sequence order, and [`Limits`] bounds all queues.
 //! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
@@ -511,17 +512,20 @@ impl Batcher {
         self.lock().storable_bytes = bytes.max(self.limits.batch_bytes_max as u64);
     }
 
-    /// Records that the node spent `time` on a long entry. That only delays the outcome of the batches in flight, so
-    /// their clients keep waiting.
+    /// Records that the node spent `time` on a long entry. That delays the writes of all nodes alike, so their
+    /// clients keep waiting.
     pub(crate) fn note_busy(&self, time: Duration) {
-        self.lock().in_flight.iter_mut().for_each(|open| open.busy += time);
+        let Inner { queued, in_flight, .. } = &mut *self.lock();
+        in_flight.iter_mut().for_each(|open| open.busy += time);
+        let sealed = in_flight.iter_mut().flat_map(|open| &mut open.groups);
+        sealed.chain(queued).for_each(|pending| pending.busy += time);
     }
 
     /// Fails the groups that have waited for longer than [`Limits::hold`].
     pub(crate) fn expire(&self, now: Instant) {
         let mut inner = self.lock();
-        while let Some(waiting) = inner.queued.pop_front_if(|waiting| now - waiting.since >= self.limits.hold)
-        {
+        let is_due = |waiting: &mut PendingGroup| self.late.age(waiting, now) >= self.limits.hold;
+        while let Some(waiting) = inner.queued.pop_front_if(is_due) {
             inner.queued_bytes -= waiting.bytes;
             self.late.reject(waiting, if inner.link.is_some() { TIMED_OUT } else { NO_LEADER });
         }

@@ -24,6 +24,8 @@ pub(crate) struct PendingGroup {
     pub(super) received: Instant,
     /// When it was queued, less the stalls of the node since its arrival.
     pub(crate) since: Instant,
+    /// How long the node has been applying long commands since then.
+    pub(super) busy: Duration,
     /// When its batch was sealed; until then, `since`.
     pub(crate) sealed: Instant,
     /// The copies of its batch with at most this many items leave it out, for this reason.
@@ -38,7 +40,8 @@ impl PendingGroup {
         let (reply, replies) = oneshot::channel();
         let now = Instant::now();
         let (received, since) = group.client.as_ref().map_or((now, now), |client| client.presence.dates(now));
-        (PendingGroup { group, reply, bytes, received, since, sealed: since, missing_from: None }, replies)
+        let (busy, missing_from) = (Duration::ZERO, None);
+        (PendingGroup { group, reply, bytes, received, since, busy, sealed: since, missing_from }, replies)
     }
 
     pub(super) fn is_report(&self) -> bool {
@@ -67,8 +70,18 @@ impl LateWrites {
         }) {
             Some(ABANDONED)
         } else {
-            (now - pending.since >= self.age_max).then_some(TIMED_OUT)
+            (self.age(pending, now) >= self.age_max).then_some(TIMED_OUT)
         }
+    }
+
+    /// Returns the wait of a group that counts towards `hold-max`. All nodes share the time of a long command, so that
+    /// counts only as far as this node has stalled.
+    pub(super) fn age(&self, pending: &PendingGroup, now: Instant) -> Duration {
+        let waited = now - pending.since;
+        if pending.busy.is_zero() {
+            return waited;
+        }
+        waited.saturating_sub(pending.busy.saturating_sub(self.clients.stalls.since(pending.since)))
     }
 
     /// Counts the writes of a group that will not be sent again.

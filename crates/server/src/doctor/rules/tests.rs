@@ -150,7 +150,7 @@ fn clients() {
                     run_script(f, 9_000);
                     lag(f, 2);
                 },
-                "warning long-command 2, warning no-fault-tolerance",
+                "warning no-fault-tolerance, warning long-command 2",
             ),
             (|f| suffer(f, "login-failed", &[1; 5]), ""),
             (|f| suffer(f, "login-failed", &[2; 5]), "warning failed-logins"),

@@ -1,5 +1,6 @@
 //! Hosts that are not part of the cluster: one with a copy of a node's configuration, and a restore drill.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use quorate_storage::disk::sim::SimDisk;
 
 use super::{SETTINGS_FILE, SimFiles, VOTERS_FILE, settings};
 use crate::disk_latency::DiskLatency;
+use crate::host::Host;
 use crate::plan::{Death, Fault, Victim};
 use crate::resolver::{DRILL_HOST, DRILL_NAME};
 use crate::run::{FORMATION_TIMEOUT, Run};
@@ -27,18 +29,23 @@ impl Run {
         self.start_spare(COPY_HOST, options, files, 0);
     }
 
-    /// Stops that host. If it has formed the cluster in place of node 1, that node has an empty cluster of its own and
-    /// does not serve. The operator then empties its data directory, as its message says.
+    /// Stops that host. If it has begun to form the cluster in place of node 1, the nodes have different cluster IDs.
+    /// The operator then empties the data directory of node 1, or all of them if the two founders have split the others.
     pub(super) fn stop_copy(&mut self) {
         self.sim.kill(COPY_HOST);
-        let [own, other] =
-            [1, 2].map(|number| self.host_mut(number).identity().and_then(|found| found.cluster_id));
-        let host = self.host_mut(1);
-        if own.zip(other).is_some_and(|(own, other)| own != other)
-            && host.node.lock().as_ref().is_some_and(|node| node.applied() == 0)
-        {
-            host.image = Some(Default::default());
-            self.begin(Fault::Crash { victim: Victim::Node(1), death: Death::Kill, down: Duration::ZERO });
+        let id_of = |host: &Host| host.identity().and_then(|found| found.cluster_id);
+        let is_empty = |host: &Host| host.node.lock().as_ref().is_some_and(|node| node.applied() == 0);
+        let others: BTreeSet<_> = self.hosts.values().skip(1).filter_map(id_of).collect();
+        let first = &self.hosts[&1];
+        let emptied = match others.len() {
+            1 if id_of(first).is_some_and(|own| !others.contains(&own)) && is_empty(first) => 1,
+            2.. if self.hosts.values().all(is_empty) => self.nodes,
+            _ => 0,
+        };
+        for number in 1..=emptied {
+            self.host_mut(number).image = Some(Default::default());
+            let victim = Victim::Node(number);
+            self.begin(Fault::Crash { victim, death: Death::Kill, down: Duration::ZERO });
         }
     }
 

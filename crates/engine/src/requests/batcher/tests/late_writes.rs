@@ -131,6 +131,28 @@ async fn input_from_a_freeze_is_as_old_as_the_freeze() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_outwaits_a_long_command_unless_its_node_stalls_meanwhile() {
+    for (stall, is_sent) in [(Duration::ZERO, true), (5 * SECOND, true), (15 * SECOND, false)] {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(Some(Box::new(leader.clone())));
+        // A full pipeline keeps the write in the queue.
+        batcher.set_in_flight_bytes_max(1);
+        let _script = write_as(&batcher, &client(&batcher)).await;
+        let queued = write_as(&batcher, &client(&batcher)).await;
+        advance(30 * SECOND).await;
+        batcher.late.clients.stalls.record(Instant::now() - stall);
+        batcher.note_busy(30 * SECOND);
+        batcher.expire(Instant::now());
+        reply_to_all(batcher.applied(1, 1));
+        if is_sent {
+            assert_eq!(leader.requests(1), 1, "after a stall of {stall:?}");
+            reply_to_all(batcher.applied(2, 1));
+        }
+        assert_eq!((queued.await.unwrap().is_ok(), dropped(&batcher)), (is_sent, u64::from(!is_sent)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_large_write_has_time_to_cross_a_slow_link() {
     let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
     batcher.connect(Some(Box::new(leader.clone())));
