@@ -35,6 +35,7 @@ use super::subscribe::is_answered_by_push;
 use super::unavailable::Failed;
 use super::waits::timing_waits;
 use super::{COUNTED_CHUNK_BYTES_MIN, Flow, ReplyMode, Session};
+use crate::apply::long_commands::run_blocking;
 use crate::apply::reading::ReadContext;
 use crate::requests::group::{RequestGroup, Slot, count_classes, summarize};
 
@@ -421,7 +422,11 @@ impl<B: Backend> Session<B> {
         match read_index {
             Ok(now) => loop {
                 self.renew_reply_allowance();
-                let done = self.read_slice(now, started);
+                let done = if self.may_block_connections() {
+                    run_blocking(|| self.read_slice(now, started))
+                } else {
+                    self.read_slice(now, started)
+                };
                 self.pending.drain(..done);
                 if self.pending.is_empty() {
                     return Flow::Continue;
@@ -438,6 +443,12 @@ impl<B: Backend> Session<B> {
             },
             Err(failure) => self.fail_pending(failure),
         }
+    }
+
+    /// Whether the pending reads hold a script, which must not delay the other connections of this thread. An in-process
+    /// client runs on its caller's thread, which may not be allowed to hand over its tasks.
+    fn may_block_connections(&self) -> bool {
+        !self.trusted && self.pending.iter().any(|slot| slot.any_command(|command| command.runs_script))
     }
 
     /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.

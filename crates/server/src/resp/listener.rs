@@ -29,6 +29,8 @@ use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
 use crate::multi_listener::{ACCEPT_BACKOFF, MultiListener};
 
+/// How long a shutdown waits for cancelled connections. One that runs a read-only script cannot be interrupted.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often settings are refreshed and rates sampled.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same without traffic.
@@ -107,7 +109,7 @@ impl Listener {
                 "drain-max expired; disconnecting clients with unfinished requests"
             );
             now.cancel();
-            connections.wait().await;
+            let _in_a_script = tokio::time::timeout(DISCONNECT_TIMEOUT, connections.wait()).await;
         }
     }
 }
