@@ -1,4 +1,4 @@
-"""A restart of a cache whose data is just below its memory ceiling.
+"""A restart of a cache whose data fills most of its memory ceiling.
 
 It runs on one node, whose report alone sets the ceiling. Three nodes need two wrong reports at the same moment.
 """
@@ -10,8 +10,8 @@ from harness import UNAVAILABLE, Client, Cluster, Node, Redis, Servers, call, un
 from nodes import FLAGS, has_setting, preload, start_redis, wait_for_feature_level
 
 MEMORY_MAX = "256mb"
-# 158 MiB. The values just fill a size class of the allocator.
-SESSIONS, SESSION_BYTES = 2040, 81_000
+# 117 MiB, which the debug build of every release can hold. The values just fill a size class of the allocator.
+SESSIONS, SESSION_BYTES = 1500, 81_000
 # Eviction follows writes, a few keys at a time.
 LATER_WRITES = 50
 
