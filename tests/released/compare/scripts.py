@@ -40,7 +40,8 @@ def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
 
 def on_redis() -> Results:
     with Servers() as servers, Connection(start_redis(servers).port) as redis:
-        return [(f"script: {name}", redis("EVAL", code, 0)) for name, code in CORPUS["results"].items()]
+        defined = {name: code for name, code in CORPUS["results"].items() if name not in CORPUS["undefined_in_lua"]}
+        return [(f"script: {name}", redis("EVAL", code, 0)) for name, code in defined.items()]
 
 
 def default_budget(connection: Connection) -> int:
