@@ -34,7 +34,7 @@ use crate::node::options::NodeOptions;
 use crate::node::relay;
 use crate::node::services;
 use crate::node::supervision;
-use crate::node::{Error, Inner, Phase, Running, Transition};
+use crate::node::{Error, Inner, Phase, Running, Stage, Transition};
 use crate::node::{departures, durability, health, readiness, telemetry};
 use crate::replication::cluster_clock::ClusterClock;
 use crate::replication::forwarding::Forwarder;
@@ -421,7 +421,6 @@ impl Startup {
             directory: Mutex::new(Some(directory)),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
-        inner.lifecycle.advance(Transition::RaftStarted);
         inner.tasks.spawn(durability::log_warnings(inner.clone()));
         inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
         // Address discovery is needed only until the node has caught up with a leader.
@@ -478,6 +477,10 @@ impl Startup {
         // A node with a log reports its members shortly. It must not form the cluster again: a peer that has lost its
         // disk would get its old id back and forget its vote.
         let has_log = inner.running.get().is_some_and(Running::has_log);
+        // Until then it is still recovering: its members are unknown, not empty.
+        if !has_log || inner.lifecycle.stage() != Stage::Recovering {
+            inner.lifecycle.advance(Transition::RaftStarted);
+        }
         // A restored cluster forms with a snapshot, never with an empty state.
         let is_restored = inner.peers.restore_status().lineage.is_some();
         while raft.members().nodes.is_empty() {
@@ -501,6 +504,7 @@ impl Startup {
                 () = tokio::time::sleep(Duration::from_millis(200)) => {}
             }
         }
+        inner.lifecycle.advance(Transition::RaftStarted);
         Ok(())
     }
 }
