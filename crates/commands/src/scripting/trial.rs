@@ -1,7 +1,7 @@
 //! Trial runs of scripts that may write, to find the calls that [change nothing](crate::no_op).
 //!
 //! A trial runs on a state that is only read. It is abandoned at anything that a run through the log could do differently:
-//! a real write, an error, a log line, a command that shows the node, much work, and an input that the log would supply anew.
+//! a real write, an error, a log line, a command that shows the node, much work, and an input that the log would redraw.
 //!
 //! Invariant: whether a trial counts never depends on the value of a random number or of the time. Otherwise the values
 //! that lead to no write would be kept and the others drawn again, and a write of probability p would happen with p². So
