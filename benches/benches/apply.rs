@@ -63,6 +63,7 @@ impl Node {
                 user: None,
                 memory_limit: None,
                 used: None,
+                accesses: None,
             };
             read(&context, command, args, &mut self.reply);
         } else {

@@ -8,11 +8,15 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_keyspace::{Db, DbIndex, Entry, EntryMut, Millis, Rng, Scope, StringValue, Value, Version};
+use quorate_keyspace::{
+    Db, DbIndex, Entry, EntryMut, Millis, Place, Rng, Scope, StringValue, Value, Version,
+};
 use quorate_resp::Reply;
 
 use crate::blocking::{BlockContext, BlockState, Ticket};
-use crate::{Args, Command, Error, EventClass, Events, Flag, LocalNode, ReplyTime, Route, State, User};
+use crate::{
+    Accesses, Args, Command, Error, EventClass, Events, Flag, LocalNode, ReplyTime, Route, State, User,
+};
 
 /// The context of a read-only command.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +41,8 @@ pub struct Read<'a> {
     pub memory_limit: Option<u64>,
     /// Records the inputs that the command uses, in the trial of a script.
     pub used: Option<&'a UsedInputs>,
+    /// Records the keys that are looked up. The entry points set it.
+    pub accesses: Option<&'a Accesses<'a>>,
 }
 
 /// Which inputs a read has used that would differ in another run on the same state.
@@ -73,6 +79,7 @@ pub struct Write<'a> {
     /// Collects keyspace notifications.
     pub events: &'a mut Events,
     pub(crate) block_state: BlockState,
+    pub(crate) accesses: Option<&'a Accesses<'a>>,
     /// The local node, if it replies to this request. It must not affect the state.
     pub node: Option<&'a dyn LocalNode>,
     /// The calling user: see [`Read::user`].
@@ -114,9 +121,9 @@ pub fn read_within(
     reply: &mut Reply,
 ) {
     let result = check_feature_level(context.state, command).and_then(|()| match command.route {
-        Route::Read(run) => {
+        Route::Read(run) => context.recording_accesses(|context| {
             reply.bounded(bytes_max, |reply| run(context, args, reply)).unwrap_or(Err(Error::MemoryCeiling))
-        }
+        }),
         _ => Err(wrong_route(command)),
     });
     if let Err(error) = result {
@@ -163,6 +170,7 @@ pub fn write_or_block(
             user,
             memory_limit: None,
             used: None,
+            accesses: None,
         };
         self::read(&read, command, args, reply);
         return None;
@@ -172,14 +180,21 @@ pub fn write_or_block(
         Some(wait) if command.waits.is_possible() => BlockState::Allowed(wait),
         _ => BlockState::Forbidden,
     };
-    let mut write = Write { state, db, now, version, rng, bytes_max, events, block_state, node, user };
+    let recorded = Accesses::new(node, now);
+    let accesses = recorded.as_ref();
+    let mut write =
+        Write { state, db, now, version, rng, bytes_max, events, block_state, accesses, node, user };
     if let Err(error) = write.run(command, args, reply) {
         reply.error(&error.to_string());
     }
-    match write.block_state {
+    let ticket = match write.block_state {
         BlockState::Blocked(ticket) => Some(ticket),
         BlockState::Forbidden | BlockState::Allowed(_) | BlockState::Retrying(_) => None,
+    };
+    if let Some(recorded) = recorded {
+        recorded.finish(state, Some(version));
     }
+    ticket
 }
 
 /// The error for a command that the caller should have routed elsewhere.
@@ -204,8 +219,17 @@ impl<'a> Read<'a> {
         self.state.keyspace.db(self.db)
     }
 
-    /// The entry of a live key.
+    /// The entry of a live key. The lookup counts as an access.
     pub fn get(&self, key: &[u8]) -> Option<&'a Entry> {
+        let entry = self.peek(key)?;
+        if let Some(accesses) = self.accesses {
+            accesses.record(self.state, self.db, key, entry);
+        }
+        Some(entry)
+    }
+
+    /// As [`Read::get`], for a command that only inspects the key, which is not an access.
+    pub(crate) fn peek(&self, key: &[u8]) -> Option<&'a Entry> {
         let found = self.db().get(key, self.now);
         if let Some(lookups) = self.lookups {
             let counter = if found.is_some() { &lookups.hits } else { &lookups.misses };
@@ -250,6 +274,7 @@ impl Write<'_> {
             user: self.user,
             memory_limit: None,
             used: None,
+            accesses: self.accesses,
         }
     }
 
@@ -308,9 +333,13 @@ impl Write<'_> {
         self.state.keyspace.db_mut(self.db)
     }
 
-    /// The entry of a live key.
+    /// The entry of a live key. The lookup counts as an access.
     pub fn get(&self, key: &[u8]) -> Option<&Entry> {
-        self.db().get(key, self.now)
+        let entry = self.db().get(key, self.now)?;
+        if let Some(accesses) = self.accesses {
+            accesses.record(self.state, self.db, key, entry);
+        }
+        Some(entry)
     }
 
     /// Returns a live key's entry for modification, and marks the key as changed.
@@ -327,6 +356,11 @@ impl Write<'_> {
         self.expire_if_needed(key);
         let (now, version) = (self.now, self.version);
         self.db_mut().get_mut_within(key, scope, now, version)
+    }
+
+    /// As [`Write::get_mut`], for a change at this place of a collection. A script is charged for what it copies there.
+    pub(crate) fn get_mut_at<'a>(&'a mut self, key: &'a [u8], place: Place<'_>) -> Option<EntryMut<'a>> {
+        self.get_mut_within(key, Scope::At(place))
     }
 
     /// As [`Write::get_mut`], to add, change or remove only these fields or members.

@@ -88,7 +88,7 @@ enum Strategy {
     Lru,
     Lfu,
     Random,
-    /// Nearest expiry first.
+    /// Nearest expiry first, among a sample.
     Ttl,
 }
 
@@ -231,8 +231,13 @@ impl State {
         pool: &mut EvictionPool,
     ) -> Option<(DbIndex, Blob)> {
         match strategy {
-            Strategy::Lru | Strategy::Lfu => loop {
-                self.populate_pool(among, rng, pool);
+            Strategy::Ttl if self.feature_level < State::SAMPLED_TTL => {
+                let soonest = |db| self.keyspace.db(db).first_expiry().map(|(at, key)| (*at, db, key));
+                let (_, db, key) = self.keyspace.indexes().filter_map(soonest).min()?;
+                Some((db, key.clone()))
+            }
+            Strategy::Lru | Strategy::Lfu | Strategy::Ttl => loop {
+                self.populate_pool(among, strategy, rng, pool);
                 let (_, db, key) = pool.stalest.pop()?;
                 let db_keys = self.keyspace.db(db);
                 // The pool may hold a key that has been evicted already.
@@ -254,21 +259,20 @@ impl State {
                 })?;
                 self.sample(db, among, rng).map(|(key, _)| (db, key.clone()))
             }
-            Strategy::Ttl => {
-                let soonest = |db| self.keyspace.db(db).first_expiry().map(|(at, key)| (*at, db, key));
-                let (_, db, key) = self.keyspace.indexes().filter_map(soonest).min()?;
-                Some((db, key.clone()))
-            }
         }
     }
 
     /// Samples keys from each database into the eviction pool.
-    fn populate_pool(&self, among: Candidates, rng: &mut Rng, pool: &mut EvictionPool) {
+    fn populate_pool(&self, among: Candidates, strategy: Strategy, rng: &mut Rng, pool: &mut EvictionPool) {
         let clock = access_clock(&self.settings, self.clock);
         for db in self.keyspace.indexes().filter(|db| self.candidates(*db, among) > 0) {
             for _ in 0..self.settings.maxmemory_samples() {
                 if let Some((key, entry)) = self.sample(db, among, rng) {
-                    pool.offer(clock.staleness(entry.accessed()), db, key);
+                    let staleness = match (strategy, entry.expires()) {
+                        (Strategy::Ttl, Some(at)) => at.0.saturating_neg(),
+                        _ => clock.staleness(entry.accessed()).into(),
+                    };
+                    pool.offer(staleness, db, key);
                 }
             }
         }
@@ -292,11 +296,11 @@ impl State {
 /// The best eviction candidates seen so far, the best last.
 #[derive(Default)]
 struct EvictionPool {
-    stalest: Vec<(u32, DbIndex, Blob)>,
+    stalest: Vec<(i64, DbIndex, Blob)>,
 }
 
 impl EvictionPool {
-    fn offer(&mut self, staleness: u32, db: DbIndex, key: &Blob) {
+    fn offer(&mut self, staleness: i64, db: DbIndex, key: &Blob) {
         let index = self.stalest.partition_point(|(other, ..)| *other < staleness);
         let equal = self.stalest[index..].iter().take_while(|(other, ..)| *other == staleness);
         let is_known = equal.into_iter().any(|(_, other, name)| (*other, name) == (db, key));

@@ -111,5 +111,16 @@ levels! {
         /// [Script runtime V4](decisions/0051-script-runtime-v3.md#runtime-v4): `pairs` and `next` visit the items that
         /// the loop appends to a list.
         SCRIPT_RUNTIME_V4;
+        /// A script's [journal](decisions/0036-script-rollback.md) is charged once for each part of a value that it
+        /// copies.
+        JOURNAL_BY_PART;
+        /// `volatile-ttl` [samples keys](decisions/0010-eviction-at-apply.md), as the other policies do.
+        SAMPLED_TTL;
+        /// When an LRU or LFU policy is set, nodes report their earlier reads before old excess is evicted.
+        EARLIER_READS;
+        /// `RENAME` and `MOVE` keep a key's LFU counter.
+        MOVED_COUNTER;
+        /// Scripts of `EVAL` have a cache of their own, and do not evict those of `SCRIPT LOAD`.
+        EVAL_CACHE;
     }
 }

@@ -16,6 +16,7 @@
 //! Write `fn name(&mut Write, Args, &mut Reply) -> Result<(), Error>` (or with `&Read`) in its group's directory, a row
 //! in `table/<group>.rs`, and a golden script in `tests/golden/<group>/`. `docs/commands.md` is generated.
 
+mod accesses;
 mod acl;
 mod args;
 mod bitmaps;
@@ -64,6 +65,7 @@ pub mod table;
 mod version;
 mod work_estimate;
 
+pub use accesses::Accesses;
 pub use acl::{AclDenied, DEFAULT_USER, DenialReason, InvalidUser, PasswordHash, User, Users};
 pub use args::Args;
 pub use blocking::{

@@ -35,6 +35,14 @@ pub trait LocalNode: fmt::Debug {
         None
     }
 
+    /// Returns whether the client's lookups count as accesses for eviction.
+    fn counts_accesses(&self) -> bool {
+        false
+    }
+
+    /// Logs an access to a key, soon.
+    fn record_access(&self, _db: DbIndex, _key: &[u8]) {}
+
     /// Calls `run` once to execute a script's command, and records its statistics.
     fn call(&self, command: &'static Command, run: &mut dyn FnMut() -> CallOutcome);
 

@@ -16,7 +16,7 @@ pub(crate) fn usage(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
         }
         i += 2;
     }
-    match read.get(&args[2]) {
+    match read.peek(&args[2]) {
         Some(entry) => reply.count(entry.accounted_bytes(args[2].len())),
         None => reply.null(),
     }

@@ -27,8 +27,9 @@ pub fn try_no_op(read: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut
         && state.check_overdraft(0).is_ok()
         && state.settings.database(read.db.as_u8().into()).is_ok();
     let start = reply.len();
-    let is_no_op =
-        is_ordinary && no_op(read, command, args, reply) && reply.as_bytes().get(start) != Some(&b'-');
+    let is_no_op = is_ordinary
+        && read.recording_accesses(|read| no_op(read, command, args, reply))
+        && reply.as_bytes().get(start) != Some(&b'-');
     if !is_no_op {
         reply.truncate(start);
     }

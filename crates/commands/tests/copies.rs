@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_commands::State;
 use quorate_conformance::measured::Measured;
-use quorate_keyspace::{DbIndex, Rng, Value, Version};
+use quorate_keyspace::{DbIndex, JournalCharge, Rng, Value, Version};
 use tikv_jemalloc_ctl::{Access, AsName, opt, thread};
 
 #[global_allocator]
@@ -147,7 +147,7 @@ fn the_journal_counts_the_whole_string_only_for_older_nodes() {
         node.state.feature_level = feature_level;
         node.run(&[b"SET", b"key", &vec![0; MIB]]);
         let before = (node.state.digest(), node.state.used_bytes());
-        node.state.keyspace.begin_journal();
+        node.state.keyspace.begin_journal(JournalCharge::ByChange);
         ["SETBIT key 0 0", "APPEND key more", "SETBIT key 0 1"]
             .into_iter()
             .for_each(|line| node.run_line(line));

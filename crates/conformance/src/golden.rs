@@ -293,6 +293,7 @@ impl Local {
                     user: None,
                     memory_limit: None,
                     used: None,
+                    accesses: None,
                 };
                 read(&context, command, args, &mut reply);
             }

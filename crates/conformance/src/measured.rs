@@ -37,8 +37,14 @@ impl Measured {
     /// # Panics
     /// The command is unknown, or replies with an error.
     pub fn run(&mut self, words: &[&[u8]]) {
+        let succeeds = self.try_run(words);
+        assert!(succeeds, "{}: {}", words[0].escape_ascii(), self.reply.as_bytes().escape_ascii());
+    }
+
+    /// Applies a request as its own entry, and returns whether it succeeds.
+    pub fn try_run(&mut self, words: &[&[u8]]) -> bool {
         let args = Args::new(words);
-        let command = resolve(args).expect("the command exists");
+        let Ok(command) = resolve(args) else { return false };
         self.version.0 += 1 << 20;
         self.reply.truncate(0);
         let (db, now, version) = (DbIndex::ZERO, Measured::NOW, self.version);
@@ -46,8 +52,7 @@ impl Measured {
         let (bytes_max, node, user) = (usize::MAX, None, None);
         let context = WriteContext { db, now, version, rng, bytes_max, events, node, user };
         write(&mut self.state, context, command, args, &mut self.reply);
-        let reply = self.reply.as_bytes();
-        assert!(!reply.starts_with(b"-"), "{}: {}", command.name, reply.escape_ascii());
+        !self.reply.as_bytes().starts_with(b"-")
     }
 
     /// Applies a request whose arguments are separated by single spaces.

@@ -150,7 +150,7 @@ mod tests {
         let (db, now, version) = (DbIndex::ZERO, Millis(10), Version(1));
         keyspace.db_mut(db).set(b"a", Value::integer(1), None, version);
         for (is_kept, expected) in [(false, 0), (true, 1)] {
-            keyspace.begin_journal();
+            keyspace.begin_journal(crate::JournalCharge::ByPart);
             keyspace.flush_all(now, version);
             keyspace.swap(db, DbIndex::new(1).expect("a valid index"), now, version);
             if is_kept {

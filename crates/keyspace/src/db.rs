@@ -8,6 +8,7 @@
 //! [`crate::Keyspace::remove_expired_fields`] removes them. A separate index orders hashes by their earliest field
 //! expiry.
 
+mod access;
 mod compact;
 mod entry_mut;
 mod journal;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 pub use entry_mut::EntryMut;
 use journal::Journal;
-pub use journal::Scope;
+pub use journal::{JournalCharge, Place, Scope};
 
 use crate::awaited_keys::AwaitedKeys;
 use crate::changed_keys::ChangedKeys;
@@ -201,38 +202,25 @@ impl Db {
         old
     }
 
-    /// Records an access to a key, without counting as a change. Returns whether the key exists at `now`. `version`
-    /// seeds the LFU increment.
-    pub fn touch(&mut self, key: &[u8], now: Millis, version: Version) -> bool {
-        let hash = self.map.seed().hash(key);
-        let Some((_, entry)) = self.map.get_hashed(hash, key).filter(|(_, entry)| !entry.is_expired(now))
-        else {
-            return false;
-        };
-        let accessed = self.access.after_access(entry.accessed(), pseudo_random(hash, version));
-        // Most accesses leave the field unchanged, and a write would copy nodes that a snapshot shares.
-        if accessed != entry.accessed() {
-            self.save(hash, key, Scope::Metadata);
-            self.map.get_mut_hashed(hash, key).expect("the key was just found").set_accessed(accessed);
-        }
-        true
-    }
-
     /// Removes a key, and returns its entry if it existed at `now`. A value that is slow to free is also kept for
     /// [`crate::Keyspace::take_garbage`].
     pub fn remove(&mut self, key: &[u8], now: Millis, version: Version) -> Option<Entry> {
-        let entry = self.take(key, now, version)?;
+        let entry = self.remove_for(Place::Removed, key, now, version)?;
         self.defer_free(entry.value());
         Some(entry)
     }
 
-    /// Removes a key whose value lives on under another (RENAME, MOVE).
+    /// Removes a key whose value lives on under another (RENAME, MOVE). Call [`Db::adopt`] once it is stored there.
     pub fn take(&mut self, key: &[u8], now: Millis, version: Version) -> Option<Entry> {
+        self.remove_for(Place::Moved, key, now, version)
+    }
+
+    fn remove_for(&mut self, place: Place<'_>, key: &[u8], now: Millis, version: Version) -> Option<Entry> {
         let hash = self.map.seed().hash(key);
         if self.remove_if_expired(hash, key, now) {
             return None;
         }
-        let entry = self.unlink(hash, key)?;
+        let entry = self.unlink(hash, key, place)?;
         self.changed_keys.record(key);
         self.record_removal(hash, version);
         Some(entry)
@@ -500,8 +488,8 @@ impl Db {
     }
 
     /// Removes an entry from the map, the expiry indexes and the memory accounting.
-    fn unlink(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
-        self.save(hash, key, Scope::Value);
+    fn unlink(&mut self, hash: u64, key: &[u8], place: Place<'_>) -> Option<Entry> {
+        self.save(hash, key, Scope::At(place));
         let entry = self.map.remove_hashed(hash, key)?;
         self.awaited_keys.mark_changed(key);
         self.accounted_bytes -= entry.accounted_bytes(key.len());
@@ -517,7 +505,7 @@ impl Db {
             return false;
         }
         self.changed_keys.record(key);
-        let entry = self.unlink(hash, key).expect("the key was just found");
+        let entry = self.unlink(hash, key, Place::Removed).expect("the key was just found");
         self.record_removal(hash, entry.version());
         self.defer_free(entry.value());
         true

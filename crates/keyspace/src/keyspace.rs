@@ -6,7 +6,8 @@ use crate::compact::{Compact, Compaction, STEP_WORK};
 use crate::copy_gate::Gate;
 use crate::fork::ForkBudget;
 use crate::{
-    AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
+    AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, JournalCharge, Keys, Millis, Seed, Snapshot,
+    Value, Version,
 };
 
 /// All databases. A keyspace that a snapshot replaces is slow to free, so drop it on a background thread.
@@ -25,6 +26,7 @@ pub struct Keyspace {
     is_feeding: bool,
     /// While changes can be rolled back: the databases that have a journal.
     journaled: Option<SmallVec<[DbIndex; 4]>>,
+    journal_charge: JournalCharge,
     pub(crate) gate: Option<Gate>,
     pub(crate) fork_budget: Option<ForkBudget>,
 }
@@ -40,6 +42,7 @@ impl Keyspace {
             is_tracking: false,
             is_feeding: false,
             journaled: None,
+            journal_charge: JournalCharge::ByPart,
             gate: None,
             fork_budget: None,
         }
@@ -60,6 +63,7 @@ impl Keyspace {
             is_tracking: false,
             is_feeding: false,
             journaled: None,
+            journal_charge: JournalCharge::ByPart,
             gate: None,
             fork_budget: Some(ForkBudget::Left(work_max)),
         }
@@ -110,7 +114,7 @@ impl Keyspace {
         let position = self.position(index).unwrap_or_else(|position| self.allocate(position, index));
         let db = &mut self.dbs[position];
         if let Some(journaled) = &mut self.journaled
-            && db.begin_journal()
+            && db.begin_journal(self.journal_charge)
         {
             journaled.push(index);
         }
@@ -122,7 +126,8 @@ impl Keyspace {
     ///
     /// # Panics
     /// If a journal is already open.
-    pub fn begin_journal(&mut self) {
+    pub fn begin_journal(&mut self, charge: JournalCharge) {
+        self.journal_charge = charge;
         assert!(self.journaled.replace(SmallVec::new()).is_none(), "journals are not nested");
     }
 

@@ -29,10 +29,12 @@ pub(crate) fn reserve(data: &mut Vec<u8>, bytes: usize) {
     }
 }
 
-/// Releases the spare capacity of a packed value, if it is large.
+/// Releases the spare capacity of a packed value, which is not accounted. One size class of it may stay, so that a value
+/// that grows and shrinks in turn is not moved each time.
 pub(crate) fn shrink_excess(data: &mut Vec<u8>) {
-    if data.capacity() > 2 * data.len() + 64 {
-        data.shrink_to_fit();
+    let class = round_up(data.len());
+    if data.capacity() > round_up(class + 1) {
+        data.shrink_to(class);
     }
 }
 

@@ -1,4 +1,7 @@
 //! The string type: an integer, immutable short bytes, or a growable buffer.
+//!
+//! Invariant: a buffer reserves no more than the size class of its length, which is what is accounted. The classes grow
+//! geometrically, so appending still takes amortised linear time.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -9,8 +12,6 @@ use crate::{Blob, size_class};
 const EMBSTR_BYTES_MAX: usize = 44;
 /// Longest text of an `i64`; what is longer is never an integer.
 const INTEGER_BYTES_MAX: usize = 20;
-/// Up to here a growing buffer doubles; beyond, it grows by a quarter.
-const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
 /// A gap larger than this and than the string is not filled; a zeroed buffer is allocated instead.
 const LAZY_ZEROS_BYTES_MIN: usize = 4 * 1024 * 1024;
 /// A buffer longer than this grows with [`relocate`], because the allocator would hold it twice while it copies it.
@@ -163,6 +164,15 @@ impl StringValue {
         }
     }
 
+    /// Releases capacity beyond the accounted size, after changes through [`StringValue::make_raw`].
+    pub fn fit_capacity(&mut self) {
+        if let StringValue::Raw(buffer) = self
+            && let Some(buffer) = Arc::get_mut(buffer)
+        {
+            buffer.shrink_to(size_class::round_up(buffer.len()));
+        }
+    }
+
     /// Undoes [`StringValue::mark_raw`] for a string that was not a number.
     pub(crate) fn unmark_raw(&mut self) {
         if let StringValue::Raw(buffer) = self {
@@ -185,7 +195,7 @@ impl StringValue {
         match self {
             StringValue::Raw(buffer) => {
                 if len > buffer.len() && Arc::strong_count(buffer) > 1 {
-                    let mut copy = Vec::with_capacity(len + len / 4);
+                    let mut copy = Vec::with_capacity(size_class::round_up(len));
                     copy.extend_from_slice(buffer);
                     *buffer = Arc::new(copy);
                 }
@@ -232,7 +242,7 @@ pub(crate) fn canonical_integer(bytes: &[u8]) -> Option<i64> {
 
 fn grow_to(buffer: &mut Vec<u8>, len: usize) {
     if len > buffer.capacity() && len.saturating_sub(buffer.len()) > buffer.len().max(LAZY_ZEROS_BYTES_MIN) {
-        relocate(buffer, len, len);
+        relocate(buffer, len, size_class::round_up(len));
     } else if len > buffer.len() {
         reserve(buffer, len - buffer.len());
         buffer.resize(len, 0);
@@ -241,16 +251,14 @@ fn grow_to(buffer: &mut Vec<u8>, len: usize) {
 
 fn reserve(buffer: &mut Vec<u8>, additional: usize) {
     let needed = buffer.len() + additional;
-    if buffer.is_empty() {
-        // Most strings are set once, whatever the command.
-        buffer.reserve_exact(needed);
-    } else if needed > buffer.capacity() {
-        let spare = if needed <= DOUBLING_BYTES_MAX { needed } else { needed / 4 };
-        if buffer.len() > REALLOCATED_BYTES_MAX {
-            relocate(buffer, buffer.len(), needed + spare);
-        } else {
-            buffer.reserve_exact(additional + spare);
-        }
+    if needed <= buffer.capacity() {
+        return;
+    }
+    let capacity = size_class::round_up(needed);
+    if buffer.len() > REALLOCATED_BYTES_MAX {
+        relocate(buffer, buffer.len(), capacity);
+    } else {
+        buffer.reserve_exact(capacity - buffer.len());
     }
 }
 

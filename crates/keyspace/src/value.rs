@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::local_marks::LocalMarks;
 use crate::{HashEncoding, ListEncoding, SetEncoding, SortedSetEncoding};
 use crate::{
     HashValue, ListValue, Millis, SetValue, SortedSetValue, StreamValue, StringValue, ValueType, Version,
@@ -264,15 +265,13 @@ pub struct Entry {
     version: Version,
     /// See [`crate::AccessClock`].
     accessed: u32,
-    /// Whether the value is a hash with expiring fields. Cached here, so that expiry checks need not touch other
-    /// values.
-    is_timed: bool,
+    marks: LocalMarks,
 }
 
 impl Entry {
     pub(crate) fn new(value: Value, expires: Option<Millis>, version: Version, accessed: u32) -> Entry {
-        let is_timed = value.first_field_expiry().is_some();
-        let mut entry = Entry { value, expires: NEVER, version, accessed, is_timed };
+        let marks = LocalMarks::new(value.first_field_expiry().is_some());
+        let mut entry = Entry { value, expires: NEVER, version, accessed, marks };
         entry.set_expires(expires);
         entry
     }
@@ -312,9 +311,20 @@ impl Entry {
         self.accessed = accessed;
     }
 
+    /// Records that a command on this node has looked the key up. Returns whether that is the first time in this quarter
+    /// of a second. No result of a command may depend on it.
+    pub fn mark_read(&self, now: Millis) -> bool {
+        self.marks.mark_read(now)
+    }
+
+    /// Returns when [`Entry::mark_read`] was last called, if ever.
+    pub fn last_read(&self, now: Millis) -> Option<Millis> {
+        self.marks.last_read(now)
+    }
+
     /// Whether the key no longer exists at this time: it has expired, or all fields of its hash have.
     pub fn is_expired(&self, now: Millis) -> bool {
-        self.expires != NEVER && self.expires <= now.0 || self.is_timed && self.value.is_emptied(now)
+        self.expires != NEVER && self.expires <= now.0 || self.marks.is_timed() && self.value.is_emptied(now)
     }
 
     /// Whether the key exists at `now`, and it or a field of it has expired by `then`.
@@ -325,18 +335,18 @@ impl Entry {
 
     /// Whether the value is a hash of which a field expires.
     pub fn has_expiring_fields(&self) -> bool {
-        self.is_timed
+        self.marks.is_timed()
     }
 
     /// When the first field of the hash expires, if this is one and any does.
     pub(crate) fn first_field_expiry(&self) -> Option<Millis> {
-        if self.is_timed { self.value.first_field_expiry() } else { None }
+        if self.marks.is_timed() { self.value.first_field_expiry() } else { None }
     }
 
     /// Recomputes [`Entry::first_field_expiry`] after a change of the value.
     pub(crate) fn refresh_field_expiry(&mut self) -> Option<Millis> {
         let first = self.value.first_field_expiry();
-        self.is_timed = first.is_some();
+        self.marks.set_timed(first.is_some());
         first
     }
 
@@ -351,7 +361,7 @@ impl Entry {
     /// The entry's share of [`crate::Keyspace::memory_bytes`] under a key of this length (MEMORY USAGE).
     pub fn accounted_bytes(&self, key_bytes: usize) -> usize {
         let expiry = if self.expires == NEVER { 0 } else { EXPIRY_BYTES };
-        let fields = if self.is_timed { EXPIRY_BYTES } else { 0 };
+        let fields = if self.marks.is_timed() { EXPIRY_BYTES } else { 0 };
         ENTRY_BYTES + crate::Blob::heap_bytes(key_bytes) + self.value.heap_bytes() + expiry + fields
     }
 }

@@ -134,7 +134,19 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         let block_state = BlockState::Retrying(ticket);
         let (db, version) = (waiter.db, *version);
         let (bytes_max, node, user) = (usize::MAX, None, None);
-        let mut write = Write { state, db, now, version, rng, bytes_max, events, block_state, node, user };
+        let mut write = Write {
+            state,
+            db,
+            now,
+            version,
+            rng,
+            bytes_max,
+            events,
+            block_state,
+            accesses: None,
+            node,
+            user,
+        };
         if let Err(error) = write.run(command, args, &mut reply) {
             reply.error(&error.to_string());
         }
@@ -236,7 +248,8 @@ fn put_back(
 ) {
     let (now, bytes_max, block_state) = (state.clock, usize::MAX, BlockState::Forbidden);
     let (db, node, user) = (DbIndex::ZERO, None, None);
-    let mut write = Write { state, db, now, version, rng, bytes_max, events, block_state, node, user };
+    let mut write =
+        Write { state, db, now, version, rng, bytes_max, events, block_state, accesses: None, node, user };
     lost.iter().for_each(|lost| write.put_back(lost.db, &lost.popped));
 }
 

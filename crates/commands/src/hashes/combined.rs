@@ -1,6 +1,6 @@
 //! `HGETDEL`, `HGETEX` and `HSETEX`.
 
-use quorate_keyspace::Millis;
+use quorate_keyspace::{Millis, Place};
 use quorate_resp::{Reply, parse_i64};
 
 use super::expiry::{absolute, fields};
@@ -66,7 +66,7 @@ fn get_and_delete(
     }
     let now = write.now;
     let is_emptied = {
-        let mut entry = write.get_mut(key).expect("the hash was found");
+        let mut entry = write.get_mut_at(key, Place::Fields(fields)).expect("the hash was found");
         let hash = hash_mut(&mut entry);
         for field in fields {
             let live = hash.at(now);

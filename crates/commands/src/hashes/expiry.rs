@@ -3,7 +3,7 @@
 //! Relative times are resolved against the batch's cluster time. Error messages and the `hdel` event for a time in the
 //! past follow Redis. Conditions may be combined as in Valkey.
 
-use quorate_keyspace::Millis;
+use quorate_keyspace::{Millis, Place};
 use quorate_resp::{Reply, parse_i64};
 
 use super::hash_mut;
@@ -220,7 +220,7 @@ impl Write<'_> {
         if !changed.any {
             return changed;
         }
-        let mut entry = self.get_mut(key).expect("the hash was found");
+        let mut entry = self.get_mut_at(key, Place::Fields(fields)).expect("the hash was found");
         let hash = hash_mut(&mut entry);
         for (field, outcome) in fields.iter().zip(&mut changed.outcomes) {
             // A repeated field sees the result of its earlier occurrence.

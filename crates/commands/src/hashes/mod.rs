@@ -11,7 +11,7 @@ pub(crate) mod reading;
 pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, HashValue, LiveHash, Millis};
+use quorate_keyspace::{Entry, HashValue, LiveHash, Millis, Place};
 
 use crate::{Error, EventClass, Read, Write};
 
@@ -51,9 +51,9 @@ impl Write<'_> {
         if expired.is_empty() {
             return;
         }
-        let mut entry = self.get_mut(key).expect("the hash was found");
+        let mut entry = self.get_mut_at(key, Place::Fields(&expired)).expect("the hash was found");
         let hash = hash_mut(&mut entry);
-        expired.into_iter().for_each(|field| {
+        expired.iter().for_each(|field| {
             hash.remove(field);
         });
         drop(entry);

@@ -135,7 +135,9 @@ impl Write<'_> {
             self.edit_sketch(key, |old| *old = sketch);
             return;
         }
-        self.set(key, Value::String(StringValue::Raw(sketch.into_bytes().into())), None);
+        let mut string = StringValue::Raw(sketch.into_bytes().into());
+        string.fit_capacity();
+        self.set(key, Value::String(string), None);
     }
 
     /// Edits an existing sketch in place.
@@ -146,6 +148,7 @@ impl Write<'_> {
             let mut sketch = Sketch::of(std::mem::take(bytes)).expect("the sketch was found");
             edit(&mut sketch);
             *bytes = sketch.into_bytes();
+            string.fit_capacity();
         });
     }
 }

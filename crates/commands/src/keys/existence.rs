@@ -36,7 +36,7 @@ pub(crate) fn del(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
 ///
 /// A key given twice counts twice.
 pub(crate) fn exists(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let found = args.from(1).iter().filter(|key| read.get(key).is_some()).count();
+    let found = args.from(1).iter().filter(|key| read.peek(key).is_some()).count();
     reply.integer(found as i64);
     Ok(())
 }
@@ -54,6 +54,6 @@ pub(crate) fn touch(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 
 /// `TYPE key`
 pub(crate) fn type_of(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    reply.simple(read.get(&args[1]).map_or("none", |entry| entry.value().type_name()));
+    reply.simple(read.peek(&args[1]).map_or("none", |entry| entry.value().type_name()));
     Ok(())
 }

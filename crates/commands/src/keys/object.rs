@@ -8,7 +8,7 @@ use crate::{Args, Error, Read};
 
 /// `OBJECT ENCODING key`
 pub(crate) fn object_encoding(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    match read.get(&args[2]) {
+    match read.peek(&args[2]) {
         Some(entry) => reply.bulk(entry.value().encoding_name().as_bytes()),
         None => reply.null(),
     }
@@ -17,7 +17,7 @@ pub(crate) fn object_encoding(read: &Read<'_>, args: Args<'_>, reply: &mut Reply
 
 /// `OBJECT REFCOUNT key`
 pub(crate) fn object_refcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    match read.get(&args[2]) {
+    match read.peek(&args[2]) {
         Some(entry) => reply.integer(reference_count(read, entry)),
         None => reply.null(),
     }
@@ -28,7 +28,7 @@ pub(crate) fn object_refcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply
 ///
 /// A read counts as an access only once it is logged: see [`crate::eviction`].
 pub(crate) fn object_idletime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let Some(entry) = read.get(&args[2]) else {
+    let Some(entry) = read.peek(&args[2]) else {
         reply.null();
         return Ok(());
     };
@@ -45,7 +45,7 @@ pub(crate) fn object_idletime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply
 
 /// `OBJECT FREQ key`
 pub(crate) fn object_freq(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let Some(entry) = read.get(&args[2]) else {
+    let Some(entry) = read.peek(&args[2]) else {
         reply.null();
         return Ok(());
     };

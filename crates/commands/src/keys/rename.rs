@@ -4,7 +4,7 @@ use quorate_keyspace::{DbIndex, Millis, StringValue, Value};
 use quorate_resp::Reply;
 
 use super::database;
-use crate::{Args, Error, EventClass, Write};
+use crate::{Args, Error, EventClass, Read, State, Write};
 
 /// `RENAME key newkey`
 pub(crate) fn rename(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -99,13 +99,19 @@ fn relocate(write: &mut Write<'_>, from: (DbIndex, &[u8]), to: (DbIndex, &[u8]))
     let (now, version) = (write.now, write.version);
     let entry = write.state.keyspace.db_mut(from.0).take(from.1, now, version);
     let entry = entry.expect("the caller found the key");
-    let expires = entry.expires();
+    let (expires, accessed) = (entry.expires(), entry.accessed());
     put(write, to.0, to.1, entry.into_value(), expires);
+    let keeps_counter = write.state.feature_level >= State::MOVED_COUNTER;
+    let db = write.state.keyspace.db_mut(to.0);
+    db.adopt(to.1);
+    if keeps_counter {
+        db.touch_from(to.1, accessed, now, version);
+    }
 }
 
 /// True if the key is in that database.
 fn exists(write: &Write<'_>, db: DbIndex, key: &[u8]) -> bool {
-    write.state.keyspace.db(db).contains(key, write.now)
+    Read { db, ..write.as_read() }.get(key).is_some()
 }
 
 /// Stores a value with this expiry. Deletes an existing key first, so that the key counts as new, as in Redis.

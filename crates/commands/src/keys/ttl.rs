@@ -32,7 +32,7 @@ pub(crate) fn pexpiretime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
 fn expiry(read: &Read<'_>, args: Args<'_>, relative: bool) -> Result<i64, i64> {
     const NO_KEY: i64 = -2;
     const NO_EXPIRY: i64 = -1;
-    let entry = read.get(&args[1]).ok_or(NO_KEY)?;
+    let entry = read.peek(&args[1]).ok_or(NO_KEY)?;
     let expires = entry.expires().ok_or(NO_EXPIRY)?;
     Ok(if relative { read.clock().remaining(expires) } else { expires.0 })
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_keyspace::{End, Item, ListValue, Value};
+use quorate_keyspace::{End, Item, ListValue, Place, Value};
 use quorate_resp::Reply;
 
 use super::{index, items_from, list_mut};
@@ -16,7 +16,7 @@ pub(crate) fn lset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let index = index(args.integer(2)?, list.len()).ok_or(Error::IndexOutOfRange)?;
     let limit = write.list_limit();
     {
-        let mut entry = write.get_mut(key).expect("the list was found");
+        let mut entry = write.get_mut_at(key, Place::Index(index)).expect("the list was found");
         let list = list_mut(&mut entry);
         list.convert_for(&[element], limit);
         list.replace(index, element, limit);
@@ -41,7 +41,8 @@ pub(crate) fn lrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         return Ok(());
     }
     let (removed, empty) = {
-        let mut entry = write.get_mut(key).expect("the list was found");
+        let mut entry =
+            write.get_mut_at(key, Place::Matches { element, from, max }).expect("the list was found");
         let list = list_mut(&mut entry);
         (list.remove_equal(element, from, max, limit), list.is_empty())
     };
@@ -83,7 +84,8 @@ pub(crate) fn ltrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     // Trimming everything deletes the key. Trimming nothing still counts as a change, as in Redis.
     if start < end {
         args.charge_bulk(len - (end - start));
-        let mut entry = write.get_mut(key).expect("the list was found");
+        let place = Place::End(if start > 0 { End::Head } else { End::Tail });
+        let mut entry = write.get_mut_at(key, place).expect("the list was found");
         for (start, end) in [(end, len), (0, start)] {
             let removed = list_mut(&mut entry).remove_range(start, end, limit);
             removed.into_iter().for_each(|removed| entry.discard(Value::list(removed)));

@@ -1,6 +1,6 @@
 //! Moving an element from one list to another, or within one.
 
-use quorate_keyspace::End;
+use quorate_keyspace::{End, Place};
 use quorate_resp::Reply;
 
 use super::{end, list_mut, pop_event};
@@ -31,7 +31,7 @@ pub(super) fn move_element(
     write.list(destination)?;
     let expires = write.expiry_of(source);
     let element = {
-        let mut entry = write.get_mut(source).expect("the list was found");
+        let mut entry = write.get_mut_at(source, Place::End(from)).expect("the list was found");
         list_mut(&mut entry).pop(from).expect("a list has elements")
     };
     // As in Redis, push to the destination before an emptied source is deleted.

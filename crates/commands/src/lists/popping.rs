@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_keyspace::{Blob, End, ListValue, Value};
+use quorate_keyspace::{Blob, End, ListValue, Place, Value};
 use quorate_resp::Reply;
 
 use super::{end, list_mut, pop_event};
@@ -120,7 +120,7 @@ impl Write<'_> {
         let limit = self.list_limit();
         let expires = self.expiry_of(key);
         let (element, empty) = {
-            let mut entry = self.get_mut(key).expect("the list was found");
+            let mut entry = self.get_mut_at(key, Place::End(end)).expect("the list was found");
             let list = list_mut(&mut entry);
             let element = list.pop(end).expect("a list has elements");
             list.shrink(limit);
@@ -155,7 +155,7 @@ impl Write<'_> {
         }
         let limit = self.list_limit();
         let empty = {
-            let mut entry = self.get_mut(key).expect("the list was found");
+            let mut entry = self.get_mut_at(key, Place::End(end)).expect("the list was found");
             let list = list_mut(&mut entry);
             let len = list.len();
             match end {

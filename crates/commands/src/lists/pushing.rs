@@ -1,6 +1,6 @@
 //! Adding elements.
 
-use quorate_keyspace::{End, ListValue, Value};
+use quorate_keyspace::{End, ListValue, Place, Value};
 use quorate_resp::Reply;
 
 use super::{list_mut, push_event};
@@ -48,7 +48,7 @@ pub(crate) fn linsert(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     };
     let limit = write.list_limit();
     let len = {
-        let mut entry = write.get_mut(key).expect("the list was found");
+        let mut entry = write.get_mut_at(key, Place::Index(pivot)).expect("the list was found");
         let list = list_mut(&mut entry);
         list.convert_for(&[element], limit);
         list.insert(pivot + behind, element, limit);
@@ -83,7 +83,9 @@ impl Write<'_> {
             list.len()
         };
         let len = match self.list(key)? {
-            Some(_) => push_to(list_mut(&mut self.get_mut(key).expect("the list was found"))),
+            Some(_) => {
+                push_to(list_mut(&mut self.get_mut_at(key, Place::End(end)).expect("the list was found")))
+            }
             None => {
                 let mut list = ListValue::new();
                 let len = push_to(&mut list);

@@ -14,7 +14,7 @@ use quorate_keyspace::{HashValue, Millis};
 use quorate_resp::parse_i64;
 
 use super::kind::{HASH_LISTPACK_EX, HASH_LISTPACK_EX_PRE_GA, HASH_METADATA, HASH_METADATA_PRE_GA};
-use super::save::{length, string};
+use super::save::{Piece, Pieces};
 use super::{Dialect, Error, Reader, Source, packed};
 
 const CORRUPT: Error = Error::Corrupt("a hash with field expiration");
@@ -76,14 +76,15 @@ pub fn records(bytes: &[u8], insert: Insert<'_>) -> Result<(), Error> {
     if record.is_empty() { Ok(()) } else { Err(CORRUPT) }
 }
 
-/// Appends a hash as [`HASH_METADATA`].
-pub(super) fn save(hash: &HashValue, out: &mut Vec<u8>) {
+/// Returns the pieces of a hash of which a field expires, in Redis 7.4's format.
+pub(super) fn pieces(hash: &HashValue) -> Pieces<'_> {
     let first = hash.first_expiry().expect("a field expires").0;
-    out.extend(first.to_le_bytes());
-    length(hash.len() as u64, out);
-    for (field, value, expires) in hash.iter_with_expiries() {
-        length(expires.map_or(0, |at| at.0.abs_diff(first) + 1), out);
-        string(field, out);
-        string(value, out);
-    }
+    let fields = hash.iter_with_expiries().flat_map(move |(field, value, expires)| {
+        [
+            Piece::Length(expires.map_or(0, |at| at.0.abs_diff(first) + 1)),
+            Piece::String(field),
+            Piece::String(value),
+        ]
+    });
+    Box::new([Piece::Word(first.to_le_bytes()), Piece::count(hash.len())].into_iter().chain(fields))
 }

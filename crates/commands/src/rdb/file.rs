@@ -9,7 +9,7 @@
 use quorate_keyspace::{DbIndex, Millis, Value};
 
 use super::save::{self, length, string};
-use super::{FieldExpiries, VERSION, VERSION_EXPIRIES, crc64_update, kind};
+use super::{FieldExpiries, VERSION, VERSION_EXPIRIES, crc64_update};
 
 const FUNCTION: u8 = 0xf5;
 const AUX: u8 = 0xfa;
@@ -64,22 +64,23 @@ pub fn key_with(
     fields: FieldExpiries,
     out: &mut Vec<u8>,
 ) {
-    key_head(key, save::kind(value, fields), expires, out);
+    key_head(key, value, expires, fields, out);
     save::body(value, fields, out);
 }
 
-/// Writes a string key up to the `len` bytes of its value, which the caller writes itself.
-pub fn string_key_head(key: &[u8], len: usize, expires: Option<Millis>, out: &mut Vec<u8>) {
-    key_head(key, kind::STRING, expires, out);
-    length(len as u64, out);
-}
-
-fn key_head(key: &[u8], kind: u8, expires: Option<Millis>, out: &mut Vec<u8>) {
+/// Writes a key up to its value, which the caller continues with [`super::Chunks`].
+pub fn key_head(
+    key: &[u8],
+    value: &Value,
+    expires: Option<Millis>,
+    fields: FieldExpiries,
+    out: &mut Vec<u8>,
+) {
     if let Some(expires) = expires {
         out.push(EXPIRES_MILLIS);
         out.extend(expires.0.to_le_bytes());
     }
-    out.push(kind);
+    out.push(save::kind(value, fields));
     string(key, out);
 }
 

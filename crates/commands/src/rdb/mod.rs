@@ -28,6 +28,7 @@
 //! uncompressed and has version 10 (Redis 7.0), 9 for older targets, 12 (Redis 7.4) for hashes with field expiries, or
 //! 13 (Redis 8.6) for streams with idempotent producers.
 
+mod chunks;
 mod crc64;
 mod field_expiry;
 pub mod file;
@@ -43,6 +44,7 @@ mod templates;
 
 use quorate_keyspace::{Seed, Value};
 
+pub use self::chunks::{Chunks, dump_in_chunks, dump_len};
 pub use self::crc64::{crc64, crc64_update};
 pub use self::field_expiry::{expiry, records};
 pub use self::load::{load, visit};
@@ -132,16 +134,6 @@ pub fn dump_with(value: &Value, expiries: FieldExpiries) -> Vec<u8> {
     save::value(value, expiries, &mut payload);
     let version = if expiries.expiring_hash(value).is_some() { VERSION_EXPIRIES } else { VERSION };
     seal_as(version, payload)
-}
-
-/// Returns the bytes before and after a string in its `DUMP` payload, so that a long one can be sent without a copy.
-pub fn dump_around(string: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let mut head = vec![kind::STRING];
-    save::length(string.len() as u64, &mut head);
-    let mut tail = VERSION.to_le_bytes().to_vec();
-    let checksum = crc64_update(crc64_update(crc64(&head), string), &tail);
-    tail.extend(checksum.to_le_bytes());
-    (head, tail)
 }
 
 /// Like [`dump`], for Redis 5.0 to 6.2. Hashes with field expiries keep the newer format.

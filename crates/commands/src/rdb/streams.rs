@@ -14,6 +14,7 @@
 //! `[ ]5` from 27 on.
 
 use std::collections::BTreeMap;
+use std::iter::once;
 
 use quorate_keyspace::{
     Blob, Consumer, Group, Millis, ProducerMessage, ProducerRetention, Producers, StreamBuilder,
@@ -21,7 +22,7 @@ use quorate_keyspace::{
 };
 
 use super::kind::{STREAM, STREAM_3, STREAM_4, STREAM_5};
-use super::save::{length, string};
+use super::save::{Piece, Pieces};
 use super::{Error, Reader, Source};
 
 /// The encoding of an unknown `entries_read`.
@@ -135,81 +136,68 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
     if unowned.is_empty() { Ok(group) } else { Err(CORRUPT) }
 }
 
-/// Encodes a stream after its type byte, which is 15, 19 or 26.
+/// Encodes a stream after its type byte, which is 15, 19 or, for one that has producers, 26.
 pub(super) fn dump(stream: &StreamValue, kind: u8) -> Vec<u8> {
     let mut payload = vec![kind];
-    save(stream, kind, &mut payload);
+    pieces(stream, kind).for_each(|piece| piece.write(&mut payload));
     payload
 }
 
-/// Appends a stream without its type.
-pub(super) fn save(stream: &StreamValue, kind: u8, out: &mut Vec<u8>) {
-    let counts = kind != STREAM;
+/// Returns the pieces of a stream without its type.
+pub(super) fn pieces(stream: &StreamValue, kind: u8) -> Pieces<'_> {
     let entries = stream.entries();
-    length(entries.blocks() as u64, out);
-    for (id, data) in entries.packed_blocks() {
-        length(16, out);
-        out.extend(id.to_bytes());
-        length(data.len() as u64, out);
-        out.extend_from_slice(data);
-    }
-    length(entries.len() as u64, out);
-    save_id(entries.last_id(), out);
-    if counts {
-        save_id(entries.first_id(), out);
-        save_id(entries.max_deleted_id(), out);
-        length(entries.added(), out);
-    }
-    length(stream.groups().len() as u64, out);
-    for group in stream.groups() {
-        save_group(group, kind, out);
-    }
-    if kind >= STREAM_4 {
-        let none = Producers::default();
-        let producers = stream.producers().unwrap_or(&none);
-        length(producers.retention().seconds, out);
-        length(producers.retention().messages_max, out);
-        length(producers.iter().len() as u64, out);
-        for producer in producers.iter() {
-            string(producer.name(), out);
-            length(producer.messages().len() as u64, out);
-            for message in producer.messages() {
-                string(&message.id, out);
-                save_id(message.entry, out);
-            }
-        }
-        length(producers.added(), out);
-        length(producers.duplicates(), out);
-    }
-}
-
-fn save_id(id: StreamId, out: &mut Vec<u8>) {
-    length(id.ms, out);
-    length(id.seq, out);
-}
-
-fn save_group(group: &Group, kind: u8, out: &mut Vec<u8>) {
-    string(group.name(), out);
-    save_id(group.last_id(), out);
+    let blocks = entries
+        .packed_blocks()
+        .flat_map(|(id, data)| [Piece::Length(16), Piece::Id(id.to_bytes()), Piece::String(data)]);
+    let mut ids = vec![Piece::count(entries.len())];
+    ids.extend(id_pieces(entries.last_id()));
     if kind != STREAM {
-        length(group.entries_read().unwrap_or(UNKNOWN), out);
+        ids.extend([entries.first_id(), entries.max_deleted_id()].into_iter().flat_map(id_pieces));
+        ids.push(Piece::Length(entries.added()));
     }
-    length(group.pending_len() as u64, out);
-    for pending in group.pending_from(StreamId::MIN) {
-        out.extend(pending.id.to_bytes());
-        out.extend(pending.delivered.0.to_le_bytes());
-        length(pending.deliveries, out);
-    }
-    length(group.consumers().len() as u64, out);
-    for consumer in group.consumers() {
-        string(consumer.name(), out);
-        out.extend(consumer.seen().0.to_le_bytes());
-        if kind >= STREAM_3 {
-            out.extend(consumer.active().map_or(-1, |active| active.0).to_le_bytes());
-        }
-        length(consumer.pending_len() as u64, out);
-        for id in consumer.pending_from(StreamId::MIN) {
-            out.extend(id.to_bytes());
-        }
-    }
+    ids.push(Piece::count(stream.groups().len()));
+    let groups = stream.groups().flat_map(move |group| group_pieces(group, kind));
+    let producers = stream.producers().filter(|_| kind >= STREAM_4).into_iter().flat_map(producer_pieces);
+    Box::new(once(Piece::count(entries.blocks())).chain(blocks).chain(ids).chain(groups).chain(producers))
+}
+
+fn id_pieces<'a>(id: StreamId) -> [Piece<'a>; 2] {
+    [id.ms, id.seq].map(Piece::Length)
+}
+
+fn time_piece<'a>(time: Millis) -> Piece<'a> {
+    Piece::Word(time.0.to_le_bytes())
+}
+
+fn group_pieces(group: &Group, kind: u8) -> Pieces<'_> {
+    let mut head = vec![Piece::String(group.name())];
+    head.extend(id_pieces(group.last_id()));
+    head.extend((kind != STREAM).then(|| Piece::Length(group.entries_read().unwrap_or(UNKNOWN))));
+    head.push(Piece::count(group.pending_len()));
+    let pending = group.pending_from(StreamId::MIN).flat_map(|pending| {
+        [Piece::Id(pending.id.to_bytes()), time_piece(pending.delivered), Piece::Length(pending.deliveries)]
+    });
+    let consumers = group.consumers().flat_map(move |consumer| {
+        let active = (kind >= STREAM_3).then(|| time_piece(consumer.active().unwrap_or(Millis(-1))));
+        let ids = consumer.pending_from(StreamId::MIN).map(|id| Piece::Id(id.to_bytes()));
+        let head = [Piece::String(consumer.name()), time_piece(consumer.seen())];
+        head.into_iter().chain(active).chain(once(Piece::count(consumer.pending_len()))).chain(ids)
+    });
+    Box::new(
+        head.into_iter().chain(pending).chain(once(Piece::count(group.consumers().len()))).chain(consumers),
+    )
+}
+
+fn producer_pieces(producers: &Producers) -> Pieces<'_> {
+    let ProducerRetention { seconds, messages_max } = producers.retention();
+    let known = producers.iter().flat_map(|producer| {
+        let messages = producer
+            .messages()
+            .flat_map(|message| once(Piece::String(&message.id)).chain(id_pieces(message.entry)));
+        [Piece::String(producer.name()), Piece::count(producer.messages().len())].into_iter().chain(messages)
+    });
+    let head = [Piece::Length(seconds), Piece::Length(messages_max), Piece::count(producers.iter().len())];
+    Box::new(
+        head.into_iter().chain(known).chain([producers.added(), producers.duplicates()].map(Piece::Length)),
+    )
 }

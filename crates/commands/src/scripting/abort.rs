@@ -7,11 +7,11 @@
 //! random numbers. Everything else that they cause, such as serving blocked clients, tracking and the feed of Redis
 //! replicas, follows from those after the script has ended.
 
-use quorate_keyspace::{CowTree, Rng};
+use quorate_keyspace::{CowTree, JournalCharge, Rng};
 use quorate_script::{Abort, Limits};
 
 use crate::blocking::deliveries::DeliveryItem;
-use crate::{Error, LocalNode, Write};
+use crate::{Error, LocalNode, State, Write};
 
 /// The point before a script's first command.
 pub(super) struct Checkpoint {
@@ -23,7 +23,12 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     /// Starts the keyspace's journal. The caller ends it with [`Checkpoint::commit`] or [`Checkpoint::roll_back`].
     pub(super) fn new(write: &mut Write<'_>) -> Checkpoint {
-        write.state.keyspace.begin_journal();
+        let is_by_part = write.state.feature_level >= State::JOURNAL_BY_PART;
+        write.state.keyspace.begin_journal(if is_by_part {
+            JournalCharge::ByPart
+        } else {
+            JournalCharge::ByChange
+        });
         let deliveries = write.state.hand_overs.capture();
         Checkpoint { notifications: write.events.len(), rng: write.rng.clone(), deliveries }
     }

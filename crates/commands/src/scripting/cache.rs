@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_resp::Reply;
 
-use crate::state::scripts::{SCRIPT_BYTES_MAX, Script};
+use crate::state::scripts::{CacheKind, SCRIPT_BYTES_MAX, Script};
 use crate::{Args, Error, Read, State, Write};
 
 /// Scripts up to this length are kept even beyond the memory ceiling.
@@ -22,13 +22,19 @@ pub(super) fn compile(state: &State, sha: &str, code: &[u8]) -> Result<Script, E
 }
 
 /// Compiles a script and caches it for `EVALSHA`.
-pub(super) fn compile_and_cache(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Script>, Error> {
+pub(super) fn compile_and_cache(
+    state: &mut State,
+    kind: CacheKind,
+    sha: &str,
+    code: &[u8],
+) -> Result<Arc<Script>, Error> {
     let script = Arc::new(compile(state, sha, code)?);
     // A short script may be the one that frees memory.
     if code.len() > SHORT_SCRIPT_BYTES_MAX {
         state.check_overdraft(code.len())?;
     }
-    state.scripts.cache(sha, script.clone());
+    let kind = if state.feature_level >= State::EVAL_CACHE { kind } else { CacheKind::Loaded };
+    state.scripts.cache(kind, sha, script.clone());
     Ok(script)
 }
 
@@ -36,8 +42,9 @@ pub(super) fn compile_and_cache(state: &mut State, sha: &str, code: &[u8]) -> Re
 pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sha = quorate_script::sha1_hex(&args[2]);
     if write.state.scripts.script(&sha).is_none() {
-        compile_and_cache(write.state, &sha, &args[2])?;
+        compile_and_cache(write.state, CacheKind::Loaded, &sha, &args[2])?;
     }
+    write.state.scripts.keep_loaded(&sha);
     reply.bulk(sha.as_bytes());
     Ok(())
 }

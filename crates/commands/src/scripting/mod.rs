@@ -113,7 +113,7 @@ pub(crate) fn eval(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let sha = quorate_script::sha1_hex(&args[1]);
     let script = match write.state.scripts.script(&sha) {
         Some(script) => script,
-        None => cache::compile_and_cache(write.state, &sha, &args[1])?,
+        None => cache::compile_and_cache(write.state, CacheKind::Evaluated, &sha, &args[1])?,
     };
     let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(write.state) };
     run_writing(write, call, None, script.flags, reply)

@@ -1,6 +1,6 @@
 //! `SRANDMEMBER` and `SPOP`.
 
-use quorate_keyspace::{Item, Scope, SetValue};
+use quorate_keyspace::{Item, Place, Scope, SetValue};
 use quorate_resp::Reply;
 
 use super::reading::write_set;
@@ -98,7 +98,7 @@ fn pop_many(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
     }
     let mut rng = write.rng.clone();
     {
-        let mut entry = write.get_mut(key).expect("the set was found");
+        let mut entry = write.get_mut_at(key, Place::Random(count)).expect("the set was found");
         let set = set_mut(&mut entry);
         for left in (len - count + 1..=len).rev() {
             let member = set.take_nth(rng.index(left)).expect("a rank is below the number of members");

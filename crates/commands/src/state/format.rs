@@ -7,8 +7,9 @@
 //! header   := 0x41 "QSTA" version:u16 clock:i64     clock in milliseconds since the Unix epoch
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
 //! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2 to 5: a library loaded by runtime V1 to V4
-//!                                                   (3 to 5 from the version of that number). Code may span blocks;
-//!                                                   `last` marks the final one. Scripts are in load order.
+//!                                                   (3 to 5 from the version of that number); 6: a script in the cache
+//!                                                   of EVAL (from version 5). Code may span blocks; `last` marks the
+//!                                                   final one. Scripts are in load order.
 //! waiters  := 0x44 bytes                            concatenated: the blocked requests, see blocking/waiters.rs
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
@@ -30,7 +31,7 @@ use std::sync::Arc;
 use quorate_keyspace::{Decoder, DrainOrder, Encoder, Keyspace, Millis};
 use quorate_script::Runtime;
 
-use super::scripts::{SCRIPT_BYTES_MAX, Script, Scripts};
+use super::scripts::{CacheKind, SCRIPT_BYTES_MAX, Script, Scripts};
 use super::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions};
 use super::{REQUIREPASS, State, StateSnapshot};
 use crate::acl::{RULES_BYTES_MAX, RULES_MAX};
@@ -42,6 +43,8 @@ use crate::{Settings, Users};
 const MAGIC: &[u8; 4] = b"QSTA";
 /// The highest snapshot version that this binary writes.
 pub const VERSION: u16 = 5;
+/// The first version with a separate cache for `EVAL`.
+const VERSION_WITH_EVAL_CACHE: u16 = 5;
 /// The version without libraries of runtime V2, which 0.2.0 reads.
 const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
 /// The version without pending deliveries, which older binaries read too.
@@ -58,6 +61,7 @@ const LIBRARY_V1: u8 = 2;
 const LIBRARY_V2: u8 = 3;
 const LIBRARY_V3: u8 = 4;
 const LIBRARY_V4: u8 = 5;
+const EVALUATED_SCRIPT: u8 = 6;
 /// A block of settings is closed once it is this long; with one more record it stays below 64 KiB.
 const BLOCK_BYTES_FULL: usize = 48 * 1024;
 
@@ -147,6 +151,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     let mut head = vec![HEADER];
     head.extend_from_slice(MAGIC);
     let version = match snapshot.scripts.libraries().map(|library| library_kind(library.runtime)).max() {
+        _ if snapshot.scripts.codes(CacheKind::Evaluated).next().is_some() => VERSION_WITH_EVAL_CACHE,
         // Each of these kinds came with the version of its number.
         Some(kind @ LIBRARY_V2..) => u16::from(kind),
         _ if snapshot.deliveries.is_empty() => VERSION_WITHOUT_DELIVERIES,
@@ -171,8 +176,8 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
         blocks.push(block);
     }
     push_users(&mut blocks, snapshot);
-    for code in snapshot.scripts.codes() {
-        push_code(&mut blocks, SCRIPT, code);
+    for (cache, kind) in [(CacheKind::Loaded, SCRIPT), (CacheKind::Evaluated, EVALUATED_SCRIPT)] {
+        snapshot.scripts.codes(cache).for_each(|code| push_code(&mut blocks, kind, code));
     }
     for library in snapshot.scripts.libraries() {
         push_code(&mut blocks, library_kind(library.runtime), &library.code);
@@ -368,12 +373,13 @@ impl StateDecoder {
         }
         let code = std::mem::take(&mut self.code);
         match *kind {
-            SCRIPT => {
+            SCRIPT | EVALUATED_SCRIPT => {
+                let cache = if *kind == SCRIPT { CacheKind::Loaded } else { CacheKind::Evaluated };
                 let flags = quorate_script::script_flags(&code)
                     .map_err(|error| DecodeError::Script(error.to_string()))?;
                 let sha = quorate_script::sha1_hex(&code);
                 if self.scripts.script(&sha).is_none() {
-                    self.scripts.cache(&sha, Arc::new(Script { code: code.into(), flags }));
+                    self.scripts.cache(cache, &sha, Arc::new(Script { code: code.into(), flags }));
                 }
             }
             LIBRARY_V1..=LIBRARY_V4 => {
@@ -467,9 +473,15 @@ mod tests {
         state.configure(&pairs).expect("valid settings");
         state.users.set(b"reader", &[b"on", b">secret", b"+@read", b"(~a)"], 5, false).expect("rules");
         state.users.set(b"long", &[&[&b"~"[..], &[b'x'; 40_000]].concat()], 6, true).expect("rules");
-        for length in [0, 10, 100_000] {
+        for (cache, length) in
+            [(CacheKind::Loaded, 0), (CacheKind::Evaluated, 10), (CacheKind::Loaded, 100_000)]
+        {
             let code: Box<[u8]> = format!("return '{}'", "x".repeat(length)).into_bytes().into();
-            state.scripts.cache(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
+            state.scripts.cache(
+                cache,
+                &quorate_script::sha1_hex(&code),
+                Arc::new(Script { code, flags: None }),
+            );
         }
         let library = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
         state

@@ -6,7 +6,7 @@ use quorate_keyspace::{Millis, Seed};
 
 use super::State;
 use super::format::head_blocks;
-use super::scripts::Script;
+use super::scripts::{CacheKind, Script};
 use super::subscriptions::SubscriptionKind;
 use crate::scripting::runtime;
 
@@ -30,7 +30,11 @@ fn sample() -> State {
         .expect("rules");
     for length in [10, 50_000] {
         let code: Box<[u8]> = format!("return '{}'", "x".repeat(length)).into_bytes().into();
-        state.scripts.cache(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
+        state.scripts.cache(
+            CacheKind::Loaded,
+            &quorate_script::sha1_hex(&code),
+            Arc::new(Script { code, flags: None }),
+        );
     }
     let library = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
     state.scripts.add_library(

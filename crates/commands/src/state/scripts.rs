@@ -1,7 +1,8 @@
 //! The replicated script cache and function libraries.
 //!
-//! Beyond [`SCRIPTS_MAX`] or [`SCRIPTS_BYTES_MAX`], scripts are evicted oldest first. Libraries are never evicted, and
-//! a function name belongs to one library.
+//! Loaded scripts and those of `EVAL` have separate caches, and a script is in at most one. Beyond [`SCRIPTS_MAX`] or
+//! [`SCRIPTS_BYTES_MAX`], a cache evicts its oldest scripts. Libraries are never evicted, and a function name belongs
+//! to one library.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,9 +11,9 @@ use quorate_script::{Flags, Function, Library, sha1_hex};
 
 /// The maximum size of a script or library. Compilation cannot be interrupted, and can take 5 µs per byte.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
-/// Most scripts that are kept for `EVALSHA`.
+/// Most scripts that each cache keeps for `EVALSHA`.
 const SCRIPTS_MAX: usize = 20_000;
-/// Most bytes of scripts that are kept.
+/// Most bytes of scripts that each cache keeps.
 const SCRIPTS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Most bytes of all libraries together.
 pub(crate) const LIBRARIES_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -31,6 +32,15 @@ pub(crate) struct Script {
     pub(crate) flags: Option<Flags>,
 }
 
+/// The cache that holds a script.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CacheKind {
+    /// For `SCRIPT LOAD`, and for every script below [`State::EVAL_CACHE`](crate::State::EVAL_CACHE).
+    Loaded,
+    /// For `EVAL`.
+    Evaluated,
+}
+
 /// A library and the digest of its code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LoadedLibrary {
@@ -41,7 +51,8 @@ pub(crate) struct LoadedLibrary {
 /// The cached scripts and loaded libraries. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scripts {
-    scripts: Arc<Cache>,
+    /// By [`CacheKind`].
+    caches: [Arc<Cache>; 2],
     libraries: Arc<Libraries>,
 }
 
@@ -64,12 +75,13 @@ struct Libraries {
 impl Scripts {
     /// Returns the number of cached scripts.
     pub fn scripts_count(&self) -> usize {
-        self.scripts.by_sha.len()
+        self.caches.iter().map(|cache| cache.by_sha.len()).sum()
     }
 
     /// Returns the memory of the script cache, including overhead.
     pub fn scripts_bytes(&self) -> usize {
-        self.scripts.bytes + self.scripts_count() * SCRIPT_OVERHEAD_BYTES
+        self.caches.iter().map(|cache| cache.bytes).sum::<usize>()
+            + self.scripts_count() * SCRIPT_OVERHEAD_BYTES
     }
 
     /// Returns the number of libraries.
@@ -117,17 +129,30 @@ impl Scripts {
     }
 
     pub(crate) fn script(&self, sha: &str) -> Option<Arc<Script>> {
-        self.scripts.by_sha.get(sha).cloned()
+        self.caches.iter().find_map(|cache| cache.by_sha.get(sha)).cloned()
     }
 
-    /// The code of all scripts, the oldest first.
-    pub(super) fn codes(&self) -> impl Iterator<Item = &[u8]> {
-        self.scripts.order.iter().filter_map(|sha| Some(&*self.scripts.by_sha.get(sha)?.code))
+    /// The code of a cache's scripts, the oldest first.
+    pub(super) fn codes(&self, kind: CacheKind) -> impl Iterator<Item = &[u8]> {
+        let cache = &self.caches[kind as usize];
+        cache.order.iter().filter_map(|sha| Some(&*cache.by_sha.get(sha)?.code))
     }
 
-    /// Caches a new script, and evicts the oldest ones if the cache is full.
-    pub(crate) fn cache(&mut self, sha: &str, script: Arc<Script>) {
-        let cache = Arc::make_mut(&mut self.scripts);
+    /// Moves a script of `EVAL` to the loaded ones.
+    pub(crate) fn keep_loaded(&mut self, sha: &str) {
+        let evaluated = &mut self.caches[CacheKind::Evaluated as usize];
+        let Some(script) = evaluated.by_sha.get(sha).cloned() else { return };
+        let evaluated = Arc::make_mut(evaluated);
+        evaluated.by_sha.remove(sha);
+        evaluated.bytes -= script.code.len();
+        let position = evaluated.order.iter().rposition(|other| other == sha);
+        evaluated.order.remove(position.expect("every cached script is in the eviction order"));
+        self.cache(CacheKind::Loaded, sha, script);
+    }
+
+    /// Caches a new script, and evicts the oldest ones if its cache is full.
+    pub(crate) fn cache(&mut self, kind: CacheKind, sha: &str, script: Arc<Script>) {
+        let cache = Arc::make_mut(&mut self.caches[kind as usize]);
         cache.bytes += script.code.len();
         cache.order.push_back(sha.to_owned());
         let replaced = cache.by_sha.insert(sha.to_owned(), script);
@@ -141,7 +166,7 @@ impl Scripts {
     }
 
     pub(crate) fn flush_scripts(&mut self) {
-        self.scripts = Arc::default();
+        self.caches = Default::default();
     }
 
     pub(crate) fn library(&self, name: &[u8]) -> Option<&Library> {

@@ -1,6 +1,8 @@
 //! `XADD`, and the trimming options that it shares with `XTRIM`.
 
-use quorate_keyspace::{DbIndex, ENTRY_BYTES_MAX, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value};
+use quorate_keyspace::{
+    DbIndex, ENTRY_BYTES_MAX, End, Place, Scope, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value,
+};
 use quorate_resp::Reply;
 
 use super::producers::Idempotency;
@@ -155,7 +157,7 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     if let Some((producer, message)) = &message
         && let Some(known) = stream.and_then(|stream| stream.producers()?.find(producer, message, write.now))
     {
-        write.edit_stream_metadata(key, |stream| stream.producers_mut().record_duplicate());
+        write.edit_stream_metadata(key, Scope::Value, |stream| stream.producers_mut().record_duplicate());
         write_id(known, reply);
         return Ok(());
     }
@@ -166,7 +168,7 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     let limits = write.stream_limits();
     let now = write.now;
-    write.edit_or_create_stream(key, |stream| {
+    write.edit_or_create_stream(key, Scope::At(Place::End(End::Tail)), |stream| {
         stream.entries_mut().append(id, pairs, limits);
         if let Some((producer, message)) = &message {
             stream.producers_mut().record(producer, message, id, now);
@@ -206,7 +208,7 @@ impl Write<'_> {
         if !would_trim(self.stream(key).ok().flatten().map(StreamValue::entries), trim) {
             return 0;
         }
-        let mut entry = self.get_mut(key).expect("the stream was found");
+        let mut entry = self.get_mut_at(key, Place::End(End::Head)).expect("the stream was found");
         let stream = entry.value_mut().as_stream_mut().expect("the type was checked");
         let trimmed = references.trim(args, stream, trim);
         let count = trimmed.count;

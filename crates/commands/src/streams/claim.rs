@@ -1,6 +1,6 @@
 //! `XCLAIM` and `XAUTOCLAIM`.
 
-use quorate_keyspace::{Group, Millis, StreamEntries, StreamId};
+use quorate_keyspace::{Group, Millis, Place, Scope, StreamEntries, StreamId};
 use quorate_resp::{Reply, parse_i64};
 
 use super::{id, no_group, write_entry, write_id};
@@ -19,12 +19,13 @@ pub(crate) fn xclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let claim = Claim::parse(args, 5 + ids.len(), now)?;
     write.ensure_consumer(key, name, consumer);
     let (header, mut written) = (reply.deferred(), 0);
-    write.edit_group(key, name, |entries, group| {
+    let place = Place::Pending { group: name, ids: &ids, count: 1 };
+    write.edit_group(key, name, Scope::At(place), |entries, group| {
         group.mark_seen(consumer, now);
         if claim.last_id > group.last_id() {
             group.set_position(claim.last_id, group.entries_read());
         }
-        for id in ids {
+        for &id in &ids {
             if entries.get(id).is_none() {
                 // A deleted entry cannot be claimed; drop it from the pending list.
                 group.acknowledge(id);
@@ -159,7 +160,8 @@ pub(crate) fn xautoclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     }
     write.ensure_consumer(key, name, consumer);
     let claim = Claim { delivered: now, deliveries: None, force: false, just_id, last_id: StreamId::MIN };
-    write.edit_group(key, name, |entries, group| {
+    let place = Place::Pending { group: name, ids: &[start], count };
+    write.edit_group(key, name, Scope::At(place), |entries, group| {
         group.mark_seen(consumer, now);
         let candidates = group.pending_from(start).take(count.saturating_mul(ATTEMPTS_FACTOR));
         let (mut claimed, mut gone, mut next) = (Vec::new(), Vec::new(), start);

@@ -1,6 +1,6 @@
 //! `XGROUP`.
 
-use quorate_keyspace::{Group, StreamId, StreamValue, Value};
+use quorate_keyspace::{Group, Place, Scope, StreamId, StreamValue, Value};
 use quorate_resp::Reply;
 
 use super::id;
@@ -75,7 +75,7 @@ pub(crate) fn create(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
         return Err(Error::text("BUSYGROUP Consumer Group name already exists"));
     }
     let group = Group::new(name, last_id, options.entries_read);
-    write.edit_or_create_stream(key, |stream| stream.add_group(group));
+    write.edit_or_create_stream(key, Scope::Value, |stream| stream.add_group(group));
     write.notify(EventClass::Stream, "xgroup-create", key);
     reply.ok();
     Ok(())
@@ -93,7 +93,7 @@ pub(crate) fn setid(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
         b"$" => write.stream(key)?.map_or(StreamId::MIN, |stream| stream.entries().last_id()),
         text => id::any(text, 0)?,
     };
-    write.edit_group(key, name, |_, group| group.set_position(last_id, options.entries_read));
+    write.edit_group(key, name, Scope::Value, |_, group| group.set_position(last_id, options.entries_read));
     write.notify(EventClass::Stream, "xgroup-setid", key);
     reply.ok();
     Ok(())
@@ -132,7 +132,8 @@ pub(crate) fn delconsumer(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
         reply.integer(0);
         return Ok(());
     }
-    let pending = write.edit_group(key, name, |_, group| group.remove_consumer(consumer));
+    let place = Place::Owned { group: name, consumer, from: StreamId::MIN, count: usize::MAX };
+    let pending = write.edit_group(key, name, Scope::At(place), |_, group| group.remove_consumer(consumer));
     write.notify(EventClass::Stream, "xgroup-delconsumer", key);
     args.charge(pending.unwrap_or(0));
     reply.count(pending.unwrap_or(0));

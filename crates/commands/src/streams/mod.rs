@@ -41,15 +41,25 @@ impl Write<'_> {
     }
 
     /// Edits an existing stream.
-    fn edit_stream<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
-        let mut entry = self.get_mut(key).expect("the stream was found");
+    fn edit_stream<T>(
+        &mut self,
+        key: &[u8],
+        scope: Scope<'_, '_>,
+        edit: impl FnOnce(&mut StreamValue) -> T,
+    ) -> T {
+        let mut entry = self.get_mut_within(key, scope).expect("the stream was found");
         edit(entry.value_mut().as_stream_mut().expect("the type was checked"))
     }
 
     /// Like [`Write::edit_stream`], but creates the stream if needed.
-    fn edit_or_create_stream<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
+    fn edit_or_create_stream<T>(
+        &mut self,
+        key: &[u8],
+        scope: Scope<'_, '_>,
+        edit: impl FnOnce(&mut StreamValue) -> T,
+    ) -> T {
         if self.get(key).is_some() {
-            return self.edit_stream(key, edit);
+            return self.edit_stream(key, scope, edit);
         }
         let mut stream = StreamValue::new();
         let result = edit(&mut stream);
@@ -59,12 +69,15 @@ impl Write<'_> {
 
     /// Like [`Write::edit_stream`], for consumer group state. The key's version stays: as in Redis, a group read
     /// neither aborts a `WATCH` nor wakes blocked clients.
-    fn edit_stream_metadata<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
+    fn edit_stream_metadata<T>(
+        &mut self,
+        key: &[u8],
+        scope: Scope<'_, '_>,
+        edit: impl FnOnce(&mut StreamValue) -> T,
+    ) -> T {
         let (now, version) = (self.now, self.get(key).expect("the stream was found").version());
-        let mut entry = self
-            .db_mut()
-            .get_mut_without_wakeup(key, Scope::Value, now, version)
-            .expect("the stream was found");
+        let mut entry =
+            self.db_mut().get_mut_without_wakeup(key, scope, now, version).expect("the stream was found");
         edit(entry.value_mut().as_stream_mut().expect("the type was checked"))
     }
 
@@ -73,16 +86,20 @@ impl Write<'_> {
         &mut self,
         key: &[u8],
         name: &[u8],
+        scope: Scope<'_, '_>,
         edit: impl FnOnce(&StreamEntries, &mut Group) -> T,
     ) -> T {
-        self.edit_stream_metadata(key, |stream| stream.change_group(name, edit).expect("the group was found"))
+        self.edit_stream_metadata(key, scope, |stream| {
+            stream.change_group(name, edit).expect("the group was found")
+        })
     }
 
     /// Creates a consumer in an existing group if needed, and returns whether it did.
     fn ensure_consumer(&mut self, key: &[u8], group: &[u8], consumer: &[u8]) -> bool {
         let now = self.now;
-        let created =
-            self.edit_group(key, group, |_, group| group.add_consumer(Consumer::new(consumer, now, None)));
+        let created = self.edit_group(key, group, Scope::Value, |_, group| {
+            group.add_consumer(Consumer::new(consumer, now, None))
+        });
         if created {
             self.notify(EventClass::Stream, "xgroup-createconsumer", key);
         }

@@ -1,6 +1,6 @@
 //! The pending entries list: `XACK` and `XPENDING`.
 
-use quorate_keyspace::{Group, Pending, StreamId};
+use quorate_keyspace::{Group, Pending, Place, Scope, StreamId};
 use quorate_resp::Reply;
 
 use super::{id, no_group, write_id};
@@ -20,8 +20,9 @@ pub(crate) fn xack(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     ids.retain(|id| group.pending(*id).is_some());
     let mut acked = 0;
     if !ids.is_empty() {
-        acked =
-            write.edit_group(key, name, |_, group| ids.iter().filter(|id| group.acknowledge(**id)).count());
+        let scope = Scope::At(Place::Pending { group: name, ids: &ids, count: 1 });
+        acked = write
+            .edit_group(key, name, scope, |_, group| ids.iter().filter(|id| group.acknowledge(**id)).count());
     }
     reply.count(acked);
     Ok(())

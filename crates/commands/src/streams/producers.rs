@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_keyspace::ProducerRetention;
+use quorate_keyspace::{ProducerRetention, Scope};
 use quorate_resp::Reply;
 use sha2::{Digest, Sha256};
 
@@ -88,7 +88,7 @@ pub(crate) fn xcfgset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         seconds: seconds.unwrap_or(before.seconds),
         messages_max: messages_max.unwrap_or(before.messages_max),
     };
-    write.edit_stream(key, |stream| stream.producers_mut().set_retention(memory));
+    write.edit_stream(key, Scope::Value, |stream| stream.producers_mut().set_retention(memory));
     reply.ok();
     Ok(())
 }

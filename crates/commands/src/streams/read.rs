@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_keyspace::{Millis, Pending, StreamEntries, StreamId};
+use quorate_keyspace::{Millis, Pending, Place, Scope, StreamEntries, StreamId};
 use quorate_resp::{Deferred, Protocol, Reply, Request};
 
 use super::{id, no_group, write_entry, write_entry_with_delivery, write_id};
@@ -297,7 +297,13 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
         write.ensure_consumer(key, group, consumer);
         let Options { no_ack, claim, .. } = options;
         let delivery = ConsumerRead { consumer, now, count_max: options.count_max(), no_ack, claim };
-        let given = write.edit_group(key, group, |entries, group| {
+        let count = options.count_max();
+        let place = match requested {
+            Wanted::New if claim.is_some() => Place::Pending { group, ids: &[StreamId::MIN], count },
+            Wanted::New => Place::Pending { group, ids: &[StreamId::MAX], count: 1 },
+            Wanted::Pending(from) => Place::Owned { group, consumer, from, count },
+        };
+        let given = write.edit_group(key, group, Scope::At(place), |entries, group| {
             group.mark_seen(consumer, now);
             match requested {
                 Wanted::New => {
@@ -463,7 +469,7 @@ impl Write<'_> {
         if !no_ack && own.len() as u64 != *count {
             return;
         }
-        self.edit_group(key, group, |_, group| {
+        self.edit_group(key, group, Scope::Value, |_, group| {
             if !no_ack {
                 own.iter().for_each(|id| {
                     assert!(group.acknowledge(*id), "the entry was just found in the pending list")

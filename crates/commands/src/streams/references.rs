@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use quorate_keyspace::{StreamEntry, StreamId, StreamValue, Trim, TrimTo, Trimmed};
+use quorate_keyspace::{Place, Scope, StreamEntry, StreamId, StreamValue, Trim, TrimTo, Trimmed};
 use quorate_resp::Reply;
 
 use super::id;
@@ -169,14 +169,14 @@ fn remove_all(
     if let Some(ids) = ids {
         let key = &args[1];
         let ids: Vec<StreamId> = ids.map(|i| id::strict(&args[i], 0)).collect::<Result<_, _>>()?;
-        let deleted = write.edit_stream_metadata(key, |stream| {
+        let deleted = write.edit_stream_metadata(key, Scope::At(Place::References(&ids)), |stream| {
             let before = stream.entries().len();
-            removals = ids.into_iter().map(|id| remove(stream, id)).collect();
+            removals = ids.iter().map(|id| remove(stream, *id)).collect();
             before - stream.entries().len()
         });
         if deleted > 0 {
             // Deleting entries, unlike changing group state, modifies the key.
-            write.edit_stream(key, |_| ());
+            write.edit_stream(key, Scope::Value, |_| ());
             write.notify(EventClass::Stream, "xdel", key);
         }
     }

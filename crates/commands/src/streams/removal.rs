@@ -1,6 +1,6 @@
 //! `XDEL`, `XTRIM` and `XSETID`.
 
-use quorate_keyspace::StreamId;
+use quorate_keyspace::{End, Place, Scope, StreamId};
 use quorate_resp::Reply;
 
 use super::add::Options;
@@ -21,9 +21,9 @@ pub(crate) fn xdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     ids.retain(|id| stream.entries().get(*id).is_some());
     let mut deleted = 0;
     if !ids.is_empty() {
-        deleted = write.edit_stream(key, |stream| {
+        deleted = write.edit_stream(key, Scope::At(Place::Entries(&ids)), |stream| {
             let entries = stream.entries_mut();
-            ids.into_iter().filter(|id| entries.delete(*id)).count()
+            ids.iter().filter(|id| entries.delete(**id)).count()
         });
         write.notify(EventClass::Stream, "xdel", key);
     }
@@ -80,7 +80,9 @@ pub(crate) fn xsetid(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
         ));
     }
     let max_deleted_id = (max_deleted_id != StreamId::MIN).then_some(max_deleted_id);
-    write.edit_stream(key, |stream| stream.entries_mut().set_ids(last_id, added, max_deleted_id));
+    write.edit_stream(key, Scope::At(Place::End(End::Tail)), |stream| {
+        stream.entries_mut().set_ids(last_id, added, max_deleted_id)
+    });
     write.notify(EventClass::Stream, "xsetid", key);
     reply.ok();
     Ok(())

@@ -63,6 +63,7 @@ fn no_op_with(node: &Node, request: &[&[u8]], seed: u64, ahead: i64) -> Option<B
         user: None,
         memory_limit: None,
         used: None,
+        accesses: None,
     };
     let is_no_op = try_no_op(&read, resolve(args).expect("a command"), args, &mut reply);
     assert_eq!(reply.as_bytes().is_empty(), !is_no_op);

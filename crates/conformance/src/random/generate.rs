@@ -113,6 +113,16 @@ impl<'a> Generator<'a> {
         }
     }
 
+    /// Generates a request of any command of the table, also a blocking one. It may be invalid.
+    pub fn request_of(&mut self, command: &'static Command) -> Request {
+        loop {
+            let request = self.request(command);
+            if is_harmless(self.known.reference(), &request) {
+                return request;
+            }
+        }
+    }
+
     fn request(&mut self, command: &'static Command) -> Request {
         self.keys_len = 0;
         self.numkeys_at = None;

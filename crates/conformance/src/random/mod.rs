@@ -12,4 +12,4 @@ pub use self::draw::{Draw, seeded};
 pub use self::generate::{Generator, Request, Step};
 pub use self::reference::{Known, Reference, Tokens};
 pub use self::setup::values;
-pub use self::values::FAMILIES;
+pub use self::values::{FAMILIES, WORDS};

@@ -29,7 +29,7 @@ pub const FAMILIES: &[&[&[u8]]] = &[
 ];
 
 /// Words for elements, members, fields and values.
-pub(crate) const WORDS: &[&[u8]] = &[
+pub const WORDS: &[&[u8]] = &[
     b"a",
     b"b",
     b"c",

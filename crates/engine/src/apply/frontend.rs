@@ -26,6 +26,7 @@ use super::reading::ReadContext;
 use crate::clients::audit;
 use crate::clients::blocked::UnblockContext;
 use crate::clients::call_stats::CallContext;
+use crate::clients::key_access::CatchUp;
 use crate::clients::notifications::Notification;
 use crate::clients::registry::ConnectedClient;
 use crate::clients::request_stats::{GroupSummary, WriteTimes};
@@ -267,7 +268,10 @@ impl Frontend for ClientFrontend<'_> {
                 let capture = context.memory.captures.count(1, state.capture());
                 divergence.compute(self.index, capture, reclaimer.is_inline());
             }
-            Effect::Stats(stats) => {
+            Effect::Stats(mut stats) => {
+                if stats.evicted.has_more {
+                    stats.evicted.has_more = *context.key_accesses.catch_up.borrow() != CatchUp::Reporting;
+                }
                 if stats.expired_fields > 0 {
                     context.stats.expired_fields.fetch_add(stats.expired_fields, Relaxed);
                 }

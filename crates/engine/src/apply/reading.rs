@@ -9,7 +9,7 @@ use quorate_mutations::Mutation;
 use quorate_resp::Reply;
 
 use super::memory_gate;
-use crate::clients::call_stats::{CallContext, error_text};
+use crate::clients::call_stats::CallContext;
 use crate::requests::group::Slot;
 use quorate_machine::log::batch::RequestArgs;
 use quorate_machine::state::execution::is_unchanged;
@@ -86,8 +86,19 @@ impl ReadContext<'_> {
         let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&context.stats.lookups));
         let shown = ReplyTime::new(self.shown, now);
         let memory_limit = context.memory.limit();
-        let read =
-            Read { state, db, now, reply_time: shown, seed, node, lookups, user, memory_limit, used: None };
+        let read = Read {
+            state,
+            db,
+            now,
+            reply_time: shown,
+            seed,
+            node,
+            lookups,
+            user,
+            memory_limit,
+            used: None,
+            accesses: None,
+        };
         let may_be_large =
             !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
         let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;
@@ -103,8 +114,5 @@ impl ReadContext<'_> {
         quorate_commands::read_within(bytes_max, &read, command, args, reply);
         drop(listed);
         make_room();
-        if error_text(&reply.as_bytes()[start..]).is_none() {
-            context.key_accesses.record(&read, command, args);
-        }
     }
 }

@@ -145,6 +145,14 @@ impl LocalNode for CallContext<'_> {
         self.context.log().map(|log| log.level())
     }
 
+    fn counts_accesses(&self) -> bool {
+        !self.client.as_ref().is_some_and(|client| client.no_touch.load(Relaxed))
+    }
+
+    fn record_access(&self, db: DbIndex, key: &[u8]) {
+        self.context.key_accesses.push(db, key);
+    }
+
     fn call(&self, command: &'static Command, run: &mut dyn FnMut() -> CallOutcome) {
         let (stats, start) = (&self.context.stats, Instant::now());
         match run() {

@@ -206,7 +206,7 @@ impl ServerContext {
         if is_current(&tunables) {
             return;
         }
-        self.key_accesses.refresh(&state.settings);
+        self.key_accesses.refresh(state);
         let next = Arc::new(Tunables::of(&state.settings, &state.users));
         self.stats.track_latency(next.tracks_latency);
         self.slow_threshold_micros.store(next.slow_threshold_micros(), Ordering::Relaxed);

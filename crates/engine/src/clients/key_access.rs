@@ -2,23 +2,38 @@
 //!
 //! Eviction is decided at apply, identically on every node, so it sees only accesses that are in the log. Reads are
 //! not. The node that serves a read therefore records its keys here, and a background task submits them as `TOUCH`
-//! requests a few times per second. See `docs/decisions/0010-eviction-at-apply.md`.
+//! requests a few times per second. A key is reported at most once per round. Keys beyond the bounds are dropped, which
+//! only costs precision.
 //!
-//! Unless the policy needs accesses ([`quorate_commands::tracks_reads`]), a read costs one atomic load. A key is
-//! reported at most once per round. Keys beyond the bounds are dropped, which only costs precision.
+//! Under other policies, a read only marks its entry. When LRU or LFU is set, the same task catches up: it reports those
+//! marks. See `docs/decisions/0010-eviction-at-apply.md`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_commands::{Args, Command, KeyFlag, Read, Settings};
+use quorate_commands::State;
 use quorate_keyspace::DbIndex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// Bounds on the keys that wait to be reported.
 const KEYS_MAX: usize = 8192;
 const BYTES_MAX: usize = 1 << 20;
+/// The longest that the client which has set the policy waits for the catch-up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The progress of reporting the reads from before an LRU or LFU policy.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CatchUp {
+    #[default]
+    Done,
+    /// Meanwhile a leader proposes no ticks for eviction.
+    Reporting,
+    /// An entry is being written, which resumes eviction.
+    Resuming,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyAccesses {
@@ -27,6 +42,7 @@ pub(crate) struct KeyAccesses {
     pending: Mutex<PendingKeys>,
     /// Signals that `pending` has become non-empty.
     non_empty: Notify,
+    pub(crate) catch_up: watch::Sender<CatchUp>,
 }
 
 #[derive(Debug, Default)]
@@ -36,28 +52,26 @@ struct PendingKeys {
 }
 
 impl KeyAccesses {
-    pub(crate) fn refresh(&self, settings: &Settings) {
-        self.is_enabled.store(quorate_commands::tracks_reads(settings), Ordering::Relaxed);
-    }
-
-    /// Records the existing keys whose data a read may have returned, unless their access is already recorded for this
-    /// second.
-    pub(crate) fn record(&self, read: &Read<'_>, command: &Command, args: Args<'_>) {
-        if !self.is_enabled.load(Ordering::Relaxed) {
-            return;
-        }
-        let Some(positions) = quorate_commands::keys(command, args) else { return };
-        let clock = read.state.access_clock(read.reply_time.time());
-        for position in positions.iter().filter(|position| position.flags.has(KeyFlag::Access)) {
-            let key = &args[position.index];
-            let is_news = read.get(key).is_some_and(|entry| clock.needs_update(entry.accessed()));
-            if is_news {
-                self.push(read.db, key);
-            }
+    pub(crate) fn refresh(&self, state: &State) {
+        let is_enabled = quorate_commands::tracks_reads(&state.settings);
+        let was_enabled = self.is_enabled.swap(is_enabled, Ordering::Relaxed);
+        if is_enabled
+            && !was_enabled
+            && state.feature_level >= State::EARLIER_READS
+            && state.keyspace.memory_bytes() > 0
+        {
+            self.catch_up.send_replace(CatchUp::Reporting);
         }
     }
 
-    fn push(&self, db: DbIndex, key: &[u8]) {
+    /// Waits briefly for a catch-up, so that a client's next request does not evict by outdated access times.
+    pub(crate) async fn caught_up(&self) {
+        let mut progress = self.catch_up.subscribe();
+        let done = async { progress.wait_for(|progress| *progress == CatchUp::Done).await.is_ok() };
+        let _timed_out = tokio::time::timeout(CATCH_UP_TIMEOUT, done).await;
+    }
+
+    pub(crate) fn push(&self, db: DbIndex, key: &[u8]) {
         let mut pending = self.pending.lock();
         if pending.keys.len() < KEYS_MAX
             && pending.bytes + key.len() <= BYTES_MAX

@@ -2,6 +2,7 @@
 //!
 //! This is the highest layer: it may use all others, and none uses it.
 
+mod access_reports;
 mod backend;
 pub mod backup;
 pub(crate) mod binding;

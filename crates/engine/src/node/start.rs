@@ -379,7 +379,7 @@ impl Startup {
         // It only writes log lines.
         inner.tasks.spawn(supervision::log_leader_changes(raft.clone(), stop.clone()));
         tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), batcher.clone()));
-        tasks.spawn("uses", supervision::report_key_accesses(inner.clone(), batcher.clone()));
+        tasks.spawn("uses", super::access_reports::run(inner.clone(), batcher.clone()));
         tasks.spawn("subscriptions", supervision::report_subscriptions(inner.clone(), batcher.clone()));
         let forgetting = departures::report_absent_nodes(inner.clone(), raft.clone(), batcher.clone());
         tasks.spawn("absent nodes", forgetting);

@@ -1,5 +1,5 @@
 //! Background tasks that supervise a node: critical tasks, leadership, peer reachability, clock skew, state divergence
-//! and removal. They also report key accesses and subscriptions, and on the leader propose node timeouts.
+//! and removal. They also report subscriptions, and on the leader propose node timeouts.
 //!
 //! A change is logged once, so a node that is down for a day costs each peer two log lines. A node that has diverged
 //! ([`crate::apply::divergence`]) or was removed stops serving before that is reported.
@@ -28,13 +28,6 @@ use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
 use quorate_machine::log::batch::{self, Origin};
 use quorate_machine::state::machine::Replicated;
-
-/// How often key accesses are written to the log.
-const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// How often each peer is pinged, to check that it is reachable and to sample its clock.
-pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// Used until the clocks of a quorum are known, because a leader needs them to start.
-const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stops the node when a critical task exits. The process keeps running, to report the cause.
 pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
@@ -97,17 +90,6 @@ pub(crate) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
             changed = leadership.changed() => if changed.is_err() { return },
         }
     }
-}
-
-/// Writes the keys that this node's reads have accessed to the log.
-pub(crate) async fn report_key_accesses(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
-    let reporting = async {
-        loop {
-            internal_requests::touch(&inner.context.key_accesses.next().await, &pipeline).await;
-            tokio::time::sleep(ACCESS_REPORT_INTERVAL).await;
-        }
-    };
-    inner.stop.run_until_cancelled(reporting).await;
 }
 
 /// Writes ended subscriptions to the log.

@@ -336,6 +336,7 @@ impl<B: Backend> Session<B> {
                 user: None,
                 memory_limit: None,
                 used: None,
+                accesses: None,
             };
             quorate_commands::resolve_last_ids(&read, Args::new(&args))
         });

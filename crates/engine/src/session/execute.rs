@@ -526,6 +526,7 @@ impl<B: Backend> Session<B> {
         self.backend.context().requests.record(&classes, started.elapsed());
         if settings {
             self.reload_settings();
+            Box::pin(self.backend.context().key_accesses.caught_up()).await;
         }
         flow
     }

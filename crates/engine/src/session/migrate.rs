@@ -188,6 +188,7 @@ impl<B: Backend> Session<B> {
             }
             migration.found = true;
             let targets = context.targets().ok_or(Error::text(NO_CONNECTIONS))?;
+            let _charge = context.clients.memory.charge_common(requests.len());
             let answers = targets.send(&migration.target, requests, sent.len()).await;
             let confirmed = migration.handle_replies(sent, answers.replies);
             if !migration.copy && !confirmed.is_empty() {

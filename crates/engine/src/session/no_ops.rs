@@ -148,6 +148,7 @@ impl<B: Backend> Session<B> {
                     user: user.flatten().map(|user| &**user),
                     memory_limit: None,
                     used: None,
+                    accesses: None,
                 };
                 let (args, start): (ArgList<'_>, _) = (request.args().collect(), reply.len());
                 reply.set_protocol(style.protocol);

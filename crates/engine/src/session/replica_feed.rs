@@ -23,15 +23,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_commands::Message;
 use quorate_commands::rdb::{self, FieldExpiries};
-use quorate_keyspace::{DbIndex, DrainOrder, Entry, Millis};
+use quorate_keyspace::{DbIndex, DrainOrder, Entry, Millis, Value};
 use quorate_resp::encode_request;
 use tokio::time::{Instant, timeout};
 
 use crate::clients::node_memory::Counted;
 use crate::clients::replicas::changes::Changed;
-use crate::clients::replicas::rdb_encoder::{
-    CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource, share_long_string,
-};
+use crate::clients::replicas::rdb_encoder::{CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource};
 use crate::clients::replicas::replica::{Replica, ReplicaState};
 use crate::clients::replicas::stream::{Stream, random_id};
 use crate::session::{Backend, ConnectedClient};
@@ -43,6 +41,8 @@ const WINDOW_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// The most fields in one `HPEXPIREAT`.
 const FIELDS_MAX: usize = 1024;
+/// The most fields that are grouped by their expiry at a time.
+const SORTED_FIELDS_MAX: usize = 16_384;
 /// A round with at most this many keys is sent as a transaction.
 const TRANSACTION_KEYS_MAX: usize = 1024;
 
@@ -376,8 +376,8 @@ impl<B: Backend> Feed<B> {
         match entry.filter(|entry| !entry.is_expired(now)) {
             Some(entry) => {
                 let expires = entry.expires().map_or(0, |at| at.0.max(1)).to_string();
-                if let Some(string) = share_long_string(entry.value()) {
-                    return self.send_long_string(key, &expires, string).await;
+                if entry.value().heap_bytes() > CHUNK_BYTES {
+                    return self.send_large_value(key, &expires, entry.value()).await;
                 }
                 let payload = rdb::dump_with(entry.value(), FieldExpiries::Dropped);
                 self.command(&[b"RESTORE", key, expires.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
@@ -388,29 +388,30 @@ impl<B: Backend> Feed<B> {
         if self.out.len() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    /// Sends a `RESTORE` without copying the string. All of it enters the backlog before any of it is sent.
-    async fn send_long_string(
+    /// Sends a `RESTORE` chunk by chunk. All of it enters the backlog before any of it is sent, so the value is encoded
+    /// twice.
+    async fn send_large_value(
         &mut self,
         key: &[u8],
         expires: &str,
-        string: Bytes,
+        value: &Value,
     ) -> Result<(), Disconnected> {
-        let (head, tail) = rdb::dump_around(&string);
-        let payload_bytes = head.len() + string.len() + tail.len();
+        let payload_bytes = rdb::dump_len(value);
         self.out.extend_from_slice(format!("*6\r\n$7\r\nRESTORE\r\n${}\r\n", key.len()).as_bytes());
         self.out.extend_from_slice(key);
         let middle = format!("\r\n${}\r\n{expires}\r\n${payload_bytes}\r\n", expires.len());
         self.out.extend_from_slice(middle.as_bytes());
-        self.out.extend_from_slice(&head);
         let before = self.take_output();
-        self.record(&string);
-        self.out.extend_from_slice(&tail);
+        if self.is_streaming {
+            rdb::dump_in_chunks(value, CHUNK_BYTES).for_each(|chunk| self.record(&chunk));
+        }
         self.out.extend_from_slice(b"\r\n$7\r\nREPLACE\r\n$6\r\nABSTTL\r\n");
         let after = self.take_output();
-        for bytes in [before, string, after] {
-            self.send(bytes).await?;
+        self.send(before).await?;
+        for chunk in rdb::dump_in_chunks(value, CHUNK_BYTES) {
+            self.send(chunk.into()).await?;
         }
-        Ok(())
+        self.send(after).await
     }
 
     /// Sends the expiry times of a hash's fields, if any.
@@ -424,16 +425,21 @@ impl<B: Backend> Feed<B> {
         let timed = entry.has_expiring_fields() && !entry.is_expired(now);
         let Some(hash) = entry.value().as_hash().filter(|_| timed) else { return Ok(()) };
         self.select(db);
-        let expiring = hash.iter_with_expiries().filter_map(|(field, _, at)| Some((at?, field)));
-        let mut expiring: Vec<(Millis, &[u8])> = expiring.collect();
-        expiring.sort_unstable();
-        for together in expiring.chunk_by(|(a, _), (b, _)| a == b).flat_map(|same| same.chunks(FIELDS_MAX)) {
-            let (at, count) = (together[0].0.0.to_string(), together.len().to_string());
-            let mut args: Vec<&[u8]> = vec![b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", count.as_bytes()];
-            args.extend(together.iter().map(|(_, field)| *field));
-            self.command(&args);
-            if self.out.len() >= CHUNK_BYTES {
-                self.flush().await?;
+        let mut all = hash.iter_with_expiries().filter_map(|(field, _, at)| Some((at?, field))).peekable();
+        while all.peek().is_some() {
+            let mut expiring: Vec<(Millis, &[u8])> = all.by_ref().take(SORTED_FIELDS_MAX).collect();
+            expiring.sort_unstable();
+            for together in
+                expiring.chunk_by(|(a, _), (b, _)| a == b).flat_map(|same| same.chunks(FIELDS_MAX))
+            {
+                let (at, count) = (together[0].0.0.to_string(), together.len().to_string());
+                let mut args: Vec<&[u8]> =
+                    vec![b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", count.as_bytes()];
+                args.extend(together.iter().map(|(_, field)| *field));
+                self.command(&args);
+                if self.out.len() >= CHUNK_BYTES {
+                    self.flush().await?;
+                }
             }
         }
         Ok(())

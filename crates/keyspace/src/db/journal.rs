@@ -12,8 +12,12 @@
 //! Invariants: every change of a [`Db`] calls `save` or `save_all` first. After a rollback nothing that a snapshot, a
 //! command or a listener can observe differs from before. [`Db::journal_bytes`] is the same on every node.
 
+mod sharing;
+
 use std::ops::Range;
 
+pub use self::sharing::Place;
+use self::sharing::Sharing;
 use super::{Db, Keys};
 use crate::changed_keys::SavedChanges;
 use crate::hash::HashContents;
@@ -29,10 +33,22 @@ const PATH_BYTES: usize = 4096;
 /// Removing more members than this by rank is cheaper with a clone of the value.
 const PATCHED_RANKS_MAX: usize = 64;
 
+/// How a journal estimates what a change of a cloned value costs. Replicated results depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JournalCharge {
+    /// For each change, [`Value::largest_part_bytes`]. Older feature levels count that, although it is most of a
+    /// collection of long elements.
+    ByChange,
+    /// Once for each block or bucket that is copied.
+    ByPart,
+}
+
 /// The part of an entry that a change is limited to. A rollback loses whatever is changed outside it.
 pub enum Scope<'s, 'e> {
-    /// Anything.
+    /// Anything. A large collection is charged for one small part, and for what it shrinks by.
     Value,
+    /// Anything, but charged for the parts at this place.
+    At(Place<'s>),
     /// The expiry, the version and the access time.
     Metadata,
     /// These bytes of a string. The string may also grow, and lose bytes of these ranges at its end.
@@ -49,6 +65,7 @@ pub enum Scope<'s, 'e> {
 #[derive(Debug)]
 pub(super) struct Journal {
     keys: CowMap<SavedKey>,
+    charge: JournalCharge,
     /// The database as it was before the first flush or swap. From then on `keys` and `removals` stay as they are.
     all: Option<SavedDb>,
     /// The old values of the changed slots of [`Removals`], oldest first.
@@ -60,10 +77,11 @@ pub(super) struct Journal {
 }
 
 #[derive(Clone, Debug)]
-enum SavedKey {
-    /// The key was not stored.
-    Absent,
-    Stored(SavedEntry),
+struct SavedKey {
+    /// `None` if the key was not stored.
+    entry: Option<SavedEntry>,
+    /// What the key's current value still shares with a clone, for [`JournalCharge::ByPart`].
+    sharing: Sharing,
 }
 
 #[derive(Clone, Debug)]
@@ -132,20 +150,22 @@ impl Usage {
         self.unshared_bytes + self.before_bytes.map_or(0, |before| before.saturating_sub(db_bytes))
     }
 
-    /// Counts a change that is about to happen. `copied_bytes` is `None` if it concerns no cloned value.
-    fn count(&mut self, db_bytes: usize, copied_bytes: Option<usize>) {
-        self.unshared_bytes = self.unshared_bytes(db_bytes) + copied_bytes.unwrap_or(0);
-        self.before_bytes = copied_bytes.map(|_| db_bytes);
+    /// Counts a change that is about to happen and copies `copied_bytes`. With `is_shared`, a clone also keeps what the
+    /// change removes.
+    fn count(&mut self, db_bytes: usize, copied_bytes: usize, is_shared: bool) {
+        self.unshared_bytes = self.unshared_bytes(db_bytes) + copied_bytes;
+        self.before_bytes = is_shared.then_some(db_bytes);
     }
 }
 
 impl Db {
     /// Starts a journal unless there is one, and returns whether it is new.
-    pub(crate) fn begin_journal(&mut self) -> bool {
+    pub(crate) fn begin_journal(&mut self, charge: JournalCharge) -> bool {
         let is_new = self.journal.is_none();
         self.journal.get_or_insert_with(|| {
             Box::new(Journal {
                 keys: CowMap::new(self.map.seed()),
+                charge,
                 all: None,
                 removals: Vec::new(),
                 changed_keys: self.changed_keys.save(),
@@ -162,7 +182,7 @@ impl Db {
             self.changed_keys.prepend(journal.changed_keys);
             // The journal may be the last owner of a string that `defer_free` left to it.
             for (_, saved) in &journal.keys {
-                if let SavedKey::Stored(SavedEntry { value: Some(value @ Value::String(_)), .. }) = saved {
+                if let Some(SavedEntry { value: Some(value @ Value::String(_)), .. }) = &saved.entry {
                     self.defer_free(value);
                 }
             }
@@ -172,7 +192,7 @@ impl Db {
     /// Ends the journal and undoes the changes.
     pub(crate) fn roll_back(&mut self) {
         let Some(journal) = self.journal.take() else { return };
-        let Journal { mut keys, all, removals, changed_keys, awaited_changes, usage: _ } = *journal;
+        let Journal { mut keys, all, removals, changed_keys, awaited_changes, .. } = *journal;
         if let Some(all) = all {
             self.map = all.map;
             self.expiries = all.expiries;
@@ -188,8 +208,8 @@ impl Db {
         // Each record is removed first, because a patch would copy a value that the record still shares.
         while let Some(key) = keys.nth(0).map(|(key, _)| key.clone()) {
             let hash = seed.hash(&key);
-            let current = self.unlink(hash, &key);
-            if let Some(SavedKey::Stored(saved)) = keys.remove_hashed(hash, &key) {
+            let current = self.unlink(hash, &key, Place::Removed);
+            if let Some(saved) = keys.remove_hashed(hash, &key).and_then(|saved| saved.entry) {
                 self.put_hashed(hash, &key, saved.restore(current, seed));
             }
         }
@@ -210,30 +230,33 @@ impl Db {
     pub(super) fn save(&mut self, hash: u64, key: &[u8], scope: Scope<'_, '_>) {
         if let Some(journal) = &mut self.journal {
             let entry = self.map.get_hashed(hash, key).map(|(_, entry)| entry);
-            let is_cloned = journal.save(hash, key, entry, scope);
-            let copied_bytes = entry.filter(|_| is_cloned).map(|entry| {
-                entry.accounted_bytes(key.len()).min(entry.value().largest_part_bytes() + PATH_BYTES)
-            });
-            journal.usage.count(self.accounted_bytes, copied_bytes);
+            journal.record(hash, key, entry, scope, self.accounted_bytes);
         }
     }
 
     /// Saves a key that is about to get another value.
     #[inline]
     pub(super) fn save_replaced(&mut self, hash: u64, key: &[u8]) {
-        if let Some(journal) = &mut self.journal {
-            let entry = self.map.get_hashed(hash, key).map(|(_, entry)| entry);
-            let is_cloned = journal.save(hash, key, entry, Scope::Value);
-            let replaced_bytes = entry.filter(|_| is_cloned).map(|entry| entry.accounted_bytes(key.len()));
-            journal.usage.count(self.accounted_bytes, replaced_bytes);
+        self.save(hash, key, Scope::At(Place::Replaced));
+    }
+
+    /// Tells the journal that the value which was just stored at `key` comes from [`Db::take`], so that the saved
+    /// source shares it.
+    pub fn adopt(&mut self, key: &[u8]) {
+        let hash = self.map.seed().hash(key);
+        if let Some(journal) = self.journal.as_mut().filter(|journal| journal.charge == JournalCharge::ByPart)
+            && let (Some(saved), Some((_, entry))) =
+                (journal.keys.get_mut_hashed(hash, key), self.map.get_hashed(hash, key))
+        {
+            saved.sharing = Sharing::of(entry.value());
+            journal.usage.cloned_bytes += entry.value().heap_bytes();
         }
     }
 
     /// Saves the whole database, of which `dropped_bytes` are about to be removed.
     pub(super) fn save_all(&mut self, dropped_bytes: usize) {
         let Some(journal) = &mut self.journal else { return };
-        journal.usage.count(self.accounted_bytes, None);
-        journal.usage.unshared_bytes += dropped_bytes;
+        journal.usage.count(self.accounted_bytes, dropped_bytes, false);
         if journal.all.is_none() {
             journal.usage.cloned_bytes += self.accounted_bytes;
             journal.all = Some(SavedDb {
@@ -260,25 +283,52 @@ impl Db {
 }
 
 impl Journal {
-    /// Saves a key before a change. Returns whether the journal holds a clone, which makes the change copy on write.
-    fn save(&mut self, hash: u64, key: &[u8], entry: Option<&Entry>, scope: Scope<'_, '_>) -> bool {
-        if self.all.is_some() {
-            return true;
-        }
-        if let Some(saved) = self.keys.get_mut_hashed(hash, key) {
-            return match (saved, entry) {
-                (SavedKey::Stored(saved), Some(entry)) => saved.save(entry.value(), scope, &mut self.usage),
-                _ => false,
-            };
-        }
-        self.usage.own_bytes += RECORD_BYTES + Blob::heap_bytes(key.len());
-        let (saved, is_cloned) = entry.map_or((SavedKey::Absent, false), |entry| {
-            let mut saved = SavedEntry::new(entry);
-            let is_cloned = saved.save(entry.value(), scope, &mut self.usage);
-            (SavedKey::Stored(saved), is_cloned)
-        });
-        self.keys.insert_hashed(hash, key, saved);
-        is_cloned
+    /// Saves a key before a change, and counts what the change will copy.
+    fn record(
+        &mut self,
+        hash: u64,
+        key: &[u8],
+        entry: Option<&Entry>,
+        mut scope: Scope<'_, '_>,
+        db_bytes: usize,
+    ) {
+        let seed = self.keys.seed();
+        let Journal { keys, charge, all, usage, .. } = self;
+        let mut unrecorded;
+        let (sharing, is_cloned) = if all.is_some() {
+            // Any value may belong to the saved database.
+            unrecorded = entry.map(|entry| Sharing::of(entry.value())).unwrap_or_default();
+            (&mut unrecorded, true)
+        } else {
+            if keys.get_hashed(hash, key).is_none() {
+                usage.own_bytes += RECORD_BYTES + Blob::heap_bytes(key.len());
+                keys.insert_hashed(
+                    hash,
+                    key,
+                    SavedKey { entry: entry.map(SavedEntry::new), sharing: Sharing::default() },
+                );
+            }
+            let saved = keys.get_mut_hashed(hash, key).expect("the key was just saved");
+            let is_cloned = entry.is_some_and(|entry| saved.save(entry.value(), &mut scope, usage));
+            (&mut saved.sharing, is_cloned)
+        };
+        let (copied_bytes, is_shared) = match (entry, *charge) {
+            (Some(entry), JournalCharge::ByPart) => sharing.change(entry.value(), scope, seed),
+            (Some(entry), JournalCharge::ByChange) if is_cloned => {
+                let bytes = entry.accounted_bytes(key.len());
+                let is_replaced = matches!(scope, Scope::At(Place::Replaced));
+                (
+                    if is_replaced {
+                        bytes
+                    } else {
+                        bytes.min(entry.value().largest_part_bytes() + PATH_BYTES)
+                    },
+                    true,
+                )
+            }
+            _ => (0, false),
+        };
+        usage.count(db_bytes, copied_bytes, is_shared);
     }
 }
 
@@ -286,31 +336,34 @@ impl Journal {
 const RECORD_BYTES: usize = 128;
 const PATCH_BYTES: usize = 64;
 
-impl SavedEntry {
-    fn new(entry: &Entry) -> SavedEntry {
-        let (version, expires, accessed) = (entry.version(), entry.expires(), entry.accessed());
-        SavedEntry { version, expires, accessed, value: None, patches: Vec::new(), patch_bytes: 0 }
-    }
-
-    /// Saves `scope` of the current value. Returns whether the journal holds a clone of the value.
-    fn save(&mut self, value: &Value, scope: Scope<'_, '_>, usage: &mut Usage) -> bool {
-        if matches!(scope, Scope::Metadata) {
+impl SavedKey {
+    /// Saves `scope` of the current value. Returns whether the journal holds a clone of the key's earlier value.
+    fn save(&mut self, value: &Value, scope: &mut Scope<'_, '_>, usage: &mut Usage) -> bool {
+        let Some(saved) = self.entry.as_mut().filter(|_| !matches!(scope, Scope::Metadata)) else {
             return false;
-        }
-        if self.value.is_some() {
+        };
+        if saved.value.is_some() {
             return true;
         }
-        let start = self.patches.len();
+        let start = saved.patches.len();
         // Patches never take much more memory than a copy of the value would.
-        if self.patch_bytes < value.heap_bytes() && push_patches(value, scope, &mut self.patches) {
-            let bytes: usize = self.patches[start..].iter().map(Patch::bytes).sum();
-            self.patch_bytes += bytes;
+        if saved.patch_bytes < value.heap_bytes() && push_patches(value, scope, &mut saved.patches) {
+            let bytes: usize = saved.patches[start..].iter().map(Patch::bytes).sum();
+            saved.patch_bytes += bytes;
             usage.own_bytes += bytes;
             return false;
         }
         usage.cloned_bytes += value.heap_bytes();
-        self.value = Some(value.clone());
+        saved.value = Some(value.clone());
+        self.sharing = Sharing::of(value);
         true
+    }
+}
+
+impl SavedEntry {
+    fn new(entry: &Entry) -> SavedEntry {
+        let (version, expires, accessed) = (entry.version(), entry.expires(), entry.accessed());
+        SavedEntry { version, expires, accessed, value: None, patches: Vec::new(), patch_bytes: 0 }
     }
 
     fn restore(self, current: Option<Entry>, seed: Seed) -> Entry {
@@ -322,7 +375,7 @@ impl SavedEntry {
 }
 
 /// Adds the patches that undo a change within `scope`; false if the value's encoding has none.
-fn push_patches(value: &Value, scope: Scope<'_, '_>, patches: &mut Vec<Patch>) -> bool {
+fn push_patches(value: &Value, scope: &mut Scope<'_, '_>, patches: &mut Vec<Patch>) -> bool {
     match (value, scope) {
         (Value::String(string), Scope::Bytes(ranges))
         | (Value::String(string @ StringValue::Raw(_)), Scope::RawBytes(ranges)) => {
@@ -347,7 +400,8 @@ fn push_patches(value: &Value, scope: Scope<'_, '_>, patches: &mut Vec<Patch>) -
             match scope {
                 Scope::Elements(names) => patches.extend(names.map(patch)),
                 Scope::Ranks(ranks) if ranks.len() <= PATCHED_RANKS_MAX => {
-                    patches.extend(ranks.filter_map(|rank| map.nth(rank)).map(|(name, ())| patch(name)));
+                    patches
+                        .extend(ranks.clone().filter_map(|rank| map.nth(rank)).map(|(name, ())| patch(name)));
                 }
                 _ => return false,
             }
@@ -357,7 +411,7 @@ fn push_patches(value: &Value, scope: Scope<'_, '_>, patches: &mut Vec<Patch>) -
             match scope {
                 Scope::Elements(names) => patches.extend(names.map(|name| patch(name, set.score(name)))),
                 Scope::Ranks(ranks) if ranks.len() <= PATCHED_RANKS_MAX => {
-                    patches.extend(set.range(ranks).map(|(name, score)| patch(name, Some(score))));
+                    patches.extend(set.range(ranks.clone()).map(|(name, score)| patch(name, Some(score))));
                 }
                 _ => return false,
             }
@@ -384,15 +438,15 @@ impl Patch {
             (Patch::NotRaw, Value::String(string)) => string.unmark_raw(),
             (Patch::Length(len), Value::String(string)) => {
                 if string.len() > *len {
-                    let buffer = string.make_raw();
-                    buffer.truncate(*len);
-                    buffer.shrink_to(len + len / 4);
+                    string.make_raw().truncate(*len);
+                    string.fit_capacity();
                 }
             }
             (Patch::Bytes { offset, old }, Value::String(string)) => {
                 let (buffer, end) = (string.make_raw(), offset + old.len());
                 buffer.resize(end.max(buffer.len()), 0);
                 buffer[*offset..end].copy_from_slice(old);
+                string.fit_capacity();
             }
             (Patch::Field { name, old: Some(old) }, Value::Hash(hash)) => {
                 hash.insert(name, old, HashLimits::default(), seed);

@@ -56,7 +56,7 @@ impl Blocks {
     }
 
     /// How many elements.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.tree.weight()
     }
 
@@ -94,6 +94,12 @@ impl Blocks {
     pub(super) fn get(&self, index: usize) -> Option<Item<'_>> {
         let (at, rest) = self.tree.find_weight(index)?;
         self.pack(at)?.get(rest)
+    }
+
+    /// Returns the position and the contents of the block that holds an index.
+    pub(crate) fn block_of(&self, index: usize) -> Option<(usize, &Listpack)> {
+        let (at, _) = self.tree.find_weight(index)?;
+        Some((at, self.pack(at)?))
     }
 
     pub(super) fn iter_from(&self, index: usize) -> ListIter<'_> {

@@ -14,14 +14,18 @@
 use std::sync::Arc;
 
 use super::StreamId;
-use crate::TreeItem;
 use crate::compact::{Compact, Progress, Step};
 use crate::redis_listpack::{self as listpack, Elements};
+use crate::{TreeItem, size_class};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 /// The size of the flags element: the number and its back length. Only this shortest encoding is written or accepted.
 const FLAGS_BYTES: usize = 2;
+/// The most that an element takes beyond its text.
+const ELEMENT_BYTES_MAX: usize = 10;
+/// The most that an entry adds beyond its fields and values: its flags, its id and the counts.
+const FRAME_BYTES_MAX: usize = 36;
 
 /// Some entries of a stream.
 #[derive(Clone, Debug)]
@@ -95,6 +99,7 @@ impl Block {
         pairs.iter().step_by(2).for_each(|field| listpack::push_bytes(&mut pack, field));
         listpack::push_integer(&mut pack, 0);
         push_entry(&mut pack, (0, 0), pairs, true);
+        pack.shrink_to(size_class::round_up(pack.len()));
         Block { id, data: Arc::new(pack), live: 1 }
     }
 
@@ -140,8 +145,15 @@ impl Block {
     pub(super) fn push(&mut self, id: StreamId, pairs: &[&[u8]]) {
         let same = self.has_fields(pairs);
         let (ms, seq) = (id.ms - self.id.ms, id.seq.wrapping_sub(self.id.seq));
+        let data = Arc::make_mut(&mut self.data);
+        // Left to itself, the buffer would double. Its spare capacity is not accounted.
+        let items = pairs.iter().enumerate().filter(|(at, _)| !same || at % 2 == 1);
+        size_class::reserve(
+            data,
+            items.map(|(_, item)| item.len() + ELEMENT_BYTES_MAX).sum::<usize>() + FRAME_BYTES_MAX,
+        );
+        push_entry(data, (ms, seq), pairs, same);
         self.set_counts(self.live + 1, self.deleted());
-        push_entry(Arc::make_mut(&mut self.data), (ms, seq), pairs, same);
     }
 
     /// Releases the spare capacity of a full block.

@@ -173,6 +173,12 @@ impl StreamEntries {
         Some(before.wrapping_add(u64::from(id == self.first_id)))
     }
 
+    /// Returns the index of the block that would contain an id, its number of entries and its bytes.
+    pub(crate) fn block_size(&self, id: StreamId) -> Option<(usize, usize, usize)> {
+        let at = self.block_of(id);
+        self.blocks.get(at).map(|block| (at, block.live(), block.data().len()))
+    }
+
     /// Returns the index of the block that would contain an id.
     fn block_of(&self, id: StreamId) -> usize {
         self.blocks_up_to(id).saturating_sub(1)

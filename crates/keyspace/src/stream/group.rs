@@ -159,6 +159,11 @@ impl Group {
         self.state.pending.range(self.pending_index(id)..self.state.pending.len())
     }
 
+    /// Returns the number of pending entries before an id.
+    pub(crate) fn pending_rank(&self, id: StreamId) -> usize {
+        self.state.pending.partition_point(|pending| pending.id < id)
+    }
+
     /// The last pending entry.
     pub fn last_pending(&self) -> Option<&Pending> {
         self.state.pending.last()

@@ -161,7 +161,7 @@ impl StreamValue {
         self.producers.as_ref().map_or(0, Producers::heap_bytes)
     }
 
-    fn group_index(&self, name: &[u8]) -> usize {
+    pub(crate) fn group_index(&self, name: &[u8]) -> usize {
         self.groups.partition_point(|group| **group.name() < *name)
     }
 }

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use quorate_commands::settings::SettingId;
 use quorate_commands::{MemoryReport, State, SubscriptionKind, Ticket, Unblocker};
+use quorate_keyspace::{Blob, DbIndex, Millis};
 use quorate_raft_types::NodeId;
 use quorate_resp::{Request, parse_i64, parse_u64};
 
@@ -18,6 +19,7 @@ const DELIVERY_ACKS: &[u8] = b"hand-overs";
 const FIRST_PASSWORD: &[u8] = b"first-password";
 const MEMORY_LIMIT: &[u8] = b"memory-limit";
 const VOTER_DOWN: &[u8] = b"voter-down";
+const EARLIER_READS: &[u8] = b"earlier-reads";
 
 /// Whether the initial password has been applied.
 pub const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
@@ -72,6 +74,14 @@ pub fn voter_down(node: NodeId) -> Request {
     Request::from_args([VOTER_DOWN, node.0.to_string().as_bytes()])
 }
 
+/// Reports when keys were last read on the sending node. Needs [`State::EARLIER_READS`].
+pub fn earlier_reads(db: DbIndex, reads: &[(Millis, Blob)]) -> Request {
+    let times: Vec<u8> = reads.iter().flat_map(|(at, _)| at.0.to_le_bytes()).collect();
+    let db = [db.as_u8()];
+    let keys = reads.iter().map(|(_, key)| &key[..]);
+    Request::from_args([EARLIER_READS, &db, &times].into_iter().chain(keys))
+}
+
 /// Returns whether a request only reports on a node. A report that is lost is made again, by whichever node is up.
 pub fn is_report(request: &Request) -> bool {
     matches!(request.args().next(), Some(MEMORY_LIMIT | VOTER_DOWN | FORGET))
@@ -107,6 +117,15 @@ pub(super) fn apply<F: Frontend>(
                 if let (Some(kind), Some(by)) = (kind.and_then(SubscriptionKind::from_index), parse_i64(by)) {
                     unblocker.state.subscriptions.change(kind, name, sender.0, by);
                 }
+            }
+        }
+        [EARLIER_READS, &[db], times, ref keys @ ..]
+            if unblocker.state.feature_level >= State::EARLIER_READS =>
+        {
+            let (now, version) = (unblocker.state.clock, unblocker.version);
+            let db = unblocker.state.keyspace.db_mut(DbIndex::new(db.into())?);
+            for (at, key) in times.as_chunks().0.iter().zip(keys) {
+                db.touch_at(key, Millis(i64::from_le_bytes(*at)), now, version);
             }
         }
         [COMPARE, ..] => unblocker.sink.0.emit(Effect::SubscriptionCounts(sender, unblocker.state)),

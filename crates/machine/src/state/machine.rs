@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_commands::{Events, Evicted, PendingDelivery, State, Unblocker};
+use quorate_commands::{Events, Evicted, PendingDelivery, State, Unblocker, tracks_reads};
 use quorate_keyspace::{Rng, Seed, Version};
 use quorate_mutations::Mutation;
 use quorate_raft_types::{Members, NodeId};
@@ -146,12 +146,15 @@ struct Entry<'a, F> {
     index: u64,
     seed: u64,
     stats: EntryStats,
+    /// Whether the eviction policy before the entry was LRU or LFU.
+    tracked_reads: bool,
 }
 
 impl<'a, F: Frontend> Entry<'a, F> {
     fn new(replicated: &'a mut Replicated, index: u64, seed: u64, frontend: &'a mut F) -> Self {
         replicated.index = index;
-        Entry { replicated, frontend, index, seed, stats: EntryStats::default() }
+        let tracked_reads = tracks_reads(&replicated.state.settings);
+        Entry { replicated, frontend, index, seed, stats: EntryStats::default(), tracked_reads }
     }
 
     /// Returns the version of the changes that no request makes.
@@ -242,8 +245,8 @@ impl<'a, F: Frontend> Entry<'a, F> {
         if self.expire_and_evict(before_bytes, rng) && rounds > 1 {
             F::run_step(true, || (1..rounds).all(|_| self.expire_and_evict(before_bytes, rng)));
         }
-        self.frontend.emit(Effect::Stats(std::mem::take(&mut self.stats)));
         self.frontend.emit(Effect::Settings(&self.replicated.state));
+        self.frontend.emit(Effect::Stats(std::mem::take(&mut self.stats)));
         if self.replicated.state.keyspace.has_ready_keys() {
             self.unblock(|unblocker| unblocker.serve_ready_keys());
         }
@@ -265,6 +268,12 @@ impl<'a, F: Frontend> Entry<'a, F> {
         // While keys are due, no live key is evicted and memory is not full.
         let evicted = if is_due && state.feature_level >= State::MEMORY_BUDGET {
             Evicted::default()
+        } else if !self.tracked_reads
+            && tracks_reads(&state.settings)
+            && state.feature_level >= State::EARLIER_READS
+        {
+            // The access times know no reads yet. Older excess waits until the nodes have reported theirs.
+            state.make_room(before_bytes, rng, version, &mut events)
         } else {
             frontend.measure("eviction-cycle", || state.evict(before_bytes, rng, version, &mut events))
         };

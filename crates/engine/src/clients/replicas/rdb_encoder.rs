@@ -1,15 +1,14 @@
 //! Streams the state at one log position as an RDB file, for a replica's full resync and for `BGSAVE`.
 //!
-//! It buffers at most one chunk plus one collection. It drains the capture, so the order of keys depends on concurrent
+//! It buffers at most two chunks, however large a value is. It drains the capture, so the order of keys depends on concurrent
 //! writes. With [`DrainOrder::Sequential`], the length of the file does not.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::rdb::{self, FieldExpiries};
+use quorate_commands::rdb::{self, Chunks, FieldExpiries};
 use quorate_commands::{Scripts, State, redis_version};
-use quorate_keyspace::{DbIndex, Drain, DrainOrder, Millis, Snapshot, StringValue, Value};
+use quorate_keyspace::{DbIndex, Drain, DrainOrder, Millis, Snapshot};
 
 /// A chunk is returned once it reaches this size.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
@@ -55,8 +54,8 @@ pub(crate) struct RdbEncoder {
     /// The database of the last key.
     db: Option<DbIndex>,
     entries: Option<Drain>,
-    /// The rest of a long string, which follows the last chunk.
-    string: Bytes,
+    /// The rest of a large value.
+    value: Option<Chunks>,
     checksum: u64,
     has_ended: bool,
 }
@@ -75,7 +74,7 @@ impl RdbEncoder {
             unstarted: DbIndex::all().map(|db| (db, source.keyspace.db_len(db))).collect(),
             db: None,
             entries: parts.keys.then(|| source.keyspace.drain(order)),
-            string: Bytes::new(),
+            value: None,
             checksum: 0,
             has_ended: false,
         }
@@ -86,22 +85,21 @@ impl RdbEncoder {
         if self.has_ended {
             return None;
         }
-        let chunk = if self.string.is_empty() {
-            let mut out = std::mem::take(&mut self.head);
-            out.reserve(CHUNK_BYTES);
-            while out.len() < CHUNK_BYTES && self.string.is_empty() {
-                if !self.next_key(&mut out) {
-                    self.has_ended = true;
-                    rdb::file::end(self.checksum, &mut out);
-                    return Some(out.into());
+        let mut out = std::mem::take(&mut self.head);
+        out.reserve(CHUNK_BYTES);
+        while out.len() < CHUNK_BYTES {
+            if let Some(value) = &mut self.value {
+                if !value.fill(&mut out, CHUNK_BYTES) {
+                    self.value = None;
                 }
+            } else if !self.next_key(&mut out) {
+                self.has_ended = true;
+                rdb::file::end(self.checksum, &mut out);
+                return Some(out.into());
             }
-            out.into()
-        } else {
-            self.string.split_to(self.string.len().min(CHUNK_BYTES))
-        };
-        self.checksum = rdb::crc64_update(self.checksum, &chunk);
-        Some(chunk)
+        }
+        self.checksum = rdb::crc64_update(self.checksum, &out);
+        Some(out.into())
     }
 
     /// Writes the next key unless it has expired. Returns false if there is none.
@@ -115,9 +113,9 @@ impl RdbEncoder {
             }
         }
         if !entry.is_expired(self.now) {
-            if let Some(string) = share_long_string(entry.value()) {
-                rdb::file::string_key_head(key, string.len(), entry.expires(), out);
-                self.string = string;
+            if entry.value().heap_bytes() > CHUNK_BYTES {
+                rdb::file::key_head(key, entry.value(), entry.expires(), self.expiries, out);
+                self.value = Some(Chunks::new(entry.value().clone(), self.expiries));
             } else {
                 rdb::file::key_with(key, entry.value(), entry.expires(), self.expiries, out);
             }
@@ -145,26 +143,9 @@ fn head(source: &RdbSource, parts: RdbParts, expiries: FieldExpiries) -> Vec<u8>
     out
 }
 
-/// Returns the bytes of a string that is longer than a chunk, without copying them.
-pub(crate) fn share_long_string(value: &Value) -> Option<Bytes> {
-    struct Buffer(Arc<Vec<u8>>);
-
-    impl AsRef<[u8]> for Buffer {
-        fn as_ref(&self) -> &[u8] {
-            &self.0
-        }
-    }
-
-    match value.as_string().filter(|string| string.len() > CHUNK_BYTES)? {
-        StringValue::Int(_) => None,
-        StringValue::Bytes(blob) => Some(Bytes::from_owner(blob.clone())),
-        StringValue::Raw(buffer) => Some(Bytes::from_owner(Buffer(Arc::clone(buffer)))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use quorate_keyspace::{Seed, Version};
+    use quorate_keyspace::{ListLimit, ListValue, Seed, Value, Version};
 
     use super::*;
 
@@ -173,10 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn a_copied_key_goes_first_and_a_long_string_goes_in_chunks() {
+    fn a_copied_key_goes_first_and_a_large_value_goes_in_chunks() {
         let mut state = State::new(Seed([0; 16]));
         let other = DbIndex::new(3).expect("a database");
-        let (long, short) = (Value::string(&vec![b'x'; 3 * CHUNK_BYTES + 1]), Value::string(b"old"));
+        let huge = vec![b'x'; 3 * CHUNK_BYTES + 1];
+        let elements = huge.chunks(1000).chain([&huge[..]]);
+        let (long, short) =
+            (Value::list(ListValue::from_elements(elements, ListLimit::default())), Value::string(b"old"));
         state.keyspace.db_mut(DbIndex::ZERO).set(b"long", long.clone(), Some(Millis(9)), Version(1));
         state.keyspace.db_mut(other).set(b"short", short.clone(), None, Version(1));
         let keys = [(DbIndex::ZERO, &b"long"[..], long, Some(Millis(9))), (other, b"short", short, None)];
@@ -192,7 +176,7 @@ mod tests {
             let mut encoder = encoder(&state, order);
             state.keyspace.db_mut(other).set(b"short", keys[1].2.clone(), None, Version(2));
             let chunks: Vec<Bytes> = std::iter::from_fn(|| encoder.next_chunk()).collect();
-            assert!(chunks.iter().all(|chunk| chunk.len() <= CHUNK_BYTES), "{order:?}");
+            assert!(chunks.iter().all(|chunk| chunk.len() < CHUNK_BYTES + 32), "{order:?}");
             assert!(chunks.concat() == expected, "{order:?}");
         }
     }

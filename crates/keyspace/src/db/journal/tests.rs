@@ -26,7 +26,7 @@ fn address(keyspace: &Keyspace) -> *const u8 {
 fn a_long_string_is_changed_and_restored_in_place() {
     let mut keyspace = with_long_string();
     let before = (keyspace.digest(), address(&keyspace));
-    keyspace.begin_journal();
+    keyspace.begin_journal(crate::JournalCharge::ByPart);
     keyspace.db_mut(DB).set_expiry(b"string", Some(Millis(500)), NOW, Version(2));
     let scope = Scope::Bytes(slice::from_ref(&(5..8)));
     let mut entry = keyspace.db_mut(DB).get_mut_within(b"string", scope, NOW, Version(2)).expect("the key");
@@ -47,7 +47,7 @@ fn a_large_hash_is_not_cloned_for_a_change_of_a_field() {
     }
     keyspace.db_mut(DB).set(b"hash", Value::hash(hash), None, Version(1));
     let digest = keyspace.digest();
-    keyspace.begin_journal();
+    keyspace.begin_journal(crate::JournalCharge::ByPart);
     let field = 7_u32.to_le_bytes();
     let scope = Scope::Elements(&mut std::iter::once(&field[..]));
     let mut entry = keyspace.db_mut(DB).get_mut_within(b"hash", scope, NOW, Version(2)).expect("the key");
@@ -67,7 +67,7 @@ fn removed_values_count_until_the_journal_ends() {
     ];
     for remove in removals {
         let mut keyspace = with_long_string();
-        keyspace.begin_journal();
+        keyspace.begin_journal(crate::JournalCharge::ByPart);
         remove(keyspace.db_mut(DB));
         assert!((MIB..MIB + MIB / 2).contains(&keyspace.journal_bytes()), "{}", keyspace.journal_bytes());
         keyspace.commit();
@@ -78,7 +78,7 @@ fn removed_values_count_until_the_journal_ends() {
 #[test]
 fn values_that_are_created_and_removed_again_do_not_count() {
     let mut keyspace = with_long_string();
-    keyspace.begin_journal();
+    keyspace.begin_journal(crate::JournalCharge::ByPart);
     for _ in 0..3 {
         keyspace.db_mut(DB).set(b"temporary", Value::string(&vec![b'y'; MIB]), None, Version(2));
         keyspace.db_mut(DB).remove(b"temporary", NOW, Version(2));
@@ -96,7 +96,7 @@ fn listeners_see_earlier_changes_and_committed_ones_in_order() {
             keyspace.db_mut(DB).await_key(key);
         }
         keyspace.db_mut(DB).set(b"a", Value::integer(1), None, Version(1));
-        keyspace.begin_journal();
+        keyspace.begin_journal(crate::JournalCharge::ByPart);
         keyspace.db_mut(DB).set(b"b", Value::integer(1), None, Version(1));
         if commits {
             keyspace.commit()
@@ -128,7 +128,7 @@ fn the_first_edit_of_a_long_string_is_undone_in_place_with_its_encoding() {
     for is_removed in [false, true] {
         let mut keyspace = with_string_as_set();
         let before = (keyspace.digest(), keyspace.memory_bytes(), address(&keyspace));
-        keyspace.begin_journal();
+        keyspace.begin_journal(crate::JournalCharge::ByPart);
         overwrite(&mut keyspace, Scope::Bytes(slice::from_ref(&(5..8))));
         assert_eq!(address(&keyspace), before.2);
         assert!(keyspace.journal_bytes() < 1024);
@@ -143,7 +143,7 @@ fn the_first_edit_of_a_long_string_is_undone_in_place_with_its_encoding() {
 #[test]
 fn older_feature_levels_count_a_clone_for_the_first_edit() {
     let mut keyspace = with_string_as_set();
-    keyspace.begin_journal();
+    keyspace.begin_journal(crate::JournalCharge::ByPart);
     overwrite(&mut keyspace, Scope::RawBytes(slice::from_ref(&(5..8))));
     assert_eq!(keyspace.journal_bytes(), RECORD_BYTES + 48 + 2 * MIB);
 }
@@ -151,7 +151,7 @@ fn older_feature_levels_count_a_clone_for_the_first_edit() {
 #[test]
 fn a_string_that_only_the_journal_holds_becomes_garbage() {
     let mut keyspace = with_string_as_set();
-    keyspace.begin_journal();
+    keyspace.begin_journal(crate::JournalCharge::ByPart);
     keyspace.db_mut(DB).remove(b"string", NOW, Version(2));
     keyspace.commit();
     assert_eq!(keyspace.take_garbage().len(), 1);
