@@ -33,6 +33,7 @@ use quorate_script::{Abort, Call, Flag, Flags, Host, Limits};
 
 use self::abort::Effect;
 use self::host::{ReadHost, WriteHost};
+use crate::state::scripts::CacheKind;
 use crate::{Args, Error, Read, State, Write};
 
 /// The limits below [`State::LONGER_SCRIPTS`]. They match older nodes, so that all abort a script at the same point.
