@@ -2,13 +2,19 @@
 
 use std::fmt;
 
+use quorate_keyspace::Seed;
+use quorate_raft_types::{Members, membership};
+use quorate_storage::Manifest;
 use serde::{Deserialize, Serialize};
+
+/// The label with which the members in a backup name its cluster. Every version reads such a file.
+const CLUSTER_LABEL: &str = "cluster";
 
 /// The state from which a restored cluster started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Lineage {
-    /// The cluster whose archive was restored; `None` for a backup file.
+    /// The cluster whose archive or data directory was restored; `None` for another backup file.
     pub parent: Option<u128>,
     /// The branch point: the last entry of the parent that the state includes completely. If it also includes a part of
     /// the next entry, the new cluster's first snapshot has that entry's index.
@@ -36,4 +42,24 @@ impl From<Lineage> for quorate_storage::Lineage {
     fn from(Lineage { parent, index, time_ms, fingerprint }: Lineage) -> Self {
         Self { parent, index, time_ms, fingerprint }
     }
+}
+
+/// Returns the fingerprint of a restore of the state that `name` identifies.
+pub(crate) fn fingerprint(name: &str, users: bool, settings: bool) -> u64 {
+    // Any fixed seed will do: this is a checksum, not a hash table.
+    Seed(*b"quorate restored").hash(format!("{name} {users} {settings}").as_bytes())
+}
+
+/// Records in the members of a backup which cluster it comes from.
+pub(crate) fn set_parent(members: &mut Members, cluster: u128) {
+    for node in members.nodes.values_mut() {
+        node.labels.push((CLUSTER_LABEL.to_owned(), format!("{cluster:032x}")));
+    }
+}
+
+/// Returns the cluster that a backup names.
+pub(crate) fn parent_of(backup: &Manifest) -> Option<u128> {
+    let (_, members) = membership::decode_stored(&backup.membership).ok()?;
+    let (_, id) = members.nodes.values().next()?.labels.iter().rfind(|(name, _)| name == CLUSTER_LABEL)?;
+    u128::from_str_radix(id, 16).ok()
 }

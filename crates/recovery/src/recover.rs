@@ -150,6 +150,9 @@ impl Recovery {
             entries.start = replay.next_index();
         }
         let last = replay.last().ok_or(RecoverError::Empty(before.min(log.end)))?;
+        if let Some(cluster) = self.directory.cluster() {
+            replay.set_parent(cluster);
+        }
         let (file, contents) = replay.save(&self.scratch).map_err(|error| match error {
             ReplayError::Storage(error) => RecoverError::storage(error),
             error => RecoverError::state(error),

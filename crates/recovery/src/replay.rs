@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Flag, StateDecoder};
+use quorate_keyspace::Millis;
 use quorate_raft_types::{Committed, Payload, membership};
 use quorate_storage::{Disk, EntryKind, Manifest, RealDisk, SnapshotReader, SnapshotStore, SnapshotStream};
 pub use quorate_storage::{Entry, LogId};
@@ -25,6 +26,7 @@ use quorate_machine::state::machine::{HeadError, Replicated, decode_head, encode
 mod data;
 mod frontend;
 mod observer;
+mod rewind;
 #[cfg(test)]
 mod tests;
 
@@ -229,6 +231,19 @@ impl Replay {
         }
         self.last = Some(id);
         Ok(())
+    }
+
+    /// Moves cluster time back to `time_ms`, and every expiry by as much. The result is only good for a new cluster.
+    pub(crate) fn rewind(&mut self, time_ms: u64) {
+        rewind::rewind(&mut self.replicated.state, Millis(time_ms.try_into().unwrap_or(i64::MAX)));
+    }
+
+    /// Makes the backup file name the cluster that the state comes from.
+    pub(crate) fn set_parent(&mut self, cluster: u128) {
+        if let Ok((id, mut members)) = membership::decode_stored(&self.membership) {
+            crate::lineage::set_parent(&mut members, cluster);
+            self.membership = membership::encode_stored(id, &members).into();
+        }
     }
 
     /// Writes the state as a backup file below the directory `scratch`, and returns the file's path.

@@ -17,6 +17,7 @@ use quorate_storage::{
 };
 
 use crate::backup::{BackupError, Contents, contents, read};
+use crate::lineage::{Lineage, fingerprint, parent_of};
 
 /// The options for restoring one node of a new cluster from a backup.
 #[derive(Debug, Clone)]
@@ -78,9 +79,15 @@ impl Restore {
             engine: self.log_engine,
             ..DataDirOptions::new(ids::first_id(self.number))
         };
-        let mut directory = DataDir::open(disk, options)?;
+        let mut directory = DataDir::open(disk.clone(), options)?;
         let info =
             FirstSnapshot::of(&replicated, reader.info(), &directory.snapshots)?.finish(self.members())?;
+        if let parent @ Some(_) = parent_of(&reader.info().manifest) {
+            let Contents { id, index, time_ms, .. } = contents(reader.info(), None);
+            let lineage =
+                Lineage { parent, index, time_ms, fingerprint: fingerprint(&id, self.users, self.settings) };
+            quorate_storage::Lineage::store(&*disk, Some(lineage.into()))?;
+        }
         // From here on it is a node of the new cluster.
         directory.set_cluster_id(cluster)?;
         Ok(Restored {

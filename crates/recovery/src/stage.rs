@@ -9,11 +9,11 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_keyspace::Seed;
 use quorate_storage::{DirLock, Disk, RealDisk, SnapshotReader, Staged, Staging};
 
-use crate::Lineage;
 use crate::backup::{BackupError, Contents, contents, verify};
+use crate::lineage::{Lineage, fingerprint, parent_of};
+use crate::replay::{Replay, ReplayError};
 
 /// Receives the progress of a restore at startup, as text for the log and the readiness probe.
 pub type RestoreReport = Arc<dyn Fn(String) + Send + Sync>;
@@ -33,6 +33,7 @@ pub struct Stage {
     pub users: bool,
     /// Whether to restore cluster settings.
     pub settings: bool,
+    reset_time_ms: Option<u64>,
     staging: Staging,
     _lock: DirLock,
 }
@@ -40,7 +41,7 @@ pub struct Stage {
 impl Stage {
     /// Wraps the staging area of a starting node.
     pub fn new(staging: Staging, lock: DirLock) -> Stage {
-        Stage { users: true, settings: true, staging, _lock: lock }
+        Stage { users: true, settings: true, reset_time_ms: None, staging, _lock: lock }
     }
 
     /// Begins or resumes a restore. From now on, the node does not start until a state is staged.
@@ -67,6 +68,12 @@ impl Stage {
         Ok(Stage::new(staging, lock))
     }
 
+    /// Makes the new cluster start at this time, if the state's cluster time is later. Every TTL keeps its remaining
+    /// length. It needs a real data directory.
+    pub fn reset_time(&mut self, now_ms: u64) {
+        self.reset_time_ms = Some(now_ms);
+    }
+
     /// Returns a private directory for downloads and checkpoints. It is kept until a state is staged.
     ///
     /// # Errors
@@ -89,7 +96,8 @@ impl Stage {
         Ok((self.stage_copy(&mut backup, None)?, found))
     }
 
-    /// Stages a copy of a backup, which holds a state of the cluster `parent` if that is known.
+    /// Stages a copy of a backup, which holds a state of the cluster `parent`. The default is the cluster that the
+    /// backup names, if any.
     ///
     /// # Errors
     /// The backup is corrupt, or the copy cannot be written.
@@ -97,7 +105,8 @@ impl Stage {
         let copy = self.staging.copy_in(backup)?;
         copy.verify()?;
         let Contents { id, index, time_ms, .. } = contents(copy.info(), None);
-        self.commit(None, &id, parent, index, time_ms)
+        let parent = parent.or_else(|| parent_of(&copy.info().manifest));
+        self.commit(self.rewound(copy)?.as_deref(), &id, parent, index, time_ms)
     }
 
     /// Stages a backup file in the work directory that holds the replayed state of the cluster `parent`. `requests` is
@@ -111,10 +120,24 @@ impl Stage {
         parent: u128,
         requests: Option<u32>,
     ) -> Result<Lineage, BackupError> {
-        let Contents { index, time_ms, .. } = contents(SnapshotReader::open_file(file)?.info(), None);
+        let replayed = SnapshotReader::open_file(file)?;
+        let Contents { index, time_ms, .. } = contents(replayed.info(), None);
         let position = format!("{parent:032x} {index} {requests:?}");
         let branch = index.saturating_sub(u64::from(requests.is_some()));
-        self.commit(Some(file), &position, Some(parent), branch, time_ms)
+        let rewound = self.rewound(replayed)?;
+        self.commit(rewound.as_deref().or(Some(file)), &position, Some(parent), branch, time_ms)
+    }
+
+    /// Writes a backup again with an earlier cluster time, if that was requested, and returns the new file.
+    fn rewound(&self, backup: SnapshotReader) -> Result<Option<PathBuf>, BackupError> {
+        let Some(now_ms) = self.reset_time_ms else { return Ok(None) };
+        let failed = |error| match error {
+            ReplayError::Storage(error) => BackupError::Storage(error),
+            error => BackupError::State { file: "the restored state".to_owned(), reason: error.to_string() },
+        };
+        let mut state = Replay::from_file(backup).map_err(failed)?;
+        state.rewind(now_ms);
+        Ok(Some(state.save(&self.work_dir()?.join("rewound")).map_err(failed)?.0))
     }
 
     /// `name` identifies the state.
@@ -127,9 +150,9 @@ impl Stage {
         time_ms: u64,
     ) -> Result<Lineage, BackupError> {
         let Stage { users, settings, .. } = *self;
-        // Any fixed seed will do: this is a checksum, not a hash table.
-        let fingerprint = Seed(*b"quorate restored").hash(format!("{name} {users} {settings}").as_bytes());
-        let lineage = Lineage { parent, index, time_ms, fingerprint };
+        // The hosts reset the time at different moments, but only one of their states is installed.
+        let name = if self.reset_time_ms.is_some() { format!("{name} reset") } else { name.to_owned() };
+        let lineage = Lineage { parent, index, time_ms, fingerprint: fingerprint(&name, users, settings) };
         self.staging.commit(file, Staged { lineage: lineage.into(), users, settings })?;
         Ok(lineage)
     }

@@ -18,7 +18,7 @@ use crate::{
     disk::{Disk, File, LockGuard, RealDisk},
     error::Error,
     id::{Entry, LogId},
-    identity::IDENTITY_PATH,
+    identity::{IDENTITY_PATH, Identity},
     ledger::Ledger,
     log::{SLED_FOLDER, inspection::Inspection},
     snapshot::SnapshotReader,
@@ -69,6 +69,12 @@ impl StoppedDir {
         let corrupt_tail = corrupt_tail.filter(|tail| tail.last > log.recovery.view.last());
         let (crash, corruption) = (apply_trace::last_crash(&disk), log.corruption.take());
         Ok(Self { committed, crash, corrupt_tail, corruption, log, disk, _lock: lock })
+    }
+
+    /// The node's cluster, unless it has none or its identity file is corrupt.
+    #[must_use]
+    pub fn cluster(&self) -> Option<u128> {
+        Identity::load(&self.disk).ok()??.cluster_id
     }
 
     /// The indexes of the entries in the log.

@@ -182,3 +182,35 @@ fn a_snapshot_of_a_newer_feature_level_is_reported_as_such_whatever_its_layout()
         assert!(error.contains(&format!("has feature level {}", LEVEL + 1)), "{error}");
     }
 }
+
+#[test]
+fn a_staged_state_with_a_reset_time_keeps_its_ttls_and_idle_times() {
+    // The commands run at 3 s.
+    let log = Log::new().batch(&[]).batch(&[]).batch(&[
+        "SET plain 1",
+        "SET session 1 PX 700",
+        "HSET hash field 1 lasting 1",
+        "HPEXPIRE hash 800 FIELDS 1 field",
+        "XADD stream 5-1 f v",
+        "XGROUP CREATE stream group 0",
+        "XREADGROUP GROUP group worker STREAMS stream >",
+    ]);
+    let directory = tempfile::tempdir().unwrap();
+    let (backup, _) = log.replay(4).save(directory.path()).unwrap();
+    for (now_ms, expected_ms) in [(1000, 1000), (9000, 3000)] {
+        let data = directory.path().join(now_ms.to_string());
+        let mut stage = crate::Stage::open(&data).unwrap();
+        stage.reset_time(now_ms);
+        assert_eq!(stage.stage_backup(&backup).unwrap().0.time_ms, 3000, "all hosts have the same lineage");
+        let staged =
+            Replay::from_file(SnapshotReader::open_file(&data.join("restore/state")).unwrap()).unwrap();
+        let entry = |name: &'static str| staged.data().get(0, name.as_bytes()).unwrap().entry;
+        let after = |ms: i64| Some(Millis(expected_ms + ms));
+        assert_eq!(staged.time_ms(), expected_ms as u64);
+        assert_eq!([entry("plain").expires(), entry("session").expires()], [None, after(700)]);
+        assert_eq!(entry("hash").value().as_hash().unwrap().first_expiry(), after(800));
+        let group = entry("stream").value().as_stream().unwrap().group(b"group").unwrap();
+        assert_eq!(group.last_pending().map(|pending| pending.delivered), after(0));
+        assert_eq!(group.consumer(b"worker").unwrap().active(), after(0));
+    }
+}
