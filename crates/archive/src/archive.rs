@@ -48,6 +48,7 @@ impl Archive {
     pub async fn catalog(&self) -> Result<Catalog, Error> {
         let mut names = self.store.list_root().await?;
         names.sort();
+        names.dedup();
         let mut timelines = Vec::new();
         for name in &names {
             if let Some(cluster) = ClusterId::from_directory(name) {

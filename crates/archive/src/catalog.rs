@@ -7,13 +7,16 @@
 //! A later timestamp does not make a survivor: a clock may have been wrong, a restored cluster may be a drill, and a
 //! parent may have been abandoned. A cluster *supersedes* a relative only if it began after that one's last entry, or
 //! has clearly outlived it. The survivor is the only cluster that none supersedes.
+//!
+//! The [branches](crate::Head) of a cluster that was rolled back are relatives too. While the archive has a closed one,
+//! only an operator can choose between them.
 
 use std::collections::BTreeSet;
 
 use quorate_mutations::Mutation;
 
 use crate::uptime::Uptime;
-use crate::{ClusterId, Error, Moment, Plan, Target, Timeline};
+use crate::{ClusterId, Error, Plan, Target, Timeline};
 
 /// A cluster that kept running during a drill has outlived the copy after this long.
 const DRILL_SURVIVAL_MS_MIN: i64 = 5 * 60_000;
@@ -95,14 +98,54 @@ impl Catalog {
         Ok((owner, owner.plan(target)?))
     }
 
-    /// Returns one of the clusters that could be the survivor, if all of them have a target in common.
+    /// Returns one of the clusters that could be the survivor, if all of them have a target in common. Of the branches of
+    /// one cluster, only those count that have the target.
     #[must_use]
     pub fn any_with(&self, target: Target) -> Option<ClusterId> {
+        let (candidates, are_branches) = (self.candidates(), self.running_branch().is_some());
+        let plan = |one: &&Timeline| Some((one.cluster(), self.plan(Some(one.cluster()), target).ok()?.1));
+        let mut plans = candidates.iter().map(plan).filter(|plan| plan.is_some() || !are_branches);
+        let (cluster, first) = plans.next()??;
+        let is_shared = plans.all(|other| other.is_some_and(|(_, plan)| plan == first));
+        (candidates.len() > 1 && is_shared).then_some(cluster)
+    }
+
+    /// Returns the clusters that have reached a target themselves, and did not inherit it from a parent. Oldest first.
+    pub fn covering(&self, target: Target) -> impl Iterator<Item = &Timeline> {
+        self.timelines.iter().filter(move |timeline| {
+            let is_inherited = timeline.parent().is_some_and(|parent| {
+                self.timeline(parent.cluster).is_some_and(|parent| parent.plan(target).is_ok())
+                    && matches!(target, Target::Index(index) if index <= parent.at.index)
+                    || matches!(target, Target::Time(time) if time < timeline.created_ms())
+            });
+            !is_inherited && timeline.plan(target).is_ok()
+        })
+    }
+
+    /// Returns the open branch, if all clusters that could be the survivor are branches of one that was rolled back.
+    #[must_use]
+    pub fn running_branch(&self) -> Option<ClusterId> {
         let candidates = self.candidates();
-        let mut plans =
-            candidates.iter().map(|one| self.plan(Some(one.cluster()), target).ok().map(|(_, plan)| plan));
-        let first = plans.next()??;
-        (candidates.len() > 1 && plans.all(|plan| plan == Some(first))).then(|| candidates[0].cluster())
+        let open = candidates.iter().find(|one| !one.is_closed())?.cluster();
+        let is_branch =
+            |one: &&Timeline| one.cluster() == open || one.is_closed() && one.cluster().stem() == open.stem();
+        (candidates.len() > 1 && candidates.iter().all(is_branch)).then_some(open)
+    }
+
+    /// Returns the newest branch of a cluster.
+    #[must_use]
+    pub fn newest_branch(&self, cluster: ClusterId) -> ClusterId {
+        let branches = self.timelines.iter().filter_map(|timeline| {
+            Some(timeline.cluster().branch_of(cluster)?.saturating_add(timeline.is_closed().into()))
+        });
+        cluster.branch(branches.max().unwrap_or(0))
+    }
+
+    /// Returns the other branches of a cluster that are closed, oldest first.
+    pub fn closed_branches(&self, cluster: ClusterId) -> impl Iterator<Item = &Timeline> {
+        self.timelines.iter().filter(move |other| {
+            other.is_closed() && other.cluster() != cluster && other.cluster().stem() == cluster.stem()
+        })
     }
 
     fn ancestry<'a>(&'a self, head: &'a Timeline) -> Vec<&'a Timeline> {
@@ -111,10 +154,10 @@ impl Catalog {
         ancestors.take_while(|timeline| seen.insert(timeline.cluster())).collect()
     }
 
-    /// Returns the id of the oldest known ancestor, whose files may be gone.
-    fn family(&self, timeline: &Timeline) -> ClusterId {
+    /// Identifies the oldest known ancestor, whose files may be gone.
+    fn family(&self, timeline: &Timeline) -> u128 {
         let oldest = self.ancestry(timeline).pop().unwrap_or(timeline);
-        oldest.parent().map_or(oldest.cluster(), |parent| parent.cluster)
+        oldest.parent().map_or(oldest.cluster(), |parent| parent.cluster).stem()
     }
 
     fn survivor(&self) -> Result<&Timeline, Error> {
@@ -122,7 +165,7 @@ impl Catalog {
         match self.candidates()[..] {
             [] => Err(Error::Empty { location }),
             [survivor] => Ok(survivor),
-            ref several => Err(Error::Ambiguous { location, clusters: summary(several.iter().copied()) }),
+            _ => Err(Error::Ambiguous { location, clusters: summary(&self.timelines) }),
         }
     }
 
@@ -136,6 +179,11 @@ impl Catalog {
 
     fn supersedes(&self, one: &Timeline, other: &Timeline) -> bool {
         if one.cluster() == other.cluster() || self.family(one) != self.family(other) {
+            return false;
+        }
+        // The cluster has lost the entries of a closed branch, so no later branch replaces that or any other relative.
+        let is_disputed = !one.is_closed() && self.closed_branches(one.cluster()).next().is_some();
+        if is_disputed || one.is_closed() && one.cluster().stem() == other.cluster().stem() {
             return false;
         }
         if Mutation::LatestRelativeWins.is_on() {
@@ -168,6 +216,14 @@ fn ended_ms(timeline: &Timeline) -> i64 {
     timeline.end().map_or(0, |end| end.time_ms).max(timeline.created_ms())
 }
 
-fn summary<'a>(timelines: impl IntoIterator<Item = &'a Timeline>) -> Vec<(ClusterId, Option<Moment>)> {
-    timelines.into_iter().map(|timeline| (timeline.cluster(), timeline.latest())).collect()
+fn summary(timelines: &[Timeline]) -> Vec<String> {
+    let describe = |timeline: &Timeline| {
+        let cluster = timeline.cluster();
+        let remark = if timeline.is_closed() { " with the writes that a rollback has lost" } else { "" };
+        match timeline.latest() {
+            Some(latest) => format!("{cluster} up to {latest}{remark}"),
+            None => format!("{cluster} with nothing restorable"),
+        }
+    };
+    timelines.iter().map(describe).collect()
 }

@@ -5,6 +5,7 @@
 
 use crate::format::Name;
 use crate::store::is_temporary;
+use crate::store::listing::MASKED;
 use crate::{Archive, ClusterId, Error};
 
 /// The directories of file systems and file servers, besides hidden ones such as `.snapshot`.
@@ -56,6 +57,12 @@ impl Archive {
                     )));
                 }
                 match child.file_bytes {
+                    _ if child.name == MASKED => {
+                        return Err(not_empty(format!(
+                            "it has the object {key}, which cannot be read and may belong to a backup; expected \
+                             an archive or an empty location"
+                        )));
+                    }
                     None => directories.push(key),
                     Some(0) => {}
                     Some(_) if is_text(&self.store.read_start(&key).await?) => {}

@@ -70,23 +70,23 @@ pub enum Error {
     /// Several clusters could be meant.
     #[error(
         "{location} holds the backups of several clusters; select one by its id: {}",
-        list_clusters(clusters)
+        list(clusters.iter())
     )]
     Ambiguous {
         /// The archive.
         location: String,
-        /// The candidates, each with its latest restorable moment.
-        clusters: Vec<(ClusterId, Option<Moment>)>,
+        /// A description of each cluster in the archive.
+        clusters: Vec<String>,
     },
     /// The archive has no cluster with the given id.
-    #[error("{location} holds no backup of cluster {cluster}; it has: {}", list_clusters(clusters))]
+    #[error("{location} holds no backup of cluster {cluster}; it has: {}", list(clusters.iter()))]
     UnknownCluster {
         /// The archive.
         location: String,
         /// The given id.
         cluster: ClusterId,
-        /// The clusters in the archive, each with its latest restorable moment.
-        clusters: Vec<(ClusterId, Option<Moment>)>,
+        /// A description of each cluster in the archive.
+        clusters: Vec<String>,
     },
     /// The target is before the archive's start, after its end, or in a gap.
     #[error("cannot restore {target} of cluster {cluster}; restorable: {}", list(ranges.iter()))]
@@ -163,13 +163,6 @@ pub enum Defect {
     /// It was copied from another cluster's directory.
     #[error("belongs to another cluster, {0}")]
     OtherCluster(ClusterId),
-}
-
-fn list_clusters(clusters: &[(ClusterId, Option<Moment>)]) -> String {
-    list(clusters.iter().map(|(cluster, latest)| match latest {
-        Some(latest) => format!("{cluster} up to {latest}"),
-        None => format!("{cluster} with nothing restorable"),
-    }))
 }
 
 fn list(items: impl Iterator<Item = impl fmt::Display>) -> String {

@@ -11,11 +11,13 @@
 //! - A file is written atomically, and its name determines its contents. Only committed entries are archived, so two
 //!   leaders may upload at the same time without coordination.
 //! - File names hold everything that planning needs. There is no index that could disagree with the files.
-//! - A cluster writes and deletes only below its own id, and every file names its cluster inside.
+//! - A cluster writes and deletes only below its own id, or that of its current [branch](Head). Every file names that
+//!   id inside.
 //!
 //! All futures need a tokio runtime, and may be dropped at any time. Compression and file I/O run on blocking threads.
 
 mod archive;
+mod branch;
 mod catalog;
 mod emptiness;
 mod error;
@@ -34,6 +36,7 @@ mod uptime;
 mod write;
 
 pub use self::archive::Archive;
+pub use self::branch::Head;
 pub use self::catalog::Catalog;
 pub use self::error::{Defect, Error, FileError};
 pub use self::format::FORMAT_VERSION;

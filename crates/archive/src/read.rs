@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use crate::archive::Checked;
 use crate::format::{Name, PART_BYTES, Upload, body, crc};
 use crate::{
-    Archive, ClusterId, Defect, Error, Progress, Segment, SegmentFile, SnapshotFile, Timeline, joined,
+    Archive, ClusterId, Defect, Entry, Error, Progress, Segment, SegmentFile, SnapshotFile, Timeline, joined,
 };
 
 /// Small segments need many concurrent requests to hide the store's latency.
@@ -47,6 +47,19 @@ impl Archive {
         let name = Name::from(segment);
         let segment = self.get(timeline.cluster(), name, body::decode_named_segment).await?;
         segment.map_err(|defect| timeline.file_error(name, defect))
+    }
+
+    /// Returns the last entry of a segment, unless the file is missing or unusable.
+    ///
+    /// # Errors
+    /// The store is unreachable.
+    pub async fn last_entry(
+        &self,
+        cluster: ClusterId,
+        segment: &SegmentFile,
+    ) -> Result<Option<Entry>, Error> {
+        let segment = self.get(cluster, Name::from(segment), body::decode_named_segment).await?;
+        Ok(segment.ok().and_then(|mut segment| segment.entries.pop()))
     }
 
     /// Downloads a snapshot's file. A new file is private to its owner. The valid start of an existing file is kept, so

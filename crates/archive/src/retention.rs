@@ -5,7 +5,7 @@
 //!
 //! The period is measured in [uptime](crate::uptime), so a clock that jumps ahead expires nothing.
 //!
-//! Files with unknown names, and the files of other clusters, are never deleted.
+//! Files with unknown names, and the files of other clusters and of closed branches, are never deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -87,6 +87,9 @@ pub(crate) fn select(
     now_ms: i64,
     retention: Duration,
 ) -> Vec<Object> {
+    if timeline.is_closed() {
+        return Vec::new();
+    }
     let millis = |duration: Duration| duration.as_millis().try_into().unwrap_or(i64::MAX);
     let ago = |duration: Duration| now_ms.saturating_sub(millis(duration));
     let start_ms = Uptime::of(timeline, Some(now_ms)).start_of_last(millis(retention));

@@ -12,14 +12,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::archive::Checked;
 use quorate_mutations::Mutation;
 
+use crate::archive::Checked;
+use crate::branch::CLOSING_INDEX;
 use crate::format::body::ClusterRecord;
 use crate::format::{LOG, Name, PART_BYTES, SNAPSHOTS, Upload};
 use crate::store::Object;
 use crate::{
-    ClusterId, Defect, Error, FileError, Gap, Moment, Parent, Range, SegmentFile, SnapshotFile, format_time,
+    ClusterId, Defect, End, Error, FileError, Gap, Moment, Parent, Range, SegmentFile, SnapshotFile,
+    format_time,
 };
 
 /// The moment to restore.
@@ -72,6 +74,7 @@ pub struct Timeline {
     incomplete: BTreeMap<Upload, u64>,
     segments: Vec<SegmentFile>,
     gaps: Vec<Gap>,
+    is_closed: bool,
     /// For each cluster that was here before this one: the first entry that it had not archived then.
     seen: BTreeMap<ClusterId, u64>,
 }
@@ -86,7 +89,7 @@ impl Timeline {
     ) -> Timeline {
         let (mut snapshots, mut segments, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
         let mut parts: BTreeMap<Upload, (BTreeSet<u64>, u64)> = BTreeMap::new();
-        let mut seen = BTreeMap::new();
+        let (mut seen, mut is_closed) = (BTreeMap::new(), false);
         for object in objects {
             let stored_bytes = object.bytes;
             match Name::parse(&object.key) {
@@ -101,6 +104,7 @@ impl Timeline {
                     numbers.insert(number);
                     *bytes += stored_bytes;
                 }
+                Some(Name::Gap(Gap { last: CLOSING_INDEX, .. })) => is_closed = true,
                 Some(Name::Gap(gap)) => gaps.push(gap),
                 Some(Name::Seen { cluster, next }) => {
                     // A registration may have been repeated.
@@ -121,7 +125,7 @@ impl Timeline {
         snapshots.sort_unstable();
         segments.sort_unstable();
         gaps.sort_unstable();
-        Timeline { cluster, directory, record, snapshots, incomplete, segments, gaps, seen }
+        Timeline { cluster, directory, record, snapshots, incomplete, segments, gaps, is_closed, seen }
     }
 
     /// Returns the cluster's id.
@@ -161,6 +165,24 @@ impl Timeline {
     #[must_use]
     pub fn gaps(&self) -> &[Gap] {
         &self.gaps
+    }
+
+    /// Returns whether the cluster was rolled back, and continues in another [branch](crate::Head).
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Returns the newest files.
+    #[must_use]
+    pub fn newest_files(&self) -> End {
+        End {
+            log: self.log_end(),
+            segment: self.segments.iter().max_by_key(|segment| segment.last.index).copied(),
+            snapshot: self.snapshots.last().filter(|snapshot| self.is_complete(snapshot)).copied(),
+            gap: self.gaps.iter().max_by_key(|gap| gap.last).copied(),
+            is_closed: self.is_closed,
+        }
     }
 
     /// Returns the size of all snapshots and segments in the store.

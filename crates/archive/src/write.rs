@@ -42,18 +42,29 @@ pub fn segment_bytes_within(memory_bytes: usize) -> usize {
 }
 
 /// The newest files of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct End {
     /// The last archived entry.
     pub log: Option<Moment>,
+    /// A segment that ends with it.
+    pub segment: Option<SegmentFile>,
     /// The newest snapshot, unless a part of it is missing.
     pub snapshot: Option<SnapshotFile>,
     /// The newest gap.
     pub gap: Option<Gap>,
+    /// Whether the cluster was rolled back, and continues in another [branch](crate::Head).
+    pub is_closed: bool,
 }
 
 impl End {
+    /// Returns the newest moment in the log or in a snapshot.
+    #[must_use]
+    pub fn last(&self) -> Option<Moment> {
+        let snapshot = self.snapshot.map(|snapshot| snapshot.at);
+        snapshot.filter(|at| self.log.is_none_or(|log| log.index < at.index)).or(self.log)
+    }
+
     /// Returns the entry with which the log continues, or `None` if nothing is archived.
     #[must_use]
     pub fn next_index(&self) -> Option<u64> {
@@ -63,6 +74,14 @@ impl End {
 }
 
 impl Archive {
+    /// Creates the archive's directory, whose parent must exist. A bucket needs none.
+    ///
+    /// # Errors
+    /// The directory cannot be created.
+    pub async fn create(&self) -> Result<(), Error> {
+        self.store.create_directory("").await
+    }
+
     /// Creates a cluster's directory and record. Call it before any upload. An existing record is kept, and only gains
     /// a parent that it lacks.
     ///
@@ -127,12 +146,7 @@ impl Archive {
                 break;
             }
         }
-        let tail = self.store.blocking.run(move || timeline(&objects)).await;
-        Ok(End {
-            log: tail.log_end(),
-            snapshot: tail.snapshots().last().filter(|snapshot| tail.is_complete(snapshot)).copied(),
-            gap: tail.gaps().iter().max_by_key(|gap| gap.last).copied(),
-        })
+        Ok(self.store.blocking.run(move || timeline(&objects).newest_files()).await)
     }
 
     /// Uploads consecutive committed entries, with the state digests that have become known since the last segment.

@@ -6,7 +6,7 @@ pub(crate) mod body;
 pub(crate) mod frame;
 mod name;
 
-pub(crate) use self::name::{GAPS, LOG, Name, PARTS, SNAPSHOTS, Upload};
+pub(crate) use self::name::{DIRECTORIES, GAPS, LOG, Name, PARTS, SNAPSHOTS, Upload};
 
 /// The version of the archive format that this binary writes.
 pub const FORMAT_VERSION: u32 = 1;

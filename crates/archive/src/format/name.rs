@@ -20,6 +20,8 @@ pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const PARTS: &str = "parts";
 pub(crate) const GAPS: &str = "gaps";
 const SEEN: &str = "seen";
+/// The directories in a cluster's directory.
+pub(crate) const DIRECTORIES: [&str; 5] = [LOG, SNAPSHOTS, PARTS, GAPS, SEEN];
 
 /// The identity that the parts of one snapshot share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

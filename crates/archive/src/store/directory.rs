@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use super::{Child, Object, START_BYTES};
-use crate::format::Name;
+use crate::format::{DIRECTORIES, Name};
 
 /// Returns whether a name is that of a file that [`put`] has not finished.
 pub(crate) fn is_temporary(name: &str) -> bool {
@@ -80,6 +80,13 @@ pub(super) fn list(root: &Path, key: &str, after: Option<&str>) -> io::Result<Ve
         for name in names {
             let key = format!("{directory}/{name}");
             if after.is_some_and(|after| key.as_str() <= after) {
+                continue;
+            }
+            // A foreign file or directory may be inaccessible.
+            let is_own = key.split_once('/').is_some_and(|(_, name)| {
+                DIRECTORIES.contains(&name) || Name::parse(name).is_some() || is_temporary(name)
+            });
+            if !is_own {
                 continue;
             }
             // Another node may have renamed or deleted the file since.

@@ -117,7 +117,7 @@ impl Transport {
         let body = body.bytes().await?;
         let page = String::from_utf8_lossy(&body);
         let page = listing::check(&page, token.as_deref()).map_err(failed)?;
-        Ok(HttpResponse::from_parts(head, page.into_owned().into()))
+        Ok(HttpResponse::from_parts(head, listing::mask_invalid_keys(&page).into()))
     }
 
     async fn upload(

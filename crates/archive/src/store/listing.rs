@@ -2,11 +2,15 @@
 //!
 //! That library takes any XML or HTML for a listing, and ends at the first page without a continuation token. But a
 //! server without `ListObjectsV2` continues a truncated page at a *marker*. Such a page gets a token that holds its marker.
+//!
+//! The library also rejects a whole listing for one key that is not a valid path, so such keys are masked.
 
 use std::borrow::Cow;
 
 /// The start of a token that holds a marker. It needs no escaping in XML or in a URL.
 const MARKER_TOKEN: &str = "quorate-marker-";
+/// Takes the place of the rest of a key, from its first segment that is not valid in a path.
+pub(crate) const MASKED: &str = "(invalid path)";
 const TOKEN_PARAMETER: &str = "continuation-token";
 
 /// Why a response is not a usable page.
@@ -45,6 +49,40 @@ pub(crate) fn check<'a>(page: &'a str, requested: Option<&str>) -> Result<Cow<'a
     Ok(page.into())
 }
 
+/// Masks the keys and prefixes of a page that have an empty or relative segment, or a control character.
+pub(super) fn mask_invalid_keys(page: &str) -> String {
+    let mut masked = String::with_capacity(page.len());
+    for element in page.split_inclusive('<') {
+        let key = ["Key>", "Prefix>"].iter().find_map(|tag| element.strip_prefix(tag)?.strip_suffix('<'));
+        match key.and_then(|key| Some(key.len() - valid_bytes(key)?)) {
+            Some(rest_bytes) => masked.extend([&element[..element.len() - 1 - rest_bytes], MASKED, "<"]),
+            None => masked.push_str(element),
+        }
+    }
+    masked
+}
+
+/// Returns the offset of the first invalid segment of an escaped key. A slash at its start or end is valid.
+fn valid_bytes(key: &str) -> Option<usize> {
+    let is_control_reference = |reference: &str| {
+        let number = reference.split(';').next().unwrap_or_default();
+        let code = number.strip_prefix('x').map_or(number.parse(), |hex| u8::from_str_radix(hex, 16));
+        code.is_ok_and(|code| code.is_ascii_control())
+    };
+    let mut offset = usize::from(key.starts_with('/'));
+    for segment in key[offset..].split_inclusive('/') {
+        let name = segment.strip_suffix('/').unwrap_or(segment);
+        if matches!(name, "" | "." | "..")
+            || name.contains(|character: char| character.is_ascii_control())
+            || name.split("&#").skip(1).any(is_control_reference)
+        {
+            return Some(offset);
+        }
+        offset += segment.len();
+    }
+    None
+}
+
 /// Returns the continuation token of a request.
 pub(super) fn requested_token(url: &reqwest::Url) -> Option<String> {
     url.query_pairs().find(|(name, _)| name == TOKEN_PARAMETER).map(|(_, token)| token.into_owned())
@@ -69,6 +107,27 @@ fn last_element<'a>(page: &'a str, name: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_invalid_keys_are_masked() {
+        for (key, valid) in [
+            ("a//b", Some("a/")),
+            ("a//", Some("a/")),
+            ("//a", Some("/")),
+            ("a/./b", Some("a/")),
+            ("a/b/..", Some("a/b/")),
+            ("a/b\n", Some("a/")),
+            ("a/b&#13;", Some("a/")),
+            ("a/&#x1;b", Some("a/")),
+            ("a/it&#39;s/..b/", None),
+            ("/a", None),
+            ("", None),
+        ] {
+            let page = |key: &str| format!("<Contents><Key>{key}</Key></Contents><Prefix>{key}</Prefix>");
+            let expected = valid.map_or(key.to_owned(), |valid| format!("{valid}{MASKED}"));
+            assert_eq!(mask_invalid_keys(&page(key)), page(&expected));
+        }
+    }
 
     #[test]
     fn a_truncated_page_continues_or_fails() {

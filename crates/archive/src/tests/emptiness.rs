@@ -67,3 +67,27 @@ async fn a_prefix_is_empty_despite_folder_markers_but_not_at_or_above_a_backup()
         );
     }
 }
+
+#[tokio::test]
+async fn an_invalid_key_blocks_no_restore_but_is_not_emptiness() {
+    let server = Server::start().await;
+    let own = format!("{CLUSTER}/log//copy");
+    for name in ["/quorate.toml", "../up", "line\nbreak", &own] {
+        server.bucket.lock().unwrap().objects.insert(format!("site/{name}"), BINARY.to_vec());
+    }
+    let archive = server.open("s3://bucket/site");
+    assert!(problem(&archive).await.contains("cannot be read"));
+    let writer = Writer::register(archive).await;
+    writer.segment(0..=9).await;
+    assert_eq!(writer.archive.catalog().await.unwrap().plan(None, crate::Target::Latest).unwrap().1.last, 9);
+}
+
+#[tokio::test]
+async fn an_inaccessible_foreign_file_blocks_no_restore() {
+    let (_directory, writer) = Writer::in_directory().await;
+    writer.segment(0..=9).await;
+    for name in ["loop", "log/loop"] {
+        std::os::unix::fs::symlink("loop", writer.path(name)).unwrap();
+    }
+    assert_eq!(writer.ranges().await, [(0, 9)]);
+}

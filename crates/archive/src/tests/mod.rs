@@ -1,5 +1,6 @@
 //! Tests of the public API, against a directory and a minimal S3 server.
 
+mod branches;
 mod bucket;
 mod credentials;
 mod defects;
