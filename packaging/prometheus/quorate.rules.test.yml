@@ -542,6 +542,20 @@ tests:
         exp_samples: [{ labels: '{alertname="QuorateArchiveGap",severity="warning",cluster_id="a"}', value: 1 }]
       - { expr: *firing, eval_time: 71m, exp_samples: [] }
 
+  - name: a rollback hides the blocked restore, and fires until the operator has decided
+    interval: 1m
+    input_series:
+      - *a1
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x15 }
+      - { series: 'quorate_archive_ahead{job="q",instance="a1"}', values: 0x1 1x8 0x4 }
+      - { series: 'quorate_archive_restore_blocked{job="q",instance="a1"}', values: 0x1 1x8 0x4 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="QuorateArchiveAhead",severity="critical",cluster_id="a"}', value: 1 }]
+      - { expr: *firing, eval_time: 13m, exp_samples: [] }
+
   - name: a blocked automatic restore fires after five minutes, until it is fixed
     interval: 1m
     input_series:

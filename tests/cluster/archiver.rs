@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_archive::{Archive, Options, Segment, Timeline};
 use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
@@ -63,14 +63,14 @@ fn write_and_snapshot(cluster: &Cluster, node: usize, bytes: usize) {
     cluster.nodes[node].request("POST", "/v1/backups", None).expect("a snapshot");
 }
 
-fn finding(cluster: &Cluster, node: usize, id: &str) -> Value {
+pub(crate) fn finding(cluster: &Cluster, node: usize, id: &str) -> Value {
     until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
         let report = cluster.nodes[node].get("/v1/doctor").ok()?;
         report["findings"].as_array()?.iter().find(|finding| finding["id"] == id).cloned()
     })
 }
 
-fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
+pub(crate) fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
     let metrics = cluster.nodes[node].get("/metrics").ok()?;
     metrics.as_str()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
@@ -289,29 +289,28 @@ fn a_graceful_shutdown_uploads_the_last_writes() {
 }
 
 #[test]
-fn a_cluster_that_was_rolled_back_does_not_continue_the_archived_log() {
-    let copy = |from: &Path, to: &Path| {
-        assert!(
-            std::process::Command::new("cp").arg("-a").args([from, to]).status().expect("it runs").success()
-        );
-    };
-    let mut cluster = start_archiving(1, &[]);
-    let (data, image) = (cluster.nodes[0].data.clone(), cluster.dir().join("image"));
-    cluster.stop(0);
-    copy(&data, &image);
-    cluster.start_node(0);
-    let mut client = cluster.client(0);
-    (0..20).for_each(|_| call_ok(&mut client, &["SET", "key", "rolled back"]));
-    cluster.stop(0);
+fn a_leader_that_sees_another_archive_reports_it_and_keeps_the_log_for_the_right_one() {
+    let mut cluster = start_archiving(3, &[]);
+    let (old, archive, share) = (cluster.leader(), archive_dir(&cluster), cluster.dir().join("share"));
+    (0..3).for_each(|node| drop(wait_archived(&cluster, node)));
+    cluster.pause(old, true);
+    fs::rename(&archive, &share).expect("the mount is gone");
+    fs::create_dir(&archive).expect("a local directory");
+    cluster.kill(old);
+    let new = cluster.leader_among(&[(old + 1) % 3, (old + 2) % 3]);
+    assert!(finding(&cluster, new, "archive-failing").to_string().contains("this node's archive lacks it"));
+    call_ok(&mut cluster.client(new), &["SET", "key", "without the share"]);
+    let written = report(&cluster, new, "applied");
+    write_and_snapshot(&cluster, new, 1);
+    let status = wait_status(&cluster, new, "uploads continue", |status| {
+        status["archived"]["index"].as_u64() > Some(written)
+    });
+    assert!(status["error"].is_string(), "{status}");
 
-    cluster.lose_disk(0);
-    copy(&image, &data);
-    cluster.start_node(0);
-    assert!(finding(&cluster, 0, "archive-failing").to_string().contains("rolled back"));
-    let mut client = cluster.client(0);
-    (0..40).for_each(|_| call_ok(&mut client, &["SET", "key", "another history"]));
-    let status = wait_archived(&cluster, 0);
-    assert_eq!(status["restorable"].as_array().map(Vec::len), Some(2), "{status}");
+    fs::rename(&archive, cluster.dir().join("local")).expect("the directory is hidden");
+    fs::rename(&share, &archive).expect("the mount is back");
+    assert_eq!(wait_archived(&cluster, new)["gaps"], json!([]));
+    assert!(has_text(&read_archive(&cluster).1, "without the share"));
 }
 
 #[test]

@@ -49,7 +49,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "server",
         &[
-            "archive", "client", "commands", "engine", "keyspace", "recovery", "resp", "service", "settings",
+            "archive",
+            "client",
+            "commands",
+            "engine",
+            "keyspace",
+            "mutations",
+            "recovery",
+            "resp",
+            "service",
+            "settings",
             "tls",
         ],
     ),

@@ -124,6 +124,7 @@ mutations! {
     OldVoterServes "old-voter-serves" "a sole voter on an old disk image keeps serving after it has met its peers"
     SourceErrorIsEmpty "source-error-is-empty" "a cluster forms empty when its restore source cannot be read"
     LatestRelativeWins "latest-relative-wins" "a restore selects the cluster with the latest timestamp, even a drill"
+    RollbackForgotten "rollback-forgotten" "a cluster that was rolled back continues its archive after a gap"
     EntryNotArchived "entry-not-archived" "the last entry of an archived segment repeats the one before it"
     RangeWithoutSnapshot "range-without-snapshot" "the log before the oldest snapshot counts as restorable"
 

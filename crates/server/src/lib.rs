@@ -26,7 +26,7 @@ mod task_group;
 #[cfg(test)]
 mod test_node;
 
-pub use archiver::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
+pub use archiver::{ArchiveBranch, ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
 pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;
 pub use options::{

@@ -8,13 +8,15 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_archive::{ClusterId, End, Gap, Moment, SegmentFile, SnapshotFile, Timeline};
+use quorate_archive::{ClusterId, End, Gap, Head, Moment, SegmentFile, SnapshotFile, Timeline};
 use quorate_engine::metrics::MissingReport;
+use quorate_mutations::Mutation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 
+use super::rollback::History;
 use super::schedule::Schedule;
-use super::status::{Activity, ArchiveGap};
+use super::status::{Activity, ArchiveGap, Position};
 use super::upload::Cursor;
 use super::{Archiver, Error, POLL_INTERVAL};
 
@@ -41,6 +43,7 @@ pub(super) async fn lead(archiver: &Archiver, cluster: ClusterId, term: u64) -> 
             biased;
             never = archiver.supervise(Activity::Retention, || archiver.check_restore(cluster)) => never,
             never = archiver.supervise(Activity::Retention, || leader.maintain()) => never,
+            never = archiver.supervise(Activity::Retention, || archiver.watch_closed(cluster)) => never,
         }
     };
     tokio::select! {
@@ -60,6 +63,13 @@ struct Leader<'a> {
 #[derive(Default)]
 struct Progress {
     schedule: Schedule,
+    /// The branch to which this leader uploads. At first, that of the previous leader.
+    branch: Option<u16>,
+    /// How far the previous leader has archived, until that is compared with the store.
+    expected: Option<Position>,
+    /// The same, if the store lacks those entries. The nodes then keep their log from there on, for a leader that sees
+    /// the other archive.
+    held: Option<Position>,
     /// The entry after the last one that this leader has uploaded or found.
     next: Option<u64>,
     timeline: Option<Timeline>,
@@ -87,7 +97,18 @@ impl Upload {
 }
 
 impl Leader<'_> {
+    /// Returns the id under which this leader uploads.
+    fn id(&self) -> ClusterId {
+        self.cluster.branch(self.progress.lock().branch.unwrap_or(0))
+    }
+
     async fn upload(&self) -> Infallible {
+        if self.progress.lock().next.is_none() {
+            let reports = self.archiver.reports().await.into_values().flatten();
+            let expected = self.archiver.state.lock().furthest(reports);
+            let mut progress = self.progress.lock();
+            (progress.expected, progress.branch) = (expected, expected.and_then(|position| position.branch));
+        }
         let mut backoff = RETRY_BACKOFF_MIN;
         loop {
             let before = self.progress.lock().next;
@@ -115,28 +136,27 @@ impl Leader<'_> {
     /// continue from.
     async fn resume(&self) -> Result<u64, Error> {
         let Archiver { node, archive, .. } = self.archiver;
-        let mut end = self.find_end().await?;
+        let Head { id, branch, mut end, .. } = self.find_head().await?;
         let mut deadline = Instant::now() + HELPER_TIMEOUT;
         let next = loop {
             let first = node.retained()?.entries.start;
             let Some(next) = end.next_index() else {
-                break if first == 0 { 0 } else { self.restart_from_snapshot(&end, 0).await? };
+                // A new branch starts with the current state, so that it does not claim the time before the rollback.
+                let index = if branch == 0 { 0 } else { node.applied() };
+                break if first == 0 && branch == 0 {
+                    0
+                } else {
+                    self.restart_from_snapshot(&end, index).await?
+                };
             };
-            if self.archiver.has_other_history(&end).await {
-                // The gap that separates the two histories needs at least one entry.
-                let applied = node.applied();
-                if applied < next {
-                    return Err(Error::Ahead { archived: next - 1, applied });
-                }
-                break self.restart_from_snapshot(&end, applied).await?;
-            } else if next >= first {
+            if next >= first {
                 break next;
             } else if Instant::now() >= deadline || !self.select_helper(next).await {
                 break self.restart_from_snapshot(&end, next).await?;
             }
             self.progress.lock().timeline = None;
             sleep(2 * POLL_INTERVAL).await;
-            end = archive.end(self.cluster).await?;
+            end = archive.end(id).await?;
             if end.next_index() != Some(next) {
                 deadline = Instant::now() + HELPER_TIMEOUT;
             }
@@ -154,27 +174,49 @@ impl Leader<'_> {
         }
     }
 
-    async fn find_end(&self) -> Result<End, Error> {
+    /// Finds the branch that continues this node's log, and closes one that does not.
+    async fn find_head(&self) -> Result<Head, Error> {
         let Archiver { node, archive, state, .. } = self.archiver;
         // Nothing is written under a cluster's id before the cluster has committed an entry.
         node.sync_applied().await?;
-        // Registering creates a missing directory. If the archive has existed, that would hide a lost mount.
-        let has_existed = self.archiver.has_archive_existed(self.cluster).await;
-        if !has_existed {
-            self.register().await?;
+        // If the archive has existed, a new directory would hide a lost mount.
+        if !self.archiver.has_archive_existed(self.cluster).await {
+            archive.create().await?;
         }
-        let end = archive.end(self.cluster).await?;
-        if has_existed {
-            self.register().await?;
-        }
-
+        let mut head = archive.head(self.cluster).await?;
         // Another leader may have uploaded since the first read index.
         node.sync_applied().await?;
-        let snapshot = end.snapshot.map(|snapshot| snapshot.at);
-        let archived = end.next_index().map_or(0, |next| next - 1).max(snapshot.map_or(0, |at| at.index));
-        if archived > node.applied() {
-            return Err(Error::Ahead { archived, applied: node.applied() });
+        self.check_predecessor(head).await?;
+        // A copy of the cluster may have begun a branch that this cluster does not know.
+        let is_unexpected = self.progress.lock().branch.is_some_and(|known| known < head.branch);
+        let is_lost = match self.archiver.compare(head).await? {
+            History::Unknown => is_unexpected && head.end.last().is_some(),
+            history => history == History::Other,
+        };
+        if is_lost && Mutation::RollbackForgotten.is_on() {
+            while head.end.next_index() > Some(node.applied()) {
+                sleep(POLL_INTERVAL).await;
+            }
+            self.restart_from_snapshot(&head.end, node.applied()).await?;
+            head.end = archive.end(head.id).await?;
+        } else if is_lost {
+            tracing::error!(
+                branch = %head.id,
+                last = head.end.last().map(|last| last.index),
+                "the archive holds writes that the cluster lacks: all nodes were rolled back; keeping that branch, and \
+                 starting another"
+            );
+            head = archive.close(head).await?;
         }
+        if self.progress.lock().branch.replace(head.branch) != Some(head.branch) {
+            self.progress.lock().timeline = None;
+            let status = &mut state.lock().status;
+            (status.restorable, status.gaps, status.stored_bytes) = Default::default();
+        }
+        self.archiver.find_closed(self.cluster, head).await?;
+        self.register().await?;
+
+        let (end, snapshot) = (head.end, head.end.snapshot.map(|snapshot| snapshot.at));
         let (mut progress, mut state) = (self.progress.lock(), state.lock());
         progress.schedule.set_newest(end.snapshot.map(|snapshot| (snapshot.at, snapshot.bytes)));
         if progress.next != end.next_index() {
@@ -186,7 +228,33 @@ impl Leader<'_> {
             Some(last) => state.status.advance(last),
             None => state.status.archived = None,
         }
-        Ok(end)
+        Ok(head)
+    }
+
+    /// Reports a store that lacks entries which the previous leader has uploaded. Uploads continue, because this node
+    /// may be the one that sees the right store.
+    async fn check_predecessor(&self, head: Head) -> Result<(), Error> {
+        let expected = {
+            let progress = self.progress.lock();
+            // A store without this leader's own uploads may be the predecessor's again.
+            progress.expected.or(progress.held.filter(|_| head.end.next_index() < progress.next))
+        };
+        let Some(expected) = expected else { return Ok(()) };
+        let reaches = |end: End| end.next_index().unwrap_or(0) >= expected.next;
+        let is_same = match expected.branch.filter(|branch| *branch != head.branch) {
+            Some(branch) => branch < head.branch,
+            // The end of the log does not show a longer segment that starts before the newest snapshot.
+            None => {
+                reaches(head.end) || reaches(self.archiver.archive.timeline(head.id).await?.newest_files())
+            }
+        };
+        {
+            let mut progress = self.progress.lock();
+            (progress.expected, progress.held) = (None, (!is_same).then_some(expected));
+        }
+        let failure = (!is_same).then(|| Error::OtherArchive(expected.next.saturating_sub(1)));
+        self.record(Activity::Location, failure.as_ref());
+        Ok(())
     }
 
     /// Selects a node that still has the entry at `index` to upload it. Returns whether it is worth waiting: a node has
@@ -206,7 +274,7 @@ impl Leader<'_> {
         let at = self.upload_snapshot(index).await?;
         if let Some(first) = end.next_index().filter(|first| *first <= at.index) {
             let gap = Gap { first, last: at.index };
-            self.archiver.archive.put_gap(self.cluster, gap).await?;
+            self.archiver.archive.put_gap(self.id(), gap).await?;
             tracing::error!(
                 first,
                 last = gap.last,
@@ -234,7 +302,7 @@ impl Leader<'_> {
             let end = node.retained()?.entries.end;
             loop {
                 self.check_continuity(previous).await?;
-                let uploaded = self.archiver.upload_segment(self.cluster, &mut cursor, end).await?;
+                let uploaded = self.archiver.upload_segment(self.id(), &mut cursor, end).await?;
                 let Some((segment, bytes)) = uploaded else { break };
                 previous = Some(segment);
                 self.archiver.state.lock().status.advance(segment.last);
@@ -251,10 +319,11 @@ impl Leader<'_> {
     async fn check_continuity(&self, previous: Option<SegmentFile>) -> Result<(), Error> {
         let Archiver { archive, state, .. } = self.archiver;
         let Some(previous) = previous else { return Ok(()) };
-        if !archive.has_disappeared(self.cluster, &previous).await? {
+        if !archive.has_disappeared(self.id(), &previous).await? {
             return Ok(());
         }
-        self.progress.lock().timeline = None;
+        let mut progress = self.progress.lock();
+        (progress.timeline, progress.expected) = (None, progress.held);
         state.lock().status.restorable.clear();
         Err(Error::Replaced)
     }
@@ -284,7 +353,7 @@ impl Leader<'_> {
     async fn upload_snapshot(&self, index: u64) -> Result<Moment, Error> {
         let snapshot = self.archiver.snapshot_including(index).await?;
         self.request_state_check();
-        let file = self.archiver.upload_snapshot(self.cluster, &snapshot).await?;
+        let file = self.archiver.upload_snapshot(self.id(), &snapshot).await?;
         self.progress.lock().schedule.uploaded(file.at, file.bytes);
         self.archiver.state.lock().status.snapshot = Some(file.at.into());
         self.add(Upload::Snapshot(file));
@@ -332,10 +401,10 @@ impl Leader<'_> {
         self.archiver.bug.reach(Activity::Retention);
         // The ranges are known even if the store denies deletions.
         if self.progress.lock().timeline.is_none() {
-            self.relist(archive.timeline(self.cluster)).await?;
+            self.relist(archive.timeline(self.id())).await?;
         }
         let pruning = async {
-            let pruned = archive.prune(self.cluster, node.cluster_time_ms(), retention).await?;
+            let pruned = archive.prune(self.id(), node.cluster_time_ms(), retention).await?;
             if pruned.files > 0 {
                 tracing::info!(
                     files = pruned.files,
@@ -360,6 +429,9 @@ impl Leader<'_> {
     ) -> Result<(), Error> {
         self.progress.lock().unlisted = Some(Vec::new());
         let mut timeline = listing.await?;
+        if timeline.cluster() != self.id() {
+            return Ok(());
+        }
         let mut progress = self.progress.lock();
         for upload in progress.unlisted.take().unwrap_or_default() {
             upload.add_to(&mut timeline);
@@ -386,7 +458,7 @@ impl Leader<'_> {
             let at = quorate_archive::Moment { index: lineage.index, time_ms };
             Some(quorate_archive::Parent { cluster: lineage.parent?.into(), at })
         });
-        Ok(archive.register(self.cluster, node.cluster_time_ms(), parent).await?)
+        Ok(archive.register(self.id(), node.cluster_time_ms(), parent).await?)
     }
 
     fn add(&self, upload: Upload) {
@@ -410,9 +482,13 @@ impl Leader<'_> {
 
     /// Releases the log before `next`, on this node at once and on the followers with their next poll.
     fn set_next(&self, next: u64) {
-        self.progress.lock().next = Some(next);
-        self.archiver.state.lock().unarchived = Some(next);
-        self.archiver.node.set_unarchived(next);
+        let mut progress = self.progress.lock();
+        progress.next = Some(next);
+        let released = progress.held.unwrap_or(Position { branch: progress.branch, next });
+        let mut state = self.archiver.state.lock();
+        (state.branch, state.unarchived) = (released.branch, Some(released.next));
+        drop((state, progress));
+        self.archiver.node.set_unarchived(released.next);
     }
 
     fn record(&self, activity: Activity, failure: Option<&Error>) {

@@ -10,7 +10,9 @@
 //! - No write waits for the archiver. It reads applied entries from the log, on a thread of its own.
 //! - At most one segment and one part of a snapshot are in memory, and together they fit the archiver's share of the
 //!   memory limit, unless one entry is larger than a segment. A slow store only delays the next read.
-//! - The store is the only record of progress, so a new leader needs nothing from the old one.
+//! - The store is the only record of progress, so a new leader needs nothing from the old one. It only checks the
+//!   store against the nodes' reports, because its host may see another one.
+//! - No entry is added to, and no file deleted from, a history that the cluster has lost ([`rollback`]).
 //! - Every upload continues the archive's log, or follows a snapshot that is already in the archive. The archive's end
 //!   is therefore restorable after a crash at any point.
 //! - A panic counts as a failure of its activity, which is restarted. The other activities, and the node, continue.
@@ -19,6 +21,7 @@ mod leader;
 mod mount;
 mod node;
 mod restore_check;
+mod rollback;
 mod schedule;
 mod status;
 #[cfg(test)]
@@ -43,7 +46,7 @@ use tokio::time::{sleep, timeout};
 use self::node::ArchivedNode;
 pub(crate) use self::status::Totals;
 use self::status::{Activity, Report, State};
-pub use self::status::{ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
+pub use self::status::{ArchiveBranch, ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
 use crate::ServeOptions;
 
 /// The name under which nodes exchange their reports.
@@ -65,10 +68,10 @@ enum Error {
     #[error(transparent)]
     Node(#[from] Refusal),
     #[error(
-        "the archive has entry {archived} of this cluster, but the log ends at entry {applied}; if all data \
-         directories were rolled back, set archive to a new location"
+        "the previous leader had archived entry {0}, but this node's archive lacks it; check that all hosts mount \
+         the same directory, and then transfer the leadership"
     )]
-    Ahead { archived: u64, applied: u64 },
+    OtherArchive(u64),
     #[error("the last uploaded file has disappeared from the archive; check the mount of its directory")]
     Replaced,
     #[error("the upload of snapshot {0} was too slow, and its disk space was needed")]

@@ -29,7 +29,7 @@ impl Archiver {
         }
     }
 
-    async fn restore_problem(&self, own: ClusterId) -> Result<Option<String>, Error> {
+    async fn restore_problem(&self, cluster: ClusterId) -> Result<Option<String>, Error> {
         let options = &self.options;
         let Some(from) = &options.restore_from else { return Ok(None) };
         let (location, selected) = (from.parse::<Location>()?, options.restore_cluster.map(ClusterId::from));
@@ -51,6 +51,7 @@ impl Archiver {
                 "restore-to is still set to {moment:?}, so later writes would be left out"
             )));
         }
+        let own = cluster.branch(self.state.lock().branch.unwrap_or(0));
         let other = select(&self.archive, selected).await?.filter(|cluster| *cluster != own);
         Ok(other.map(|other| {
             format!("a restore would select the cluster {other}, but this is the cluster {own}")

@@ -41,6 +41,20 @@ pub struct ArchiveStatus {
     pub error: Option<String>,
     /// Why the setting `restore-from` would not restore this cluster after the loss of all disks.
     pub restore_problem: Option<String>,
+    /// The id under which the leader uploads. It differs from the cluster's id after a rollback of all nodes.
+    pub cluster: Option<String>,
+    /// The histories that the cluster has lost in a rollback of all nodes, and that the archive keeps.
+    pub rolled_back: Vec<ArchiveBranch>,
+}
+
+/// A history that only the archive has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ArchiveBranch {
+    /// Its id: the name of its directory, and the value for `quorate restore --cluster`.
+    pub cluster: String,
+    /// Its last entry.
+    pub last: ArchiveMoment,
 }
 
 /// The state after an entry of the log.
@@ -127,7 +141,17 @@ pub(super) struct Report {
     pub(super) first_entry: u64,
     pub(super) helper: Option<u64>,
     unarchived: Option<u64>,
+    branch: Option<u16>,
     status: ArchiveStatus,
+}
+
+/// How far a leader has archived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    /// Version 0.4.0 reports none.
+    pub(super) branch: Option<u16>,
+    /// The entry with which the log continues.
+    pub(super) next: u64,
 }
 
 /// The counters of this node since it started.
@@ -141,6 +165,8 @@ pub(crate) struct Totals {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Activity {
     Log,
+    /// The check that this node sees the archive of the previous leader.
+    Location,
     Snapshot,
     Retention,
 }
@@ -149,6 +175,7 @@ impl Activity {
     fn name(self) -> &'static str {
         match self {
             Activity::Log => "log",
+            Activity::Location => "location",
             Activity::Snapshot => "snapshot",
             Activity::Retention => "retention",
         }
@@ -162,6 +189,8 @@ pub(super) struct State {
     pub(super) status: ArchiveStatus,
     /// The entry with which the archive's log continues.
     pub(super) unarchived: Option<u64>,
+    /// The branch of that log.
+    pub(super) branch: Option<u16>,
     /// The cluster time of the oldest unarchived entry, at the last measurement.
     pub(super) unarchived_since_ms: Option<i64>,
     /// On the leader: the follower that is to upload the entries that the leader lacks.
@@ -204,14 +233,24 @@ impl State {
             Some(Report { unarchived: None, status, .. }) => {
                 (self.status.archived_by, self.status.error) = (status.archived_by, status.error);
             }
-            Some(Report { unarchived, status, .. }) => (self.unarchived, self.status) = (unarchived, status),
+            Some(Report { unarchived, branch, status, .. }) => {
+                (self.unarchived, self.branch, self.status) = (unarchived, branch, status);
+            }
             None => self.status.archived_by = None,
         }
     }
 
+    /// Returns the furthest position in this node's archive that it or another node knows of.
+    pub(super) fn furthest(&self, reports: impl Iterator<Item = Report>) -> Option<Position> {
+        let own = reports.filter(|report| report.status.location.as_ref() == Some(&self.location));
+        let known =
+            own.map(|report| (report.branch, report.unarchived)).chain([(self.branch, self.unarchived)]);
+        known.filter_map(|(branch, next)| Some(Position { branch, next: next? })).max()
+    }
+
     pub(super) fn report(&self, first_entry: u64) -> Report {
-        let State { term, helper, unarchived, .. } = *self;
-        Report { term, first_entry, helper, unarchived, status: self.status.clone() }
+        let State { term, helper, unarchived, branch, .. } = *self;
+        Report { term, first_entry, helper, unarchived, branch, status: self.status.clone() }
     }
 
     pub(super) fn status(&self, applied: u64, now_ms: i64) -> ArchiveStatus {

@@ -5,14 +5,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_archive::{
-    ClusterId, Digest, End, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes,
-    snapshot_upload_bytes,
+    ClusterId, Digest, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes, snapshot_upload_bytes,
 };
 use quorate_engine::admin::Refusal;
 use quorate_engine::backup::BackupFile;
 use quorate_engine::retained::{StoredSnapshot, entry_time_ms};
 use tokio::time::sleep;
 
+use super::rollback::History;
 use super::{ArchivedNode, Archiver, Error};
 
 /// Bytes per read of the log. A read of recent entries holds the lock that appends need.
@@ -69,26 +69,16 @@ impl Archiver {
         if known.is_some_and(|known| known >= applied_end) {
             return Ok(());
         }
-        let end = self.archive.end(cluster).await?;
-        let Some(next) = end.next_index().or(known.filter(|known| *known == 0)) else { return Ok(()) };
-        if !self.has_other_history(&end).await {
+        let head = self.archive.head(cluster).await?;
+        let start = known.filter(|known| *known == 0 && head.branch == 0);
+        let Some(next) = head.end.next_index().or(start).filter(|next| *next < applied_end) else {
+            return Ok(());
+        };
+        if self.compare(head).await? != History::Other {
             let mut cursor = Cursor::at(next);
-            while self.upload_segment(cluster, &mut cursor, applied_end).await?.is_some() {}
+            while self.upload_segment(head.id, &mut cursor, applied_end).await?.is_some() {}
         }
         Ok(())
-    }
-
-    /// Returns whether the archive's last entry is not the one that this node has at that index. That happens if all
-    /// data directories were rolled back: the cluster then writes other entries, with later timestamps.
-    pub(super) async fn has_other_history(&self, end: &End) -> bool {
-        let is_end = |last: &Moment| last.time_ms != 0 && end.next_index() == Some(last.index + 1);
-        let Some(last) = end.log.filter(is_end) else { return false };
-        let own = self
-            .node
-            .blocking(move |node| node.read_log(last.index..last.index + 1, 0))
-            .await
-            .unwrap_or_default();
-        own.first().and_then(entry_time_ms).is_some_and(|time_ms| time_ms > last.time_ms)
     }
 
     /// Returns this node's newest snapshot. Takes a new one unless it includes the entry at `index`.

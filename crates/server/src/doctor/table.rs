@@ -350,7 +350,7 @@ findings! {
     ArchiveFailing("archive-failing", Cluster, Warning) {
         doc "warning":
             "The leader's last upload to the [archive](backup.md#continuous-backup), or its last retention run, \
-             failed or panicked.";
+             failed or panicked. Or the leader sees another archive than its predecessor.";
         alert QuorateArchiveFailing Warning [];
     }
     ArchiveBehind("archive-behind", Cluster, Warning) {
@@ -363,6 +363,10 @@ findings! {
         const GAP_WARNING_MINUTES: i64 = 60;
         doc "warning for {GAP_WARNING_MINUTES} minutes, then info": "Entries were purged before they were archived.";
         alert QuorateArchiveGap Warning [") < {}" = GAP_WARNING_MINUTES * 60];
+    }
+    ArchiveAhead("archive-ahead", Cluster, Critical) {
+        doc "critical": "All nodes were rolled back, and the archive holds writes that the cluster lacks.";
+        alert QuorateArchiveAhead Critical [];
     }
     ArchiveRestoreBlocked("archive-restore-blocked", Cluster, Warning) {
         doc "warning":

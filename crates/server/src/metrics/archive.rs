@@ -58,6 +58,8 @@ impl Writer<'_> {
         let help =
             "1 if restore-from would not restore this cluster after the loss of all disks, otherwise 0";
         self.gauge("archive_restore_blocked", help, None, status.restore_problem.is_some().into())?;
+        let help = "1 if the archive holds writes that the cluster has lost in a rollback, otherwise 0";
+        self.gauge("archive_ahead", help, None, (!status.rolled_back.is_empty()).into())?;
         self.counter("archive_errors", "Failed uploads and retention runs of this node", totals.errors)?;
         self.counter(
             "archive_uploaded_bytes",

@@ -330,12 +330,22 @@ groups:
           summary: Cluster {{ $labels.cluster_id }} has lost log entries before they were archived.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-gap
 
+      - alert: QuorateArchiveAhead
+        expr: |
+          max by (job, cluster_id) (
+            (quorate_archive_ahead and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) == 1
+        labels: { severity: critical, finding: archive-ahead }
+        annotations:
+          summary: Cluster {{ $labels.cluster_id }} was rolled back, and only its archive has the lost writes.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-ahead
+
       - alert: QuorateArchiveRestoreBlocked
         expr: |
           max by (job, cluster_id) (
             (quorate_archive_restore_blocked and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
           ) == 1
-          unless on (job, cluster_id) ALERTS{alertname="QuorateArchiveFailing"}
+          unless on (job, cluster_id) ALERTS{alertname=~"QuorateArchive(Failing|Ahead)"}
         for: 5m
         labels: { severity: warning, finding: archive-restore-blocked }
         annotations:

@@ -4,10 +4,10 @@ use quorate_archive::format_time;
 use quorate_settings::{ARCHIVE_INTERVAL, RESTORE_CLUSTER, RESTORE_TO};
 
 use super::text::{join, span};
-use crate::ArchiveStatus;
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{ARCHIVE_LAG_SECONDS_MAX, GAP_WARNING_MINUTES, Kind};
+use crate::{ArchiveBranch, ArchiveStatus};
 
 const LAG_MS_MAX: u64 = ARCHIVE_LAG_SECONDS_MAX * 1000;
 
@@ -21,7 +21,33 @@ pub(super) fn status(facts: &Facts) -> Option<(&ArchiveStatus, i64)> {
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let Some((status, now_ms)) = status(facts) else { return Vec::new() };
     let uploads = failing(status).or_else(|| behind(facts, status));
-    [uploads, gap(status, now_ms), restore_blocked(facts, status)].into_iter().flatten().collect()
+    [ahead(status), uploads, gap(status, now_ms), restore_blocked(facts, status)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn ahead(status: &ArchiveStatus) -> Option<Finding> {
+    let id = &status.rolled_back.last()?.cluster;
+    let location = status.location.as_deref().unwrap_or_default();
+    let branches = status.rolled_back.iter().map(|ArchiveBranch { cluster, last }| {
+        format!(
+            "The archive keeps them as cluster {cluster}, up to {} (entry {})",
+            format_time(last.time_ms),
+            last.index
+        )
+    });
+    let current = status.cluster.iter().map(|id| format!("Backups continue as cluster {id}"));
+    let summary = "The cluster was rolled back, and only the archive has the writes that it has lost.";
+    Some(
+        Finding::new(Kind::ArchiveAhead, Severity::Critical, None, summary)
+            .evidence(join(branches.chain(current), ". "))
+            .remedy(format!(
+                "Get those writes back with `quorate restore {location} --cluster {id}`, on this cluster's hosts or on \
+                 a spare one. To continue without them, move the subdirectory {id} out of the archive: it is their \
+                 only copy."
+            )),
+    )
 }
 
 fn describe_lag(status: &ArchiveStatus) -> String {
@@ -36,7 +62,7 @@ fn failing(status: &ArchiveStatus) -> Option<Finding> {
     Some(
         Finding::new(Kind::ArchiveFailing, Severity::Warning, None, "The leader cannot update the archive.")
             .evidence(evidence)
-            .remedy("Check the store, and the leader's credentials and permissions. Uploads resume by themselves."),
+            .remedy("Check the store, and the leader's mount, credentials and permissions. Uploads resume by themselves."),
     )
 }
 
@@ -73,8 +99,11 @@ fn gap(status: &ArchiveStatus, now_ms: i64) -> Option<Finding> {
 }
 
 fn restore_blocked(facts: &Facts, status: &ArchiveStatus) -> Option<Finding> {
-    // An outage of the store has its own finding.
-    let problem = status.restore_problem.as_ref().filter(|_| status.error.is_none())?;
+    // An outage of the store and a rollback have their own findings.
+    let problem = status
+        .restore_problem
+        .as_ref()
+        .filter(|_| status.error.is_none() && status.rolled_back.is_empty())?;
     let summary = "The cluster would not restore itself after the loss of all disks.";
     let given = [RESTORE_TO.name, RESTORE_CLUSTER.name].into_iter().filter(|name| facts.is_given(name));
     let removal = join(given.map(|name| format!(" Remove `{name}`.")), "");

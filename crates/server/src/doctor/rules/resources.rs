@@ -13,6 +13,8 @@ const CACHE_MEMORY_PERCENTS: (u64, u64) = (table::CACHE_WARNING_PERCENT, table::
 const DATA_PERCENTS: (u64, u64) = (table::DATA_WARNING_PERCENT, table::DATA_CRITICAL_PERCENT);
 /// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
 pub(in crate::doctor) const USED_MEMORY_BASE_BYTES: u64 = 1 << 20;
+/// Cluster time needs 16 hours to lose this lead.
+const SLEW_MS_MAX: i64 = 3_600_000;
 const DAY_SECONDS: i64 = 86_400;
 const CERTIFICATE_WARNING_SECONDS: i64 = table::CERTIFICATE_WARNING_DAYS * DAY_SECONDS;
 const CERTIFICATE_CRITICAL_SECONDS: i64 = table::CERTIFICATE_CRITICAL_DAYS * DAY_SECONDS;
@@ -225,6 +227,19 @@ fn clock_skew(facts: &Facts) -> Vec<Finding> {
             ahead_ms.unsigned_abs() as f64 / 1e3
         )
     };
+    if !clocks.is_empty() && clocks.iter().all(|(_, ahead_ms)| *ahead_ms < -SLEW_MS_MAX) {
+        let finding = Finding::new(
+            Kind::ClockSkew,
+            Severity::Warning,
+            None,
+            "Cluster time is far ahead of all clocks.",
+        );
+        return vec![finding.evidence(join(clocks.iter().map(describe), ". ")).remedy(
+            "Check NTP on all hosts. If their clocks are right, cluster time corrects itself by only one minute every \
+             16 minutes. To reset it, stop the clients, run `quorate backup FILE`, and restore that with `quorate \
+             restore FILE --stage --reset-time`.",
+        )];
+    }
     if skewed.len() > 1 && skewed.len() == clocks.len() {
         let finding =
             Finding::new(Kind::ClockSkew, Severity::Warning, None, "All clocks differ from cluster time.");

@@ -9,7 +9,7 @@ use crate::doctor::facts::{
     Certificate, Disk, Facts, Latency, Member, Memory, NodeFacts, SlowClass, compared_settings,
 };
 use crate::doctor::report::Status;
-use crate::{ArchiveGap, ArchiveStatus, ServeOptions};
+use crate::{ArchiveBranch, ArchiveGap, ArchiveStatus, ServeOptions};
 
 const GIB: u64 = 1 << 30;
 const DAY: i64 = 86_400;
@@ -397,6 +397,10 @@ fn memory_clocks_and_certificates() {
             (|f| member(f, 2).clock_ahead_ms = Some(1000), ""),
             (|f| member(f, 2).clock_ahead_ms = Some(i64::MIN), "warning clock-skew 2"),
             (|f| (1..=3).for_each(|id| member(f, id).clock_ahead_ms = Some(5000)), "warning clock-skew"),
+            (
+                |f| (1..=3).for_each(|id| member(f, id).clock_ahead_ms = Some(-1000 * DAY)),
+                "warning clock-skew",
+            ),
             (|f| expire(f, 30 * DAY), ""),
             (|f| expire(f, 7 * DAY), "warning certificate-expiring 2"),
             (|f| expire(f, DAY), "critical certificate-expiring 2"),
@@ -447,6 +451,14 @@ fn archives() {
                         (Some("down".into()), Some("down".into()))
                 },
                 "warning archive-failing",
+            ),
+            (
+                |f| {
+                    archive(f, 1).rolled_back =
+                        vec![ArchiveBranch { cluster: "a".into(), last: Default::default() }];
+                    archive(f, 1).restore_problem = Some("several".into());
+                },
+                "critical archive-ahead",
             ),
             (|f| gap(f, 3_599_999), "warning archive-gap"),
             (|f| gap(f, 3_600_000), "info archive-gap"),
