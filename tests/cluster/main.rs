@@ -39,6 +39,7 @@ mod moving;
 mod priority;
 mod quiet;
 mod recovery;
+mod relatives;
 mod replay;
 mod restart;
 mod restore;

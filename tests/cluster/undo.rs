@@ -261,3 +261,16 @@ fn every_node_serves_the_backup_of_any_other() {
         assert!(output.status.success(), "{}", text(&output));
     }
 }
+
+#[test]
+fn an_undo_names_the_earlier_flush_that_it_leaves() {
+    let cluster = start_cluster(1, &[]);
+    let (url, mut client) = (all_urls(&cluster), cluster.client(0));
+    fill(&mut client, 100);
+    call_ok(&mut client, &["FLUSHALL"]);
+    cluster.nodes[0].request("POST", "/v1/snapshots", None).expect("a snapshot");
+    call_ok(&mut client, &["SET", "heartbeat", "1"]);
+    call_ok(&mut client, &["FLUSHALL"]);
+    let printed = text(&run(&cluster, &url, &["undo", "--yes"]));
+    assert!(printed.contains("restored: 1 key") && printed.contains("which removed 100 keys"), "{printed}");
+}

@@ -62,6 +62,7 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
             for error in archive.timelines().flat_map(|timeline| timeline.missing()) {
                 output::note(&format!("quorate: warning: {error}\n"));
             }
+            archive.note_others(&mut Progress::new());
             Box::new(archive)
         }
         None => Box::new(replay::ClusterSource::open(&args.url, &args.credentials, &args.tls)?),
@@ -74,7 +75,14 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
         progress.note(&format!("warning: the latest writes are unknown: {failure}"));
     }
     let (spans, mut start) = replay::spans_since(source, args.since.as_ref(), progress)?;
-    let mut history = History { args, known: BTreeMap::new(), lines: Vec::new(), writes: 0 };
+    let mut history = History {
+        args,
+        cluster: 0,
+        first_abandoned: None,
+        known: BTreeMap::new(),
+        lines: Vec::new(),
+        writes: 0,
+    };
     for span in spans {
         let mut replay = state_at(source, span, start.take(), progress)?;
         let from = match replay.time_ms() {
@@ -115,6 +123,9 @@ fn state_at(
 /// The observer that describes the writes to the key.
 struct History<'a> {
     args: &'a HistoryArgs,
+    /// The cluster whose log is being read, and its first entry whose position needs that id.
+    cluster: u128,
+    first_abandoned: Option<u64>,
     /// The databases that have the key, with its expiry time.
     known: BTreeMap<u8, Option<i64>>,
     /// The lines of the current entry.
@@ -130,6 +141,7 @@ impl History<'_> {
         replay: &mut Replay,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
+        (self.cluster, self.first_abandoned) = (span.cluster, source.first_abandoned(span.cluster));
         let (data, name) = (replay.data(), self.args.key.as_bytes());
         self.known = (0..=u8::MAX).filter_map(|db| Some((db, data.get(db, name)?.expires_ms()))).collect();
         progress.phase("replaying", (span.last + 1).saturating_sub(replay.next_index()), "entries");
@@ -161,7 +173,9 @@ impl Observer for History<'_> {
         let dbs: BTreeSet<u8> = changed.chain(step.replaced_dbs()).collect();
         for db in dbs.into_iter().filter(|db| only_db.is_none_or(|only| only == *db)) {
             let Step { position, time_ms, node, cause, .. } = *step;
-            let write = Write { position, time_ms, node, db, cause, key: after.get(db, name) };
+            let abandoned_in =
+                self.first_abandoned.filter(|first| *first <= position.index).map(|_| self.cluster);
+            let write = Write { position, abandoned_in, time_ms, node, db, cause, key: after.get(db, name) };
             let before = match write.key {
                 Some(key) => self.known.insert(db, key.expires_ms()),
                 None => self.known.remove(&db),
@@ -184,6 +198,8 @@ impl Observer for History<'_> {
 #[derive(Clone, Copy)]
 struct Write<'a> {
     position: Position,
+    /// Its cluster, if a restore or a rollback has left the write behind.
+    abandoned_in: Option<u128>,
     time_ms: u64,
     node: Option<u32>,
     db: u8,
@@ -193,6 +209,11 @@ struct Write<'a> {
 }
 
 impl<'a> Write<'a> {
+    /// Formats its position or its entry so that no other cluster's is meant.
+    fn qualified(&self, place: impl std::fmt::Display) -> String {
+        self.abandoned_in.map_or_else(|| place.to_string(), |cluster| format!("{place}@{cluster:032x}"))
+    }
+
     /// Returns the command, and those commands of its script that may have changed the key.
     fn calls(&self, name: &[u8]) -> (Option<Call<'a>>, Vec<Call<'a>>) {
         match self.cause {
@@ -229,7 +250,7 @@ impl<'a> Write<'a> {
         parts.extend(remark.map(str::to_owned));
         row([
             &format_time(self.time_ms),
-            &if call.is_some() { self.position.to_string() } else { self.position.index.to_string() },
+            &if call.is_some() { self.qualified(self.position) } else { self.qualified(self.position.index) },
             &self.node.map_or_else(|| "-".to_owned(), |node| node.to_string()),
             &self.db.to_string(),
             self.key.map_or("removed", |key| key.type_name()),
@@ -256,7 +277,7 @@ impl<'a> Write<'a> {
         let object = json!({
             "time_ms": self.time_ms,
             "entry": self.position.index,
-            "position": call.map(|_| self.position.to_string()),
+            "position": call.map(|_| self.qualified(self.position)),
             "node": self.node,
             "db": self.db,
             "cause": cause,

@@ -334,6 +334,7 @@ impl Verifier<'_> {
             let gaps = gaps.map(|(cluster, gap)| json!({ "cluster": cluster.to_string(), "first": gap.first, "last": gap.last }));
             let object = json!({
                 "ranges": self.source.spans().iter().map(span).collect::<Vec<_>>(),
+                "unverified_ranges": self.source.other_spans().iter().map(span).collect::<Vec<_>>(),
                 "gaps": gaps.collect::<Vec<_>>(),
                 "entries": entries,
                 "snapshots": snapshots,
@@ -345,6 +346,12 @@ impl Verifier<'_> {
         } else {
             for span in self.source.spans() {
                 output::line(&format!("cluster {:032x}: archived from {span}", span.cluster));
+            }
+            for span in self.source.other_spans() {
+                output::line(&format!(
+                    "cluster {:032x}: not verified without --cluster; archived from {span}",
+                    span.cluster
+                ));
             }
             for (cluster, gap) in gaps {
                 output::line(&format!(

@@ -59,14 +59,16 @@ impl ArchiveArgs {
             None => Credentials::Environment,
         };
         let location = location.parse().map_err(failure)?;
-        let source =
-            ArchiveSource::open(&location, &options, self.cluster.map(u128::from).or(own), &Moment::Latest)?;
+        let source = ArchiveSource::list(&location, &options, |catalog| {
+            let own = own.map(|own| catalog.newest_branch(own.into()));
+            self.cluster.or(own).or_else(|| catalog.running_branch())
+        })?;
         if source.is_empty() {
             return Err(
                 anyhow!("{location} holds no backup; expected the value of the setting archive").into()
             );
         }
-        Ok(source)
+        Ok(if self.cluster.is_none() { source.with_closed_branches() } else { source })
     }
 }
 
@@ -81,7 +83,7 @@ pub(crate) struct ArchiveSource {
     archive: Archive,
     catalog: Catalog,
     cluster: Option<ClusterId>,
-    /// Oldest first.
+    /// Oldest first, and the selected cluster last.
     lineage: Vec<ClusterId>,
     spans: Vec<Span>,
     cursor: RefCell<Option<Cursor>>,
@@ -102,12 +104,24 @@ struct Cursor {
 }
 
 impl ArchiveSource {
-    /// Lists an archive. A `moment` that its clusters have in common needs no `cluster`. It must not be called from async code.
+    /// Lists an archive. A `moment` that names a cluster, or that its clusters have in common, needs no `cluster`. It
+    /// must not be called from async code.
     pub(crate) fn open(
         location: &Location,
         options: &Options,
         cluster: Option<u128>,
         moment: &Moment,
+    ) -> Result<Self, Failure> {
+        let cluster = if let Moment::In(named, _) = moment { Some(*named) } else { cluster };
+        ArchiveSource::list(location, options, |catalog| {
+            cluster.map(ClusterId::from).or_else(|| catalog.any_with(target_of(moment.stop()?)))
+        })
+    }
+
+    fn list(
+        location: &Location,
+        options: &Options,
+        select: impl FnOnce(&Catalog) -> Option<ClusterId>,
     ) -> Result<Self, Failure> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().context("cannot start a thread")?;
@@ -121,20 +135,44 @@ impl ArchiveSource {
                 Ok((archive, catalog))
             })
             .map_err(failure)?;
-        let cluster = cluster.map(ClusterId::from).or_else(|| {
-            catalog.any_with(match moment {
-                Moment::Time(time) => Target::Time(time.ms.try_into().ok()?),
-                Moment::Entry(index) => Target::Index(*index),
-                Moment::Before(position) => Target::Index(position.index),
-                Moment::Latest | Moment::BeforeLastFlush => return None,
-            })
-        });
+        let cluster = select(&catalog);
         let timelines =
             if catalog.is_empty() { Vec::new() } else { catalog.lineage(cluster).map_err(failure)? };
         let lineage = timelines.iter().rev().map(|timeline| timeline.cluster()).collect();
         let spans = timelines.into_iter().rev().flat_map(spans_of).collect();
         let (cursor, digests) = Default::default();
         Ok(ArchiveSource { archive, catalog, cluster, lineage, spans, cursor, digests, runtime })
+    }
+
+    /// Adds the histories that the selected cluster has lost in a rollback.
+    fn with_closed_branches(mut self) -> Self {
+        let Some(selected) = self.lineage.pop() else { return self };
+        let closed = self.catalog.closed_branches(selected).map(Timeline::cluster);
+        let closed: Vec<_> = closed.filter(|branch| !self.lineage.contains(branch)).collect();
+        self.lineage.extend(closed.into_iter().chain([selected]));
+        self.spans = self.timelines().flat_map(spans_of).collect();
+        self
+    }
+
+    /// Returns the id under which a running cluster archives.
+    pub(crate) fn branch_of(&self, cluster: u128) -> u128 {
+        self.catalog.newest_branch(cluster.into()).into()
+    }
+
+    /// Returns the history of the clusters that are not read.
+    pub(crate) fn other_spans(&self) -> Vec<Span> {
+        let others = self.catalog.timelines().iter().filter(|other| !self.lineage.contains(&other.cluster()));
+        others.flat_map(spans_of).collect()
+    }
+
+    /// Names the clusters that are not read.
+    pub(crate) fn note_others(&self, progress: &mut Progress) {
+        for span in self.other_spans() {
+            let cluster = span.cluster;
+            progress.note(&format!(
+                "the archive also holds {span} of another cluster; --cluster {cluster:032x} selects it"
+            ));
+        }
     }
 
     /// Returns whether nothing was ever archived. An archive that has lost files has no span either, but is not empty.
@@ -197,6 +235,30 @@ impl ArchiveSource {
             .ok_or_else(|| anyhow!("{} has no files of cluster {:032x}", self.name(), span.cluster).into())
     }
 
+    /// Returns the span of the lineage that has a stop.
+    fn find(&self, stop: Stop) -> Result<&Span, Failure> {
+        // A cluster that was restored to this position has only a part of the entry, so prefer its parent.
+        if let Stop::Before(position) = stop
+            && let Ok((span, _)) = self.plan(Target::Index(position.index.saturating_sub(1)))
+            && span.reaches(stop)
+        {
+            return Ok(span);
+        }
+        Ok(self.plan(target_of(stop))?.0)
+    }
+
+    /// Describes the clusters that have a stop, except one.
+    fn describe_covering(&self, stop: Stop, except: Option<u128>) -> Option<String> {
+        let covering = self.catalog.covering(target_of(stop)).map(Timeline::cluster);
+        let ids: Vec<_> = covering
+            .filter(|id| Some(u128::from(*id)) != except)
+            .map(|id| format!("--cluster {id}"))
+            .collect();
+        (!ids.is_empty()).then(|| {
+            format!("another cluster in the archive has {stop}: select it with {}", ids.join(" or "))
+        })
+    }
+
     /// Returns the span with a target, and the last entry that a replay needs.
     fn plan(&self, target: Target) -> Result<(&Span, u64), Failure> {
         let (_, plan) = self.catalog.plan(self.cluster, target).map_err(failure)?;
@@ -252,16 +314,36 @@ impl Source for ArchiveSource {
         let Some(stop) = stop else {
             return self.plan(Target::Latest).map(|(span, last)| (span, Stop::After(last)));
         };
-        let (span, _) = match stop {
-            Stop::Time(time_ms) => self.plan(Target::Time(time_ms.try_into().unwrap_or(i64::MAX)))?,
-            Stop::After(index) => self.plan(Target::Index(index))?,
-            // A cluster that was restored to this position has only a part of the entry, so prefer its parent.
-            Stop::Before(position) => match self.plan(Target::Index(position.index.saturating_sub(1))) {
-                Ok(found) if found.0.reaches(stop) => found,
-                _ => self.plan(Target::Index(position.index))?,
-            },
-        };
+        let span = self.find(stop).map_err(|failure| match self.describe_covering(stop, None) {
+            Some(others) => Failure::new(failure.code, anyhow!("{failure}; {others}")),
+            None => failure,
+        })?;
         Ok((span, stop))
+    }
+
+    fn alternatives(&self, stop: Stop, cluster: u128) -> Option<String> {
+        self.describe_covering(stop, Some(cluster))
+    }
+
+    fn first_abandoned(&self, cluster: u128) -> Option<u64> {
+        let mut first = None;
+        for timeline in self.catalog.lineage(self.cluster).ok()? {
+            if u128::from(timeline.cluster()) == cluster {
+                return first;
+            }
+            // The entry after the branch point is the parent's, as in `find`.
+            let after = timeline.parent().map(|parent| parent.at.index.saturating_add(2));
+            first = first.into_iter().chain(after).min();
+        }
+        Some(0)
+    }
+}
+
+fn target_of(stop: Stop) -> Target {
+    match stop {
+        Stop::Time(time_ms) => Target::Time(time_ms.try_into().unwrap_or(i64::MAX)),
+        Stop::After(index) => Target::Index(index),
+        Stop::Before(position) => Target::Index(position.index),
     }
 }
 

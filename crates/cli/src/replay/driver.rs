@@ -26,13 +26,21 @@ pub(crate) fn locate<'a>(
     moment: &Moment,
     progress: &mut Progress,
 ) -> Result<Target<'a>, Failure> {
-    let (span, stop) = source.resolve(match moment {
-        // Without the latest entries, the last flush is unknown.
-        Moment::Latest | Moment::BeforeLastFlush => None,
-        Moment::Time(time) => Some(Stop::Time(time.ms)),
-        Moment::Entry(index) => Some(Stop::After(*index)),
-        Moment::Before(position) => Some(Stop::Before(*position)),
-    })?;
+    if let (Moment::In(cluster, _), Some(stop)) = (moment, moment.stop()) {
+        let has_stop =
+            |span: &&Span| span.cluster == *cluster && span.starts_before(stop) && span.reaches(stop);
+        let span = source.spans().iter().find(has_stop).ok_or_else(|| {
+            let spans = source.spans().iter().map(|span| format!("{span} of cluster {:032x}", span.cluster));
+            let covered = spans.collect::<Vec<_>>().join(", and ");
+            anyhow!("{stop} of cluster {cluster:032x} is not in {}, which covers {covered}", source.name())
+        })?;
+        return Ok(Target { span, stop, flush: None });
+    }
+    // Without the latest entries, the last flush is unknown too.
+    let (span, stop) = source.resolve(moment.stop())?;
+    if let Some(others) = moment.stop().and_then(|stop| source.alternatives(stop, span.cluster)) {
+        progress.note(&format!("warning: using {stop} of cluster {:032x}; {others}", span.cluster));
+    }
     if *moment != Moment::BeforeLastFlush {
         return Ok(Target { span, stop, flush: None });
     }

@@ -65,14 +65,15 @@ pub(crate) fn no_flush(source: &dyn Source, what: &str) -> Failure {
     anyhow!("found no FLUSHALL or FLUSHDB that removed {what} in {name}, which covers {covered}").into()
 }
 
-/// Visits the flushes of a source, newest first.
+/// Visits the flushes of a source, newest first. To continue, `visit` returns the cluster time back to which the search
+/// must go.
 pub(crate) fn for_each_flush<'a>(
     source: &'a dyn Source,
     scope: &Scope,
     progress: &mut Progress,
-    mut visit: impl FnMut(&'a Span, Flush) -> ControlFlow<()>,
+    mut visit: impl FnMut(&'a Span, Flush) -> ControlFlow<(), u64>,
 ) -> Result<(), Failure> {
-    let mut later: Option<&Span> = None;
+    let (mut later, mut oldest_ms): (Option<&Span>, u64) = (None, 0);
     for span in source.spans().iter().rev() {
         if let Some(next) = later.filter(|later| later.cluster == span.cluster).and_then(Span::first_index) {
             let (first, last) = (span.last + 1, next.saturating_sub(1));
@@ -85,9 +86,11 @@ pub(crate) fn for_each_flush<'a>(
         for count in (usize::from(!span.from_empty)..=span.snapshots.len()).rev() {
             let snapshots = &span.snapshots[..count];
             for flush in flushes_after(source, span, snapshots, last, scope, progress)?.into_iter().rev() {
-                if visit(span, flush).is_break() {
-                    return Ok(());
-                }
+                let ControlFlow::Continue(time_ms) = visit(span, flush) else { return Ok(()) };
+                oldest_ms = time_ms;
+            }
+            if snapshots.last().is_some_and(|snapshot| snapshot.time_ms < oldest_ms) {
+                return Ok(());
             }
             last = snapshots.last().map_or(0, |snapshot| snapshot.index);
         }

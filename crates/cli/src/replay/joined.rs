@@ -6,12 +6,12 @@ use std::io::Read;
 use anyhow::anyhow;
 use quorate_recovery::replay::Entry;
 
-use super::{ClusterSource, Snapshot, Source, Span};
+use super::{ArchiveSource, ClusterSource, Snapshot, Source, Span};
 use crate::exit::{Code, Failure};
 
 /// The uninterrupted history that ends in the cluster's present.
 pub(crate) struct JoinedSource<'a> {
-    archive: &'a dyn Source,
+    archive: &'a ArchiveSource,
     /// The archive's part of the history.
     archived: &'a Span,
     cluster: &'a ClusterSource,
@@ -19,13 +19,12 @@ pub(crate) struct JoinedSource<'a> {
 }
 
 impl<'a> JoinedSource<'a> {
-    pub(crate) fn new(archive: &'a dyn Source, cluster: &'a ClusterSource) -> Result<Self, Failure> {
+    pub(crate) fn new(archive: &'a ArchiveSource, cluster: &'a ClusterSource) -> Result<Self, Failure> {
         let (live, first) = (cluster.span(), cluster.first());
-        let mut own = archive.spans().iter().filter(|span| span.cluster == live.cluster).peekable();
+        let id = archive.branch_of(live.cluster);
+        let mut own = archive.spans().iter().filter(|span| span.cluster == id).peekable();
         if own.peek().is_none() {
-            return Err(
-                anyhow!("{} has no files of the cluster {:032x}", archive.name(), live.cluster).into()
-            );
+            return Err(anyhow!("{} has no files of the cluster {id:032x}", archive.name()).into());
         }
         let archived = own.find(|span| span.last.saturating_add(1) >= first).ok_or_else(|| {
             anyhow!(

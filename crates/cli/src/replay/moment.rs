@@ -11,6 +11,7 @@ use jiff::civil;
 use jiff::tz::{Offset, TimeZone};
 use quorate_recovery::replay::Position;
 
+use super::Stop;
 use crate::output;
 
 const DURATION_UNITS: [(&[&str], u64); 5] = [
@@ -34,6 +35,8 @@ pub(crate) enum Moment {
     Before(Position),
     /// Before the last flush that removed keys.
     BeforeLastFlush,
+    /// An entry or a position in the log of this cluster. Its relatives have other entries there.
+    In(u128, Box<Moment>),
 }
 
 /// A time that a user gave.
@@ -68,6 +71,17 @@ pub(crate) enum InvalidMoment {
 }
 
 impl Moment {
+    /// Returns where a replay stops, unless that depends on the source.
+    pub(crate) fn stop(&self) -> Option<Stop> {
+        match self {
+            Moment::Latest | Moment::BeforeLastFlush => None,
+            Moment::Time(time) => Some(Stop::Time(time.ms)),
+            Moment::Entry(index) => Some(Stop::After(*index)),
+            Moment::Before(position) => Some(Stop::Before(*position)),
+            Moment::In(_, place) => place.stop(),
+        }
+    }
+
     /// Prints how a time was read.
     pub(crate) fn announce(&self) {
         if let Some(reading) = self.reading() {
@@ -85,6 +99,13 @@ impl Moment {
     fn parse(text: &str, now: Timestamp, local: &TimeZone) -> Result<Moment, InvalidMoment> {
         let text = text.trim();
         let lower = text.to_ascii_lowercase();
+        if let Some((place, cluster)) = lower.split_once('@').filter(|(place, _)| !place.is_empty()) {
+            let cluster = crate::restore::cluster_id(cluster).map_err(|_| InvalidMoment::Syntax)?;
+            return match Moment::parse(place, now, local)? {
+                place @ (Moment::Entry(_) | Moment::Before(_)) => Ok(Moment::In(cluster, Box::new(place))),
+                _ => Err(InvalidMoment::Syntax),
+            };
+        }
         if let Some(index) = lower.strip_prefix("entry:") {
             return number(index).map(Moment::Entry);
         }
@@ -133,6 +154,7 @@ impl fmt::Display for Moment {
             Moment::Entry(index) => write!(f, "entry:{index}"),
             Moment::Before(position) => write!(f, "before:{position}"),
             Moment::BeforeLastFlush => f.write_str("before-flush"),
+            Moment::In(cluster, place) => write!(f, "{place}@{cluster:032x}"),
         }
     }
 }

@@ -26,6 +26,17 @@ pub(crate) trait Source {
     /// Returns a bounded number of consecutive entries, at least the entry `from`. They may extend beyond the span.
     fn read_log(&self, span: &Span, from: u64) -> Result<Vec<Entry>, Failure>;
 
+    /// Describes the other clusters that have a stop, which was found in `cluster`.
+    fn alternatives(&self, _stop: Stop, _cluster: u128) -> Option<String> {
+        None
+    }
+
+    /// Returns the first entry of a cluster whose position needs the cluster's id, because it would otherwise mean a
+    /// relative's entry.
+    fn first_abandoned(&self, _cluster: u128) -> Option<u64> {
+        None
+    }
+
     /// Returns the span that has a stop. Without a stop, returns the latest.
     fn resolve(&self, stop: Option<Stop>) -> Result<(&Span, Stop), Failure> {
         let mut spans = self.spans().iter().rev().filter(|span| span.first_index().is_some());

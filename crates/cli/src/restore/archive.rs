@@ -46,6 +46,9 @@ pub(super) fn stage(
     progress: &mut Progress,
 ) -> Result<Restored, Failure> {
     let Target { span, stop, flush } = replay::locate(source, moment, progress)?;
+    if moment.stop().is_none() {
+        source.note_others(progress);
+    }
     if let Some(flush) = flush {
         progress.note(&format!("the last flush is {flush}"));
     }
@@ -68,6 +71,8 @@ pub(super) fn stage(
     let _absent = (fs::remove_file(&download), fs::remove_dir_all(&result));
     progress.announce("writing the restored state");
     let (file, contents) = state.save(&result).context("cannot write the restored state")?;
+    // Resetting the time loads the state again.
+    drop(state);
     let (exact, requests) = match stop {
         Stop::Before(position) => (Moment::Before(position), Some(position.request)),
         Stop::Time(_) | Stop::After(_) => (Moment::Entry(index), None),

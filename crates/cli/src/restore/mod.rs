@@ -23,6 +23,9 @@ use crate::replay::{Moment, format_time, is_archive};
 use crate::settings::{ServeArgs, environment, load};
 use crate::{output, usage};
 
+/// A restored cluster time that is further ahead of the host's clock gets a warning.
+const TIME_AHEAD_MS_MAX: u64 = 3_600_000;
+
 /// Arguments of `quorate restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
@@ -47,6 +50,10 @@ pub(crate) struct RestoreArgs {
     /// Do not restore settings changed with CONFIG SET, except requirepass and a raised number of databases.
     #[arg(long)]
     without_settings: bool,
+    /// Set cluster time back to this host's clock, if it is ahead. Every key keeps its remaining TTL. A backup file
+    /// needs --stage.
+    #[arg(long)]
+    reset_time: bool,
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
@@ -73,6 +80,7 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), Failure> {
             args.file.display()
         ))),
         None if args.stage => stage_file(args, &options),
+        None if args.reset_time => Err(usage("--reset-time requires --stage for a backup file")),
         None => write_node(args, &options),
     }
 }
@@ -80,7 +88,14 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), Failure> {
 fn open_stage(args: &RestoreArgs, options: &ServeOptions) -> Result<Stage, Failure> {
     let mut stage = Stage::open(&options.data_dir).map_err(|error| backup_failure(&args.file, error))?;
     (stage.users, stage.settings) = (!args.without_users, !args.without_settings);
+    if args.reset_time {
+        stage.reset_time(now_ms());
+    }
     Ok(stage)
+}
+
+fn now_ms() -> u64 {
+    jiff::Timestamp::now().as_millisecond().unsigned_abs()
 }
 
 fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> Result<(), Failure> {
@@ -96,8 +111,10 @@ fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> R
     print_staged(args, options, restored.lineage, &restored.contents, more);
     if !args.json {
         output::line(&format!(
-            "to restore exactly this state on another node, use --to {} --cluster {:032x}",
-            restored.exact, restored.cluster
+            "to restore exactly this state on another node, use --to {} --cluster {:032x}{}",
+            restored.exact,
+            restored.cluster,
+            if args.reset_time { " --reset-time" } else { "" }
         ));
     }
     Ok(())
@@ -122,6 +139,13 @@ fn print_staged(
     contents: &Contents,
     mut more: Value,
 ) {
+    if !args.reset_time && lineage.time_ms > now_ms() + TIME_AHEAD_MS_MAX {
+        output::note(&format!(
+            "quorate: warning: the restored cluster time, {}, is ahead of this host's clock; if the clock is right, \
+             repeat the command with --reset-time\n",
+            format_time(lineage.time_ms)
+        ));
+    }
     if args.json {
         more["fingerprint"] = json!(format!("{:016x}", lineage.fingerprint));
         more["parent"] = json!(lineage.parent.map(|parent| format!("{parent:032x}")));

@@ -9,7 +9,10 @@ use crate::exit::Failure;
 use crate::progress::Progress;
 use crate::replay::{self, Flush, Source};
 
-/// Returns the position of the flush to undo, and the flushes back to it, newest first. With `lists_all`, the search
+/// An undo also names the flushes of this period before the one that it undoes. They may have removed most of the data.
+const EARLIER_FLUSHES_MS: u64 = 24 * 3_600_000;
+
+/// Returns the position of the flush to undo, and the flushes around it, newest first. With `lists_all`, the search
 /// continues to the start of the source.
 pub(super) fn select(
     source: &dyn Source,
@@ -19,11 +22,13 @@ pub(super) fn select(
 ) -> Result<(Position, Vec<Flush>), Failure> {
     // Without the latest entries, the last flush is unknown.
     source.resolve(None)?;
-    let mut flushes = Vec::new();
+    let (mut flushes, mut oldest_ms) = (Vec::new(), None);
     let searched = replay::for_each_flush(source, scope, progress, |_, flush| {
-        let is_done = flush.is_in_scope && !lists_all;
+        if flush.is_in_scope && !lists_all {
+            oldest_ms.get_or_insert(flush.time_ms.saturating_sub(EARLIER_FLUSHES_MS));
+        }
         flushes.push(flush);
-        if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        ControlFlow::Continue(oldest_ms.unwrap_or(0))
     });
     if let Some(position) = flushes.iter().find(|flush| flush.is_in_scope).map(|flush| flush.position) {
         if let Err(failure) = searched {

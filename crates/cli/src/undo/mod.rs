@@ -25,6 +25,9 @@ use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 use crate::{output, usage};
 
+const OTHER_HISTORY: &str =
+    "a position with a cluster id is not in the running cluster's log; use `quorate restore`";
+
 /// Arguments of `quorate undo`.
 #[derive(Debug, Args)]
 pub(crate) struct UndoArgs {
@@ -74,6 +77,9 @@ fn position(text: &str) -> Result<Position, String> {
     let parse = |(index, request): (&str, &str)| {
         Some(Position { index: index.parse().ok()?, request: request.parse().ok()? })
     };
+    if text.contains('@') {
+        return Err(OTHER_HISTORY.to_owned());
+    }
     let expected = "expected ENTRY.REQUEST, such as 812.3; `quorate history KEY` lists the positions";
     text.split_once('.').and_then(parse).ok_or_else(|| expected.to_owned())
 }
@@ -82,6 +88,9 @@ fn position(text: &str) -> Result<Position, String> {
 pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
     if args.json && !args.yes && !args.dry_run {
         return Err(usage("--json cannot ask for confirmation; add --dry-run or --yes"));
+    }
+    if matches!(args.at, Some(Moment::In(..))) {
+        return Err(usage(OTHER_HISTORY));
     }
     let cluster = ClusterSource::open(&args.url, &args.credentials, &args.tls)?;
     let mut progress = Progress::new();

@@ -22,6 +22,7 @@ const VALID: &[(&str, &str)] = &[
     ("entry:812", "entry:812"),
     ("before:812", "before:812.0"),
     ("before:812.3", "before:812.3"),
+    ("before:812@0123456789ABCDEF0123456789abcdef", "before:812.0@0123456789abcdef0123456789abcdef"),
     ("before-flush", "before-flush"),
     ("LATEST", "latest"),
 ];
@@ -48,6 +49,8 @@ fn nothing_is_guessed() {
     let syntax = [
         "",
         "812",
+        "before:812@1",
+        "latest@0123456789abcdef0123456789abcdef",
         "14.05",
         "14:5",
         "03/04/2026",
