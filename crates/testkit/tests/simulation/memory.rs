@@ -50,9 +50,15 @@ impl MemoryLevel {
         let theme = scenario::theme(seed);
         // That theme crashes all nodes and may cost one its disk, which needs an operator at this level.
         let is_excluded = DISK_SEEDS.contains(&seed) || theme == Some(Theme::CorruptRecord);
+        // Managed membership would undo the changes of the others.
+        let is_possible = |outage: &Outage| {
+            !crate::services::is_service_run(seed)
+                || !matches!(outage, Outage::RunningLearner | Outage::AbsentVoter | Outage::MembershipChange)
+        };
         (seed.is_multiple_of(SEED_STRIDE) && !is_excluded).then(|| MemoryLevel {
             seeds: Seeds::new(seed.rotate_left(32)),
-            outage: OUTAGES[(seed / SEED_STRIDE) as usize % OUTAGES.len()].filter(|_| theme.is_none()),
+            outage: OUTAGES[(seed / SEED_STRIDE) as usize % OUTAGES.len()]
+                .filter(|outage| theme.is_none() && is_possible(outage)),
         })
     }
 
@@ -128,6 +134,7 @@ impl Run {
             level.add_blackouts(&mut plan);
         }
         level.add_switches(&mut plan);
+        self.add_actions(&mut plan);
         plan.into_iter().try_for_each(|planned| self.inject(planned))
     }
 

@@ -26,7 +26,8 @@ const QUICK: [Mutation; 5] = [
     Mutation::RepliesSwapped,
 ];
 /// The mutations that only service runs can find.
-const IN_SERVICES: [Mutation; 6] = [
+const IN_SERVICES: [Mutation; 7] = [
+    Mutation::RollbackForgotten,
     Mutation::LatestRelativeWins,
     Mutation::EntryNotArchived,
     Mutation::RangeWithoutSnapshot,

@@ -2,17 +2,20 @@
 //!
 //! - A restore equals the state that its cluster had at that entry.
 //! - What the leader's status calls restorable can be restored.
+//! - Only a rollback of all disks closes a branch.
 
 use std::error::Error;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-use quorate_archive::{Archive, Plan, Target, Timeline};
+use quorate_archive::{Archive, ClusterId, Plan, Target, Timeline};
+use quorate_engine::Value;
 use quorate_recovery::RestoreSource;
 use quorate_recovery::replay::{Entry, LogId, Replay};
 use quorate_server::ArchiveStatus;
 use quorate_storage::disk::sim::SimDisk;
 
+use super::Site;
+use super::disasters::Data;
 use super::store::{Health, SimStore};
 use crate::STACK_BYTES;
 use crate::run::{RECOVERY_TIMEOUT, Run};
@@ -65,8 +68,13 @@ async fn replay(
 
 /// Returns a source that restores the archive's latest state, as `restore-from` does. If it cannot choose among
 /// the clusters, the operator names `production`.
-pub(super) fn restore_source(store: Arc<SimStore>, production: Arc<Mutex<Option<u128>>>) -> RestoreSource {
+pub(super) fn restore_source(site: &Site) -> RestoreSource {
+    let (store, production, recovered) =
+        (site.store.clone(), site.production.clone(), site.recovered.clone());
     Arc::new(move |stage, _report| {
+        if let Some(backup) = &*recovered.lock() {
+            return Ok(Some(stage.stage_copy(&mut backup.as_slice(), None)?));
+        }
         if *store.health.lock() == Health::Down {
             return Err("the store is down".into());
         }
@@ -92,8 +100,45 @@ pub(super) fn restore_source(store: Arc<SimStore>, production: Arc<Mutex<Option<
 }
 
 impl Run {
-    /// Waits until the archive has all applied entries, and checks its invariants.
-    pub(super) fn check_archive(&mut self) -> Result<(), String> {
+    /// Waits until the archive has all applied entries, and checks its invariants. Returns the id of the cluster's files.
+    pub(super) fn check_archive(&mut self) -> Result<ClusterId, String> {
+        let id = self.check_archived_states()?;
+        match self.leader_archive_status().and_then(|(_, _, mut status)| status.rolled_back.pop()) {
+            Some(branch) => Err(format!("the archive reports a rollback that did not happen: {branch:?}")),
+            None => Ok(id),
+        }
+    }
+
+    /// Returns whether the latest state of any cluster in the archive has this data.
+    pub(super) fn is_in_archive(&self, data: &Data) -> Result<bool, String> {
+        let found = read(&self.site().store, async |archive: Archive| {
+            for timeline in archive.catalog().await?.timelines() {
+                let Ok(plan) = timeline.plan(Target::Latest) else { continue };
+                let state = replay(&archive, timeline, &plan, |_| Ok(())).await?;
+                let has = |pair: &(Value, Value)| match pair {
+                    (Value::Bulk(key), Value::Bulk(dump)) => {
+                        state.data().get(0, key).is_some_and(|key| key.dump() == dump[..])
+                    }
+                    _ => false,
+                };
+                if data.iter().all(has) {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        found.map_err(|error| format!("cannot read the archive: {error}"))
+    }
+
+    /// Returns the parent that a cluster has recorded in the archive.
+    pub(super) fn archived_parent(&self, cluster: ClusterId) -> Result<Option<ClusterId>, String> {
+        let parent =
+            read(&self.site().store, async |archive: Archive| Ok(archive.timeline(cluster).await?.parent()));
+        parent.map(|parent| parent.map(|parent| parent.cluster)).map_err(|error| error.to_string())
+    }
+
+    /// Like [`Run::check_archive`], but the archive may keep a closed branch.
+    pub(super) fn check_archived_states(&mut self) -> Result<ClusterId, String> {
         let applied = self.invariants.applied_anywhere();
         let is_current = |status: ArchiveStatus| {
             status.error.is_none()
@@ -135,16 +180,19 @@ impl Run {
             }
             Ok(())
         });
-        checked.map_err(|error| format!("the archive does not hold what its status says: {error}"))
+        checked.map_err(|error| format!("the archive does not hold what its status says: {error}"))?;
+        Ok(cluster.into())
     }
 
-    /// Returns the cluster's id, and the time and the archive's status on the leader.
+    /// Returns the id of the cluster's files, and the time and the archive's status on the leader.
     fn leader_archive_status(&self) -> Option<(u128, i64, ArchiveStatus)> {
         self.hosts.values().find_map(|host| {
             let services = host.services.lock().clone()?;
             let node = services.node();
             node.leadership()?.borrow().leader_is_me.then_some(())?;
-            Some((node.retained().ok()?.cluster, node.cluster_time_ms(), services.archive_status()?))
+            let status = services.archive_status()?;
+            let id: ClusterId = status.cluster.as_ref()?.parse().ok()?;
+            Some((id.into(), node.cluster_time_ms(), status))
         })
     }
 }

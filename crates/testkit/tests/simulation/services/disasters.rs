@@ -16,12 +16,15 @@ use crate::sim;
 use crate::world::between;
 
 /// The serialised value of every key without an expiry.
-type Data = Vec<(Value, Value)>;
+pub(super) type Data = Vec<(Value, Value)>;
 
 impl Run {
     /// In some service runs, forms the cluster with node 1 alone, and takes an image of its disk before the others join.
     pub(crate) fn grow_from_one_node(&mut self) -> Result<(), String> {
-        let Some(site) = self.site.clone().filter(|site| self.skewed_node != 1 && site.seeds.below(2) == 0)
+        let Some(site) = self
+            .site
+            .clone()
+            .filter(|site| self.memory_level.is_none() && self.skewed_node != 1 && site.seeds.below(2) == 0)
         else {
             return Ok(());
         };
@@ -53,7 +56,7 @@ impl Run {
         self.note(format_args!("node 1 is restored from its first image"));
         self.stop_all();
         self.forked = Some(1);
-        // Otherwise it would archive its own history, and the cluster would then refuse to continue that archive.
+        // Otherwise it would take the cluster's archive for that of a rollback, and start a branch.
         self.act(Action::Store { health: Health::Down, length: Duration::ZERO });
         self.repairs.clear();
         self.hosts[&1].disk.restore_image(image);
@@ -105,11 +108,15 @@ impl Run {
             self.restore_from_archive()?;
             self.expect_data(&before, "a restore")?;
         }
-        Ok(())
+        match seeds.below(3) {
+            0 => self.roll_back_all_disks(),
+            1 => self.recover_from_one_disk(),
+            _ => Ok(()),
+        }
     }
 
     /// All disks are lost. The nodes restore the archive as they start, while faults interrupt them.
-    fn restore_from_archive(&mut self) -> Result<(), String> {
+    pub(super) fn restore_from_archive(&mut self) -> Result<(), String> {
         let seeds = self.site().seeds.clone();
         self.note(format_args!("all disks are lost"));
         self.stop_all();
@@ -136,14 +143,14 @@ impl Run {
     }
 
     /// Cuts the power of all hosts. They stay down until they are restarted.
-    fn stop_all(&mut self) {
+    pub(super) fn stop_all(&mut self) {
         (1..=self.nodes).for_each(|number| self.die(number, true, Duration::ZERO));
         self.repairs.clear();
         self.record.lock().applied.clear();
     }
 
     /// Writes a key that no earlier state has, and returns the data.
-    fn write_and_read_all(&mut self) -> Result<Data, String> {
+    pub(super) fn write_and_read_all(&mut self) -> Result<Data, String> {
         let marker = format!("marker-{}", self.site().seeds.draw());
         self.until_answer("a write is served", move |services| {
             let marker = marker.clone();
@@ -168,7 +175,7 @@ impl Run {
         })
     }
 
-    fn expect_data(&mut self, expected: &Data, event: &str) -> Result<(), String> {
+    pub(super) fn expect_data(&mut self, expected: &Data, event: &str) -> Result<(), String> {
         let found = self.read_all()?;
         let missing = expected.iter().find(|entry| !found.contains(entry));
         match missing.or_else(|| found.iter().find(|entry| !expected.contains(entry))) {

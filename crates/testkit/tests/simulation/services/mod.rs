@@ -8,6 +8,7 @@
 
 mod archive;
 mod disasters;
+mod last_copy;
 pub(crate) mod operator;
 mod spare_hosts;
 mod store;
@@ -26,12 +27,11 @@ use quorate_storage::Identity;
 
 use self::store::SimStore;
 use crate::liveness::scenario;
-use crate::memory::MemoryLevel;
 use crate::world::{PEER_PORT, Seeds};
 
 /// The first seed that may be a service run. Earlier seeds keep the runs that the corpus and the mutations rely on.
 const FIRST_SEED: u64 = 3_200;
-/// From then on, one in this many seeds is one, unless it is another kind of run.
+/// From then on, one in this many seeds is one, unless it is a liveness run. A third of them run at level `memory`.
 const SEED_STRIDE: u64 = 5;
 
 const RETENTION_MS: i64 = 6_000;
@@ -43,10 +43,7 @@ const SETTINGS_FILE: &str = "settings";
 const SETTING: &str = "slowlog-max-len";
 
 pub(crate) fn is_service_run(seed: u64) -> bool {
-    seed >= FIRST_SEED
-        && seed % SEED_STRIDE == 4
-        && scenario::theme(seed).is_none()
-        && MemoryLevel::of(seed).is_none()
+    seed >= FIRST_SEED && seed % SEED_STRIDE == 4 && scenario::theme(seed).is_none()
 }
 
 /// Returns the seeds of all service runs.
@@ -63,6 +60,8 @@ pub(crate) struct Site {
     files: BTreeMap<u32, Arc<SimFiles>>,
     /// The cluster that the operator names if a restore asks which one is meant.
     production: Arc<Mutex<Option<u128>>>,
+    /// A backup from `quorate recover`, which a restore takes instead of the archive.
+    recovered: Arc<Mutex<Option<Vec<u8>>>>,
     /// The disk of node 1 when it was the only member.
     first_image: OnceLock<BTreeMap<String, Vec<u8>>>,
 }
@@ -88,6 +87,7 @@ impl Site {
                 seeds,
                 files,
                 production: Arc::default(),
+                recovered: Arc::default(),
                 first_image: OnceLock::new(),
             };
             site.write_all(VOTERS_FILE, &nodes.to_string());
@@ -130,7 +130,7 @@ impl Site {
             components,
             files: Files::open(&options, &files, has_data).map_err(|error| error.to_string())?,
             archive: Some(Archive::simulated(self.store.clone())),
-            restore: Some(archive::restore_source(self.store.clone(), self.production.clone())),
+            restore: Some(archive::restore_source(self)),
             certificates: Vec::new(),
             allocator: None,
         };

@@ -66,7 +66,8 @@ impl Run {
     pub(crate) fn add_actions(&self, plan: &mut Vec<Planned>) {
         let Some(Site { seeds, .. }) = self.site.as_deref() else { return };
         // A node that loses data must be a minority, and so must the node with the wrong clock.
-        let is_data_safe = !plan.iter().any(|planned| planned.fault.loses_data());
+        let is_data_safe =
+            self.memory_level.is_none() && !plan.iter().any(|planned| planned.fault.loses_data());
         let mut fewer = match self.nodes {
             5 => Some(3),
             _ => (self.skewed_node != 1).then_some(1),

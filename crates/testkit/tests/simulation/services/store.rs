@@ -52,6 +52,11 @@ impl SimStore {
         copy
     }
 
+    /// Deletes a cluster's files, as an operator would.
+    pub(super) fn remove_directory(&self, cluster: &str) {
+        self.files.lock().retain(|key, _| !key.starts_with(cluster));
+    }
+
     fn request<'a, T: Send>(
         &'a self,
         execute: impl FnOnce(&mut BTreeMap<String, (Bytes, i64)>) -> T + Send + 'a,
