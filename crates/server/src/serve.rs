@@ -78,8 +78,9 @@ pub enum ServeError {
     DataDirectory(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A data file is corrupt: restart with an empty directory, to copy the data from the other nodes.
     #[error(
-        "data-dir: {what}; move {} away and restart the node with an empty directory: it then copies the \
-         data from the other nodes",
+        "data-dir: {what}; if quorate doctor on another node shows a quorum, move {} away and restart the node with \
+         an empty directory: it then copies the data from the other nodes. Otherwise this may be the only copy: \
+         run quorate recover",
         path.display()
     )]
     Corrupt {

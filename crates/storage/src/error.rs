@@ -77,7 +77,8 @@ pub enum Error {
     /// The existing log was written by a different engine than the configured one.
     #[error(
         "the data directory has its log in {folder}/, written by another log engine; restore the previous \
-         log-engine setting, or start with an empty data directory"
+         log-engine setting. To switch engines, check with quorate doctor that the other nodes have a quorum, and \
+         then move the data directory away"
     )]
     OtherEngine {
         /// The directory of that log.

@@ -135,8 +135,8 @@ pub(crate) async fn check(
             return Ok(CheckResult { lost, vote, committed: last_committed(&answers) });
         }
         if began.elapsed() > DUPLICATE_TIMEOUT {
-            let why = "the data directory was cloned; stop one of the two processes, or start this one with an \
-                 empty directory";
+            let why = "the data directory was cloned; stop one of the two processes. If quorate doctor shows that the \
+                 cluster is healthy without this one, move its directory away to start it as a new node";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
         report(format!("another process is running as node {}", me.node));

@@ -325,8 +325,9 @@ async fn join_through(
             Ok(_) => {
                 report(format!(
                     "this node was restored to {requested}, but {address} belongs to a cluster with other data; \
-                     stop that cluster and empty its data directories, or delete restore/ in this node's \
-                     data directory and restart it to join"
+                     save that cluster's data with quorate backup, stop it and move its data directories away; or, to \
+                     join it, check the source of the restore with quorate verify, delete restore/ in this node's \
+                     data directory and restart it"
                 ));
                 return None;
             }

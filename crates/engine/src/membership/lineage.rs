@@ -25,12 +25,13 @@ pub(crate) enum Conflict {
     FounderNotRestored { node: u32, theirs: Lineage },
     #[error(
         "node {node} expects a restore to {theirs}, but the lowest-numbered node was restored to {founder}; \
-         stop the node that is wrong, empty its data directory, and restore it with the same moment and flags"
+         stop the node that is wrong, check the source of the restore with quorate verify, move the node's data \
+         directory away, and restore it with the same moment and flags"
     )]
     OtherState { node: u32, theirs: Lineage, founder: Box<Lineage> },
     #[error(
         "node {node} has begun to form an empty cluster, but the lowest-numbered node was restored; stop \
-         node {node}, and empty its data directory"
+         node {node}, check with quorate recover that its data directory holds no keys, and move it away"
     )]
     BegunEmpty { node: u32 },
     #[error(

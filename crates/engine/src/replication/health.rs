@@ -94,7 +94,7 @@ pub enum NotReady {
     /// A node of another cluster is ready at one of this cluster's addresses, so clients could reach both.
     #[error(
         "node {number} serves another cluster, and clients must not reach both; stop the nodes of the cluster \
-         that you do not want, and empty their data directories"
+         that you do not want, save its data with quorate recover, and move their data directories away"
     )]
     OtherCluster {
         /// That node's number.

@@ -115,7 +115,8 @@ impl Restore {
 
     fn unfinished(&self) -> RestoreError {
         RestoreError::Unfinished(io::Error::other(format!(
-            "run quorate restore again, or delete {} to start without its data",
+            "run quorate restore again; to start without its data, check its source with quorate verify, and then \
+             delete {}",
             self.disk.folder().unwrap_or(Path::new("")).join("restore").display()
         )))
     }

@@ -279,7 +279,8 @@ impl Sink for Check<'_> {
             (Rejection::LibraryExists, OnConflict::Skip) => Ok(()),
             (Rejection::LibraryExists, OnConflict::Error) => Err(Error::Conflict(library)),
             _ => Err(Error::Unimportable(format!(
-                "cannot load {library}: {}; fix or delete it on the source, and save the file again",
+                "cannot load {library}: {}; keep this file as a copy, fix or delete the library on the source, and \
+                 save a new file",
                 text.escape_debug()
             ))),
         }
@@ -288,9 +289,9 @@ impl Sink for Check<'_> {
     fn replay(&mut self, commands: &[(u32, Vec<Vec<u8>>)]) -> Result<(), Error> {
         match self.on_conflict {
             OnConflict::Error if !self.is_target_empty => {
-                let what = "the target is not empty, and the commands of an AOF would modify its keys; empty the target, \
-                            or use --on-conflict replace to replay them on top of the existing data, where commands such as INCR \
-                            and RPUSH add to the existing values";
+                let what = "the target is not empty, and the commands of an AOF would modify its keys; save it with \
+                            quorate backup, and then empty the target, or use --on-conflict replace to replay them on top of \
+                            the existing data, where commands such as INCR and RPUSH add to the existing values";
                 return Err(Error::NotEmpty(what.into()));
             }
             OnConflict::Skip => {

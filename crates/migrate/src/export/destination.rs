@@ -55,8 +55,8 @@ impl Destination {
         let keys: u64 = connection.databases()?.iter().map(|(_, keys)| keys).sum();
         if !flush && (keys > 0 || libraries.is_some_and(|count| count > 0)) {
             return Err(Error::NotEmpty(format!(
-                "{} is not empty: it has {keys} keys and {} function libraries. Add --flush to delete them and \
-                 replace them with the cluster's data",
+                "{} is not empty: it has {keys} keys and {} function libraries. Unless they are copies, save them with \
+                 redis-cli --rdb. Add --flush to delete them and replace them with the cluster's data",
                 address.name(),
                 libraries.unwrap_or(0)
             )));

@@ -234,8 +234,8 @@ impl Applier {
             let text = String::from_utf8_lossy(text);
             if is_staged_rename(request) || rejection != Rejection::NoKey {
                 return Err(Error::Diverged(format!(
-                    "the target has diverged from the source: {name} failed with {text}. Empty the target and start \
-                     the import again"
+                    "the target has diverged from the source: {name} failed with {text}. If clients have written to \
+                     the target, save it with quorate backup. Empty the target and start the import again"
                 )));
             }
             // The key may have been skipped as unsupported, or have got its expiry from a verbatim script.

@@ -306,9 +306,9 @@ impl Import<'_> {
         }
         if !self.was_empty {
             return Err(Error::NotEmpty(
-                "the source rejected a partial resync, and a full sync needs an empty target: delete the imported \
-                 keys and quorate:import:progress, then start again. A larger repl-backlog-size on the source \
-                 prevents this"
+                "the source rejected a partial resync, and a full sync needs an empty target: check with DBSIZE \
+                 that the source still has its data, delete the imported keys and quorate:import:progress, then \
+                 start again. A larger repl-backlog-size on the source prevents this"
                     .into(),
             ));
         }

@@ -50,8 +50,8 @@ pub(super) fn check_target(
     };
     if options.verify {
         return Err(Error::NotEmpty(format!(
-            "{what}. The verification at the cutover would fail on these keys: empty the target, import into another \
-             database (--db FROM=TO), or use --no-verify"
+            "{what}. The verification at the cutover would fail on these keys: import into another database \
+             (--db FROM=TO), use --no-verify, or save the target with quorate backup and empty it"
         )));
     }
     let what = format!(

@@ -321,8 +321,8 @@ fn walk_of(key: &[u8], kind: &[u8], details: Details) -> Result<ValueReader, Err
     ValueReader::new(key, kind, details).ok_or_else(|| {
         let kind = String::from_utf8_lossy(kind);
         Error::WrongFormat(format!(
-            "key {} has the unsupported type {kind}; delete it on the source, or import an RDB \
-                                file with --skip-unsupported",
+            "key {} has the unsupported type {kind}; import an RDB file with --skip-unsupported, or save the \
+             source with redis-cli --rdb and delete the key there",
             quoted(key)
         ))
     })

@@ -286,8 +286,8 @@ fn begin(
     }
     if options.on_conflict == OnConflict::Error {
         return Err(Error::NotEmpty(
-            "the target is not empty: empty it, import into another database (--db FROM=TO), or overwrite existing \
-             keys with --on-conflict replace"
+            "the target is not empty: import into another database (--db FROM=TO); or save the target with quorate \
+             backup, and then empty it or overwrite existing keys with --on-conflict replace"
                 .into(),
         ));
     }
@@ -301,7 +301,7 @@ fn begin(
     if others.len() > TARGET_ONLY_KEYS_MAX {
         return Err(Error::NotEmpty(format!(
             "the target has more than {TARGET_ONLY_KEYS_MAX} keys that the source does not have, which is too many to track: \
-             empty it, or import into another database (--db FROM=TO)"
+             import into another database (--db FROM=TO), or save the target with quorate backup and empty it"
         )));
     }
     if let Some(first) = others.first() {

@@ -373,7 +373,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             }
             Err(error) if error.kind() == ErrorKind::DiskFull => {
                 // Not a fault: the log still has everything. openraft ignores a snapshot older than its current one.
-                tracing::warn!(%error, "not enough disk space for a snapshot; delete data, free space in data-dir or grow its volume");
+                tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir, grow its volume, or run quorate backup and delete data");
                 self.storage.snapshot_failed.send_modify(|(count, reason)| {
                     *count += 1;
                     *reason = error.to_string();

@@ -210,8 +210,8 @@ impl Policy {
                 free_bytes,
                 reserved_bytes,
                 log_bytes,
-                "no disk space for the log; writes that add data are rejected until you delete data, free \
-                 space in data-dir or grow its volume"
+                "no disk space for the log; writes that add data are rejected until you free space in data-dir, \
+                 grow its volume, or run quorate backup and delete data"
             );
             self.full = Some((now, log.last.map_or(0, |last| last.index)));
         } else if !is_full && self.full.take().is_some() {
