@@ -598,6 +598,34 @@ tests:
           - { labels: '{alertname="QuorateClientsDisconnected",severity="warning",cluster_id="a"}', value: 1 }
       - { expr: *firing, eval_time: 9m30s, exp_samples: [] }
 
+  - name: nothing succeeds in one cluster; the others have a failing client, and healthy or unknown traffic on node 2
+    interval: 15s
+    input_series:
+      - *a1
+      - *b1
+      - { series: 'quorate_node_info{job="q",instance="b2",cluster_id="b",node_id="2"}', values: 1x40 }
+      - { series: 'quorate_node_info{job="q",instance="c1",cluster_id="c",node_id="1"}', values: 1x40 }
+      - { series: 'quorate_node_info{job="q",instance="c2",cluster_id="c",node_id="2"}', values: 1x40 }
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 1x40 }
+      - { series: 'quorate_ready{job="q",instance="b1"}', values: 1x40 }
+      - { series: 'quorate_ready{job="q",instance="b2"}', values: 1x40 }
+      - { series: 'quorate_ready{job="q",instance="c1"}', values: 1x40 }
+      - { series: 'quorate_ready{job="q",instance="c2"}', values: 1x40 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="a1",outcome="succeeded"}', values: 0+900x8 7200x15 8100+900x15 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="a1",outcome="failed"}', values: 0x8 150+150x15 2400x15 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="b1",outcome="succeeded"}', values: 0x40 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="b1",outcome="failed"}', values: 0+150x40 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="b2",outcome="succeeded"}', values: 0+15x40 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="b2",outcome="failed"}', values: 0x40 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="c1",outcome="succeeded"}', values: 0x40 }
+      - { series: 'quorate_request_outcomes_total{job="q",instance="c1",outcome="failed"}', values: 0+150x40 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="QuorateRequestsFailing",severity="critical",cluster_id="a"}', value: 1 }]
+      - { expr: *firing, eval_time: 7m, exp_samples: [] }
+
   - name: writes become slow in one cluster, and have always been slow in another
     interval: 15s
     input_series:

@@ -78,8 +78,9 @@ fn the_doctor_reports_what_clients_get_and_names_them() {
     let source = findings[1]["sources"][0].as_str();
     assert!(source.is_some_and(|source| source.starts_with("127.0.0.1 (billing): ")), "{findings:?}");
 
-    until("an application's own errors are no finding", STARTUP_TIMEOUT, || {
+    until("an application's own errors alongside successes are no finding", STARTUP_TIMEOUT, || {
         call_line(&mut client, "EVALSHA 0000000000000000000000000000000000000000 0");
+        call_line(&mut client, "GET key");
         let (_, report) = doctor(&cluster, &["--url", &url]);
         report["findings"].as_array()?.iter().all(|finding| finding["id"] != "requests-failing").then_some(())
     });

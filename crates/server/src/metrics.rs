@@ -18,7 +18,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use quorate_engine::Node;
-use quorate_engine::metrics::{IncidentKind, Incidents};
+use quorate_engine::metrics::{IncidentKind, Incidents, Outcomes};
 use quorate_engine::session::Backend;
 use quorate_tls::Reload;
 
@@ -151,6 +151,7 @@ impl Collector for Scrape {
         w.counter("commands", "Commands executed for clients", metrics.commands)?;
         w.counter("error_replies", "Error replies sent to clients", metrics.error_replies)?;
         encode_incidents(&self.node.incidents(), &mut w)?;
+        encode_outcomes(&self.node.outcomes(), &mut w)?;
         w.counter("applied_writes", "Write commands applied from the log", self.node.applied_writes())?;
         w.gauge(
             "batches_in_flight",
@@ -197,6 +198,15 @@ fn encode_incidents(incidents: &BTreeMap<IncidentKind, Incidents>, w: &mut Write
     let mut family = w.0.encode_descriptor("client_incidents", help, None, MetricType::Counter)?;
     for (kind, all) in incidents {
         ConstCounter::new(all.total).encode(family.encode_family(&[("kind", kind.name())])?)?;
+    }
+    Ok(())
+}
+
+fn encode_outcomes(outcomes: &Outcomes, w: &mut Writer<'_>) -> fmt::Result {
+    let help = "Requests of applications by outcome; the failures of one client count up to 10 per second";
+    let mut family = w.0.encode_descriptor("request_outcomes", help, None, MetricType::Counter)?;
+    for (outcome, total) in [("succeeded", outcomes.succeeded_total), ("failed", outcomes.weight_total)] {
+        ConstCounter::new(total).encode(family.encode_family(&[("outcome", outcome)])?)?;
     }
     Ok(())
 }

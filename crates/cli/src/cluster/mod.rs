@@ -6,6 +6,7 @@ mod slow;
 mod table;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::num::NonZeroUsize;
 use std::sync::mpsc;
@@ -97,6 +98,14 @@ enum Action {
     Undrain {
         /// The node id.
         node: u64,
+    },
+    /// Change a cluster setting, as CONFIG SET does. It needs no client connection, so it works at maxclients.
+    Set {
+        /// The name of the setting.
+        name: String,
+        /// Its new value.
+        #[arg(allow_negative_numbers = true)]
+        value: String,
     },
     /// Take a snapshot.
     Snapshot {
@@ -247,6 +256,9 @@ fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), Clust
         }
         Action::Undrain { node } => {
             call::<()>(client, "DELETE", &format!("/v1/nodes/{node}/drain"), None, &[], &none)?
+        }
+        Action::Set { name, value } => {
+            call(client, "PATCH", "/v1/settings", Some(&BTreeMap::from([(name, value)])), &[], &none)?
         }
         Action::AcceptLoss => call::<()>(client, "POST", "/v1/node/accept-loss", None, &[], &none)?,
         Action::Snapshot { node } => {

@@ -21,6 +21,7 @@ use super::notifications::monitors::{self, Issuer};
 use super::notifications::tracking::read_keys;
 use super::registry::ConnectedClient;
 use super::stats::StatsIndex;
+use crate::metrics::Outcomes;
 
 /// Longer log lines of scripts are truncated, as in Redis.
 const LINE_BYTES_MAX: usize = 1024;
@@ -37,6 +38,18 @@ pub(crate) struct CallContext<'a> {
     cached_index: Cell<Option<(&'static Command, StatsIndex)>>,
     /// Whether the request's error was already counted when its script received it.
     is_error_counted: Cell<bool>,
+    /// Whether the request's script was aborted.
+    is_aborted: Cell<bool>,
+    /// Successful requests, which are added to the node's count at the end.
+    successes: Cell<u64>,
+}
+
+impl Drop for CallContext<'_> {
+    fn drop(&mut self) {
+        if self.successes.get() > 0 {
+            self.context.clients.outcomes.add_successes(self.successes.get());
+        }
+    }
 }
 
 impl<'a> CallContext<'a> {
@@ -47,6 +60,8 @@ impl<'a> CallContext<'a> {
             last_end: Cell::new(Instant::now()),
             cached_index: Cell::new(None),
             is_error_counted: Cell::new(false),
+            is_aborted: Cell::new(false),
+            successes: Cell::new(0),
         }
     }
 
@@ -66,9 +81,8 @@ impl<'a> CallContext<'a> {
 
     /// Counts a call and its error reply, if any.
     pub(crate) fn count(&self, command: &'static Command, took: Duration, reply: &[u8]) {
-        if self.client.is_none() {
-            return;
-        }
+        let is_aborted = self.is_aborted.take();
+        let Some(client) = &self.client else { return };
         let stats = &self.context.stats;
         let index = match self.cached_index.get() {
             Some((last, index)) if std::ptr::eq(last, command) => index,
@@ -80,6 +94,12 @@ impl<'a> CallContext<'a> {
         let is_counted = self.is_error_counted.take();
         if let Some(text) = error.filter(|_| !is_counted) {
             stats.error(text);
+        }
+        let outcomes = &self.context.clients.outcomes;
+        match error {
+            None => self.successes.set(self.successes.get() + u64::from(client.note_success(command))),
+            Some(_) if is_aborted => outcomes.record_request(client, Outcomes::SCRIPT_ABORTED),
+            Some(text) => outcomes.record_error(client, command, text),
         }
     }
 }
@@ -186,6 +206,7 @@ impl LocalNode for CallContext<'_> {
     }
 
     fn script_aborted(&self) {
+        self.is_aborted.set(true);
         self.context.requests.script_aborts.fetch_add(1, Relaxed);
     }
 

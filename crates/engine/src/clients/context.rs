@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use quorate_commands::settings::{SettingId, Value};
-use quorate_commands::{Settings, State, Users};
+use quorate_commands::{Command, Settings, State, Users};
 
 use super::host_hooks::HostHooks;
 use super::key_access::KeyAccesses;
@@ -21,7 +21,7 @@ use super::node_memory::NodeMemory;
 use super::pause::Pause;
 use super::permissions::Denials;
 use super::push_queue::OutputLimits;
-use super::registry::ClientRegistry;
+use super::registry::{ClientRegistry, ConnectedClient};
 use super::request_stats::RequestStats;
 use super::saves::SaveStatus;
 use super::slowlog::Slowlog;
@@ -234,6 +234,17 @@ impl ServerContext {
     pub fn note_connection_limit(&self, cause: &str) {
         self.stats.connections_rejected.fetch_add(1, Ordering::Relaxed);
         self.clients.incidents.record(crate::metrics::IncidentKind::ConnectionRejected, cause, "");
+    }
+
+    /// Counts a client on `host` that was turned away before its first request. `cause` must name no client.
+    pub fn note_failed_connection(&self, cause: &str, host: &str) {
+        self.clients.outcomes.record(cause, host);
+    }
+
+    /// Counts an error reply to a client's request, given without its `-`.
+    pub(crate) fn count_error(&self, client: &ConnectedClient, command: &Command, reply: &[u8]) {
+        self.stats.error(reply);
+        self.clients.outcomes.record_error(client, command, reply);
     }
 
     /// Returns the connection limit: the lower of `maxclients` and the node's capacity.

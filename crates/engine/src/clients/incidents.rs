@@ -14,7 +14,7 @@ use crate::metrics::{IncidentKind, Incidents};
 
 /// The error codes that an application cannot avoid. A node that replies `-LOADING` reports that it is not ready.
 const SERVER_ERRORS: [&[u8]; 4] = [b"OOM ", b"MISCONF ", b"CLUSTERDOWN ", b"BUSY "];
-const INTERVALS_MAX: usize = 5;
+pub(super) const INTERVALS_MAX: usize = 5;
 /// How many different texts an interval counts, and how many of them are reported.
 const TEXTS_MAX: usize = 32;
 const REPORTED_TEXTS_MAX: usize = 3;
@@ -30,7 +30,7 @@ pub(crate) struct IncidentLog([Mutex<History>; IncidentKind::ALL.len()]);
 impl std::panic::RefUnwindSafe for IncidentLog {}
 
 #[derive(Debug, Default)]
-struct History {
+pub(super) struct History {
     total: u64,
     ended: VecDeque<Interval>,
     current: Interval,
@@ -47,12 +47,43 @@ struct Interval {
 struct Tally(BTreeMap<String, u64>);
 
 impl Tally {
-    fn add(&mut self, text: &str) {
+    /// Returns the count of `text`, or 1 if it is not counted.
+    fn add(&mut self, text: &str) -> u64 {
         let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
         if let Some(count) = self.0.get_mut(text) {
             *count += 1;
-        } else if !text.is_empty() && self.0.len() < TEXTS_MAX {
+            return *count;
+        }
+        if !text.is_empty() && self.0.len() < TEXTS_MAX {
             self.0.insert(text.to_owned(), 1);
+        }
+        1
+    }
+}
+
+impl History {
+    /// Returns the count of `source` in the current interval.
+    pub(super) fn add(&mut self, cause: &str, source: &str) -> u64 {
+        self.total += 1;
+        self.current.count += 1;
+        self.current.causes.add(cause);
+        self.current.sources.add(source)
+    }
+
+    pub(super) fn advance(&mut self) {
+        if self.ended.len() + 1 == INTERVALS_MAX {
+            self.ended.pop_front();
+        }
+        self.ended.push_back(std::mem::take(&mut self.current));
+    }
+
+    pub(super) fn summary(&self) -> Incidents {
+        let intervals = || self.ended.iter().chain([&self.current]);
+        Incidents {
+            total: self.total,
+            recent: intervals().map(|interval| interval.count).collect(),
+            causes: most_frequent(intervals().map(|interval| &interval.causes)),
+            sources: most_frequent(intervals().map(|interval| &interval.sources)),
         }
     }
 }
@@ -71,11 +102,7 @@ impl IncidentLog {
     /// Records an incident. `cause` must name no key and no client; `source` may, and may be empty.
     #[cold]
     pub(crate) fn record(&self, kind: IncidentKind, cause: &str, source: &str) {
-        let mut history = self.0[kind as usize].lock();
-        history.total += 1;
-        history.current.count += 1;
-        history.current.causes.add(cause);
-        history.current.sources.add(source);
+        self.0[kind as usize].lock().add(cause, source);
     }
 
     /// Records an error reply, given without its `-`, unless the application has caused it.
@@ -113,26 +140,12 @@ impl IncidentLog {
     /// Starts the next interval.
     pub(crate) fn advance(&self) {
         for history in &self.0 {
-            let History { ended, current, .. } = &mut *history.lock();
-            if ended.len() + 1 == INTERVALS_MAX {
-                ended.pop_front();
-            }
-            ended.push_back(std::mem::take(current));
+            history.lock().advance();
         }
     }
 
     pub(crate) fn summary(&self) -> BTreeMap<IncidentKind, Incidents> {
-        let summary = |history: &Mutex<History>| {
-            let history = history.lock();
-            let intervals = || history.ended.iter().chain([&history.current]);
-            Incidents {
-                total: history.total,
-                recent: intervals().map(|interval| interval.count).collect(),
-                causes: most_frequent(intervals().map(|interval| &interval.causes)),
-                sources: most_frequent(intervals().map(|interval| &interval.sources)),
-            }
-        };
-        IncidentKind::ALL.into_iter().zip(self.0.iter().map(summary)).collect()
+        IncidentKind::ALL.into_iter().zip(self.0.iter().map(|history| history.lock().summary())).collect()
     }
 }
 

@@ -9,6 +9,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::incidents::IncidentLog;
+use super::registry::ConnectedClient;
+use crate::metrics::{IncidentKind, Outcomes};
+
+/// A pause for a cutover is over within this time. In a longer one, a waiting request is an incident.
+const BRIEF_PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a waiting request is recorded: at least once in each interval of the incidents.
+const INCIDENT_INTERVAL: Duration = Duration::from_secs(4);
+
 /// The commands that a pause suspends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PauseScope {
@@ -24,6 +33,8 @@ pub struct Pause {
     /// False if there is certainly no pause, which lets requests skip the lock.
     may_be_paused: AtomicBool,
     current: Mutex<Option<(PauseScope, Instant)>>,
+    /// When the latest pause began, without its extensions.
+    began: Mutex<Option<Instant>>,
     changed: Notify,
 }
 
@@ -35,7 +46,10 @@ impl Pause {
         let mut current = self.current.lock();
         *current = match self.unexpired(*current) {
             Some((old_scope, old_until)) => Some((scope.max(old_scope), until.max(old_until))),
-            None => Some((scope, until)),
+            None => {
+                *self.began.lock() = Some(Instant::now());
+                Some((scope, until))
+            }
         };
         self.may_be_paused.store(true, Relaxed);
     }
@@ -63,6 +77,18 @@ impl Pause {
                 () = tokio::time::sleep_until(until) => {}
                 () = changed => {}
             }
+        }
+    }
+
+    /// Like [`Pause::wait`], and records the request as failing while the pause is no longer brief.
+    pub(crate) async fn hold(&self, writes: bool, client: &ConnectedClient, incidents: &IncidentLog) {
+        while self.holds(writes) {
+            let began = *self.began.lock();
+            if began.is_some_and(|began| began.elapsed() >= BRIEF_PAUSE_TIMEOUT) {
+                let cause = if self.holds(false) { Outcomes::ALL_PAUSED } else { Outcomes::WRITES_PAUSED };
+                incidents.record(IncidentKind::RequestFailed, cause, &client.source());
+            }
+            let _still_paused = tokio::time::timeout(INCIDENT_INTERVAL, self.wait(writes)).await;
         }
     }
 

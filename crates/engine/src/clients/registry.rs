@@ -20,6 +20,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use super::buffer_limits::LimitDisconnections;
 use super::key_sampler::SampleRng;
 use super::memory::{ClientMemory, ClientUsage};
+use super::outcomes::OutcomeLog;
 use super::presence::Presence;
 use super::push_queue::PushQueue;
 use super::stalls::Stalls;
@@ -43,6 +44,7 @@ pub struct ClientRegistry {
     open: AtomicUsize,
     pub(crate) limit_disconnections: LimitDisconnections,
     pub(crate) incidents: Arc<IncidentLog>,
+    pub(crate) outcomes: OutcomeLog,
     pub(crate) stalls: Arc<Stalls>,
     pub(crate) memory: Arc<ClientMemory>,
 }
@@ -82,6 +84,8 @@ pub struct ConnectedClient {
     revoked: AtomicBool,
     /// The last command's statistics index plus one; 0 before the first command.
     pub(super) last_command: AtomicU32,
+    /// Its failed requests since its last successful one.
+    pub(super) failure_streak: AtomicU32,
     pub(super) sample_rng: SampleRng,
     kill: CancellationToken,
     pub(crate) db: AtomicU8,
@@ -195,6 +199,7 @@ impl Default for ClientRegistry {
             open: AtomicUsize::new(0),
             limit_disconnections: LimitDisconnections::default(),
             incidents: Arc::default(),
+            outcomes: OutcomeLog::default(),
             stalls: Arc::default(),
             memory,
         }
@@ -217,6 +222,7 @@ impl ClientRegistry {
             executing: AtomicBool::new(false),
             revoked: AtomicBool::new(false),
             last_command: AtomicU32::new(0),
+            failure_streak: AtomicU32::new(0),
             sample_rng: SampleRng::new(id),
             kill: CancellationToken::new(),
             db: AtomicU8::new(0),

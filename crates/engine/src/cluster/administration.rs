@@ -100,8 +100,7 @@ impl Cluster {
     async fn on_leader(&self, call: Call) -> Result<Done, Refusal> {
         for _ in 0..TRANSFERS_MAX {
             let Some(leader) = self.leader_other_than(None, CALL_TIMEOUT).await else {
-                let detail = "no leader is known; check that a majority of the voters is running";
-                return Err(reject(RefusalKind::Unavailable, detail));
+                return Err(rules::without_quorum("no leader is known"));
             };
             let outcome = if leader == self.me {
                 self.change(call.clone()).await
@@ -191,7 +190,8 @@ impl Cluster {
         let leader = self.raft.leadership().borrow().leader;
         if let Some(leader) = leader.filter(|leader| *leader != self.me) {
             let peer = self.peers.transport().address_of(leader).unwrap_or_default();
-            let unreachable = |error: CallError| reject(RefusalKind::Unavailable, error.to_string());
+            let unreachable =
+                |error: CallError| rules::without_quorum(&format!("cannot reach the leader ({error})"));
             let joined =
                 self.peers.call_address::<Result<Joined, Refusal>>(&peer, JOIN, &join, CALL_TIMEOUT).await;
             return Ok(NodeId(joined.map_err(unreachable)??.node));
@@ -214,18 +214,23 @@ impl Cluster {
     /// Waits until this node has applied the entries of earlier leaders, which may have raised the level or assigned
     /// ids.
     async fn catch_up(&self) -> Result<(), Refusal> {
-        let caught_up = async {
+        let deadline = tokio::time::Instant::now() + CATCH_UP_TIMEOUT;
+        let confirmed = async {
             loop {
                 match self.raft.read_index().await {
-                    Ok(index) => break self.shared.wait_applied(index).await,
+                    Ok(index) => return Ok(index),
                     Err(LeaderRejection::Retry(_)) => tokio::time::sleep(RETRY_BACKOFF).await,
+                    Err(LeaderRejection::NotLeader { leader: None }) => {
+                        return Err(rules::without_quorum("no leader is known"));
+                    }
                     Err(refused) => return Err(reject(RefusalKind::Unavailable, refused.to_string())),
                 }
             }
-            Ok(())
         };
+        let unconfirmed = |_| rules::without_quorum("no quorum confirms the leader");
+        let index = tokio::time::timeout_at(deadline, confirmed).await.map_err(unconfirmed)??;
         let late = |_| reject(RefusalKind::Unavailable, "the leader has not caught up yet; try again later");
-        tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.map_err(late)?
+        tokio::time::timeout_at(deadline, self.shared.wait_applied(index)).await.map_err(late)
     }
 
     /// Adds a learner and returns its id. `disk_lost`: the node had this number before and lost its disk.

@@ -68,6 +68,15 @@ pub(crate) fn is_removal_proven(members: &Members, me: NodeId, numbers: &BTreeSe
             || members.voters.iter().any(lacks_quorum))
 }
 
+/// Rejects a change that needs a quorum. Waiting does not help if the voters' disks are lost.
+pub(crate) fn without_quorum(what: &str) -> Refusal {
+    let detail = format!(
+        "{what}; check that a majority of the voters is running. If their disks are lost, no node can replace them: \
+         run quorate recover on a survivor"
+    );
+    reject(RefusalKind::Unavailable, detail)
+}
+
 pub(crate) fn check_not_joint(members: &Members) -> Result<(), Refusal> {
     if members.voters.len() > 1 {
         return Err(reject(RefusalKind::Busy, "another membership change is in progress; try again later"));

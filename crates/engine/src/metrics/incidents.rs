@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum IncidentKind {
-    /// A request got `-OOM`, `-MISCONF`, `-CLUSTERDOWN` or `-BUSY`.
+    /// A request got `-OOM`, `-MISCONF`, `-CLUSTERDOWN` or `-BUSY`, or waits for a lasting `CLIENT PAUSE`.
     RequestFailed,
     /// A connection was rejected at a limit.
     ConnectionRejected,
@@ -59,4 +59,36 @@ pub struct Incidents {
     pub causes: Vec<(String, u64)>,
     /// The same for the clients and keys that were involved.
     pub sources: Vec<(String, u64)>,
+}
+
+/// How the requests of applications have ended, whoever caused their failures.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outcomes {
+    /// Successful requests since the node started.
+    pub succeeded_total: u64,
+    /// The weight of the failures since then: their number, up to [`Outcomes::CLIENT_WEIGHT_MAX`].
+    pub weight_total: u64,
+    /// Successful requests in the recent intervals of `failures`.
+    pub succeeded: u64,
+    /// The weight of the failures in these intervals.
+    pub weight: u64,
+    /// Failed requests, logins and TLS handshakes.
+    pub failures: Incidents,
+}
+
+impl Outcomes {
+    /// The most failures of one client that count in an interval. A client that retries in a tight loop would otherwise
+    /// outweigh any healthy traffic.
+    pub const CLIENT_WEIGHT_MAX: u64 = 50;
+    /// The cause of requests that wait for `CLIENT PAUSE … WRITE`.
+    pub const WRITES_PAUSED: &str = "CLIENT PAUSE WRITE";
+    /// The cause of requests that wait for `CLIENT PAUSE … ALL`.
+    pub const ALL_PAUSED: &str = "CLIENT PAUSE ALL";
+    /// The cause of scripts that were aborted at a limit.
+    pub const SCRIPT_ABORTED: &str = "aborted scripts";
+    /// The cause of clients that `protected-mode` rejects.
+    pub const PROTECTED: &str = "DENIED";
+    /// The start of the cause of failed TLS handshakes.
+    pub const TLS_FAILED: &str = "TLS handshakes";
 }

@@ -72,6 +72,16 @@ impl Node {
         self.inner.context.clients.incidents.summary()
     }
 
+    /// Returns how the requests of this node's clients have ended.
+    pub fn outcomes(&self) -> crate::metrics::Outcomes {
+        self.inner.context.clients.outcomes.summary()
+    }
+
+    /// Returns the lowest memory limit of this node. The one in its metrics is the one that is closest to being reached.
+    pub fn memory_limit(&self) -> Option<u64> {
+        self.inner.context.memory.limit()
+    }
+
     /// Counts this node's connections by their host and name.
     pub fn connections_by_source(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
@@ -209,6 +219,7 @@ async fn slide_window(inner: &Inner) {
     loop {
         rounds.tick().await;
         inner.context.clients.incidents.advance();
+        inner.context.clients.outcomes.advance();
         inner.context.key_sampler.advance(std::mem::replace(&mut last, Instant::now()).elapsed());
         let sample = inner.latencies();
         let mut window = inner.telemetry.window.lock();

@@ -66,6 +66,7 @@ impl<B: Backend> Session<B> {
     /// Replies to a request with an error, without running it.
     pub(super) fn reject(&mut self, args: Args<'_>, error: &Error, silent: bool) {
         let mut text = error.to_string();
+        self.record_rejection(args, &text);
         if let Some(container) = quorate_commands::lookup(&args[0]) {
             let sub = args.get(1).and_then(|name| container.subcommand(name));
             self.backend.context().stats.rejected(sub.unwrap_or(container));
@@ -83,6 +84,20 @@ impl<B: Backend> Session<B> {
         }
         self.backend.context().stats.error(text.as_bytes());
         self.write_reply(silent, |reply| reply.error(&text));
+    }
+
+    /// Records a rejected request among the outcomes, unless it is a port scanner's probe in another protocol.
+    fn record_rejection(&self, args: Args<'_>, reply: &str) {
+        let (outcomes, name) = (&self.backend.context().clients.outcomes, args.at(0));
+        match quorate_commands::lookup(name) {
+            Some(_) if args.at(args.len() - 1).starts_with(b"HTTP/") => {}
+            Some(container) => {
+                let sub = args.get(1).and_then(|name| container.subcommand(name));
+                outcomes.record_error(&self.client, sub.unwrap_or(container), reply.as_bytes());
+            }
+            None if is_module_command(name) => outcomes.record_request(&self.client, "unknown commands"),
+            None => {}
+        }
     }
 
     /// Whether a command is refused while the memory limit is reached. Since Redis 7.4, `maxmemory` allows transactions that
@@ -106,6 +121,11 @@ impl<B: Backend> Session<B> {
 
 pub(super) fn is_exec(command: &Command) -> bool {
     command.in_multi == InMulti::Executes
+}
+
+/// Returns whether a name has the form of `JSON.GET`.
+fn is_module_command(name: &[u8]) -> bool {
+    name.contains(&b'.') && name.iter().all(|byte| byte.is_ascii_alphabetic() || *byte == b'.')
 }
 
 fn no_auth() -> Error {

@@ -202,7 +202,8 @@ impl<B: Backend> Session<B> {
         if is_paused {
             self.client.set_blocked(true);
             self.client.set_between_replies(true);
-            Box::pin(self.backend.context().pause.wait(writes)).await;
+            let context = self.backend.context();
+            Box::pin(context.pause.hold(writes, &self.client, &context.clients.incidents)).await;
             self.client.set_between_replies(false);
             self.client.set_blocked(false);
         }

@@ -221,7 +221,7 @@ impl<B: Backend> Session<B> {
         };
         if let Some(text) = error {
             let context = self.backend.context();
-            context.stats.error(text.as_bytes());
+            context.count_error(&self.client, command, text.as_bytes());
             context.stats.called(context.stats.index(command), Duration::ZERO, true);
             if self.multi.open {
                 self.discard();
@@ -334,9 +334,9 @@ impl<B: Backend> Session<B> {
                     self.reply.raw(reply);
                 }
                 Part::Denied(command, error) => {
-                    let (stats, text) = (&self.backend.context().stats, error.to_string());
-                    stats.rejected(command);
-                    stats.error(text.as_bytes());
+                    let (context, text) = (self.backend.context(), error.to_string());
+                    context.stats.rejected(command);
+                    context.count_error(&self.client, command, text.as_bytes());
                     self.reply.error(&text);
                 }
                 Part::Session { kind, stats, request } => {

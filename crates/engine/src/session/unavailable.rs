@@ -25,6 +25,7 @@ use super::connection::hello_logs_in;
 use super::execute::{ArgList, Step};
 use super::transaction::Multi;
 use super::{Flow, PROTECTED, Session};
+use crate::metrics::Outcomes;
 use crate::requests::group::{Failure, Slot, Style};
 
 /// Why a request is not admitted.
@@ -108,6 +109,7 @@ impl<B: Backend> Session<B> {
         }
         if self.is_protected && !self.awaits_startup {
             self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
+            self.backend.context().clients.outcomes.record_request(&self.client, Outcomes::PROTECTED);
             self.reply.error(PROTECTED);
             return Flow::Close;
         }
@@ -171,7 +173,7 @@ impl<B: Backend> Session<B> {
             Failed::Unavailable(Failure::Refused(text)) => (text, self.would_mislead(command, is_silent)),
             Failed::Unavailable(Failure::Unknown) => return Flow::Close,
         };
-        self.backend.context().stats.error(text.as_bytes());
+        self.backend.context().count_error(&self.client, command, text.as_bytes());
         if must_close {
             return Flow::Close;
         }
@@ -220,13 +222,13 @@ impl<B: Backend> Session<B> {
 
     /// Replies with the error to all pending requests, except those with a ready reply.
     pub(super) fn reject_pending(&mut self, fallbacks: Vec<FallbackReply>, text: &str) {
-        let stats = &self.backend.context().stats;
+        let context = self.backend.context();
         for fallback in fallbacks {
             match fallback {
                 FallbackReply::Ready(bytes) => self.reply.raw(&bytes),
                 FallbackReply::Error(command, silent) => {
-                    stats.rejected(command);
-                    stats.error(text.as_bytes());
+                    context.stats.rejected(command);
+                    context.count_error(&self.client, command, text.as_bytes());
                     if !silent {
                         self.reply.error(text);
                     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use quorate_engine::admin::{ClusterStatus, Durability, NodeStatus, Role};
-use quorate_engine::metrics::{Histogram, HotKeys, Incidents, LongCommand, NodeMetrics};
+use quorate_engine::metrics::{Histogram, HotKeys, Incidents, LongCommand, NodeMetrics, Outcomes};
 use quorate_settings::{self as settings, Choice as _, Unit};
 use quorate_tls::Reload;
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,8 @@ pub(super) struct NodeFacts {
     pub(super) unreached: BTreeSet<u64>,
     /// The kinds of incidents that have occurred recently, by name.
     pub(super) incidents: BTreeMap<String, Incidents>,
+    /// `None` before version 0.5.0.
+    pub(super) outcomes: Option<Outcomes>,
     /// The classes of commands whose recent latency is high.
     pub(super) slow_classes: Vec<SlowClass>,
     /// `None` unless it is close to its connection limit, or is growing towards it.
@@ -169,6 +171,10 @@ pub(super) struct Memory {
     pub(super) evicts: bool,
     /// Whether `maxmemory` is set.
     pub(super) has_maxmemory: bool,
+    /// The lowest of its limits; `limit` is the one that is closest to being reached. 0 before version 0.5.0.
+    pub(super) lowest_limit: u64,
+    /// The size up to which the data can grow, under any policy. 0 before version 0.5.0.
+    pub(super) data_max: u64,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_commands::EvictedWithoutTtl;
 use quorate_engine::admin::{ClusterStatus, Durability};
 use quorate_engine::metrics::{
-    GroupBacklog, HostPressure, HotKeys, IncidentKind, Incidents, LongCommand, NodeMetrics, Reports,
-    UnreadOutput,
+    GroupBacklog, HostPressure, HotKeys, IncidentKind, Incidents, LongCommand, NodeMetrics, Outcomes,
+    Reports, UnreadOutput,
 };
 use quorate_engine::session::Backend as _;
 use quorate_engine::{NotReady, Stage};
@@ -27,6 +27,8 @@ interface! {
         fn cluster_time_ms() -> i64;
         fn unknown_commands() -> BTreeMap<String, u64>;
         fn incidents() -> BTreeMap<IncidentKind, Incidents>;
+        fn outcomes() -> Outcomes;
+        fn memory_limit() -> Option<u64>;
         fn connections_by_source() -> BTreeMap<String, u64>;
         fn is_limited_by_capacity() -> bool;
         fn hot_keys() -> HotKeys;

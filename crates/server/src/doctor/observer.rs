@@ -136,7 +136,7 @@ impl Observer {
                 reserved: disk.reserved_bytes,
                 is_full: matches!(readiness, Err(NotReady::DiskFull)),
             },
-            memory: memory(&metrics, evicts),
+            memory: Memory { lowest_limit: node.memory_limit().unwrap_or(0), ..memory(&metrics, evicts) },
             certificates,
             durability: node.durability(),
             settings: facts::compared_settings(&self.options),
@@ -154,6 +154,7 @@ impl Observer {
             reached: reached.map(|(peer, _)| *peer).collect(),
             unreached: metrics.peers.iter().filter(|(_, peer)| is_silent(peer)).map(|(id, _)| *id).collect(),
             incidents: incidents.map(|(kind, all)| (kind.name().to_owned(), all)).collect(),
+            outcomes: Some(node.outcomes()),
             slow_classes: facts::slow_classes(&metrics),
             connections,
             is_limited_by_capacity: node.is_limited_by_capacity(),
@@ -292,6 +293,11 @@ fn memory(metrics: &NodeMetrics, evicts: bool) -> Memory {
         maxmemory: if evicts { 0 } else { metrics.memory.maxmemory_bytes },
         evicts,
         has_maxmemory: metrics.memory.maxmemory_bytes > 0,
+        lowest_limit: 0,
+        data_max: match metrics.memory.maxmemory_bytes {
+            0 => metrics.memory.ceiling_bytes,
+            maxmemory => metrics.memory.ceiling_bytes.min(maxmemory),
+        },
     }
 }
 

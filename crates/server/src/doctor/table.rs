@@ -87,10 +87,20 @@ findings! {
         /// Incidents are counted in intervals of 5 s. Those of a single interval are over before anybody can react.
         const INTERVALS_MIN: usize = 2;
         const LASTING_INTERVALS_MIN: usize = 4;
+        const FAILURES_MIN: u64 = 5;
+        /// Nearly none succeeds if there are this many failures for each success.
+        const FAILURES_PER_SUCCESS_MIN: u64 = 20;
+        doc "critical":
+            "Clients keep trying, and nearly none succeeds: requests, logins or TLS handshakes fail in \
+             {LASTING_INTERVALS_MIN} of the last five intervals of 5 s, at least {FAILURES_MIN} times, and the \
+             whole cluster has {FAILURES_PER_SUCCESS_MIN} failures per success. One client counts with at most {} \
+             failures per interval and node.",
+            quorate_engine::metrics::Outcomes::CLIENT_WEIGHT_MAX;
         doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
-            "Requests keep getting `-OOM`, `-MISCONF`, `-CLUSTERDOWN` or `-BUSY` from a node that is ready: in \
-             {INTERVALS_MIN} of the last five intervals of 5 s, including one of the last two.";
-        alert QuorateRequestsFailing Critical [];
+            "Even if other requests succeed, a node that is ready keeps replying `-OOM`, `-MISCONF`, `-CLUSTERDOWN` \
+             or `-BUSY`, or holds requests in a long `CLIENT PAUSE`: in {INTERVALS_MIN} intervals, including one \
+             of the last two.";
+        alert QuorateRequestsFailing Critical ["{} * quorate:cluster_successes" = FAILURES_PER_SUCCESS_MIN];
     }
     ConnectionsRejected("connections-rejected", Cluster, Warning | Critical) {
         doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
@@ -327,6 +337,13 @@ findings! {
             "or quorate:node_memory:ratio >= {}" = CACHE_CRITICAL_PERCENT as f64 / 100.0,
             "quorate:cluster_data:ratio >= {}" = DATA_CRITICAL_PERCENT as f64 / 100.0,
         ];
+    }
+    NodeTooSmall("node-too-small", Cluster, Warning) {
+        /// Hosts of one size differ slightly in their memory.
+        const OVERSIZE_PERCENT_MAX: u64 = 5;
+        doc "warning":
+            "The [memory ceiling](capacity.md#memory-ceiling), and `maxmemory` if it is set, allow over \
+             {OVERSIZE_PERCENT_MAX}% more data than a node's own memory limit does.";
     }
     ClockSkew("clock-skew", Cluster, Warning) {
         const CLOCK_SKEW_SECONDS_MAX: u64 = 1;

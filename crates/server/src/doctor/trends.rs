@@ -174,12 +174,27 @@ impl History {
             });
             let per_second = rates.fold(f64::INFINITY, f64::min);
             let is_soon = left as f64 <= per_second * horizon.as_secs_f64();
-            (is_soon && level.used.saturating_sub(points[0].1.used) > ignored).then(|| Forecast {
+            let has_grown = level.used.saturating_sub(points[0].1.used) > ignored;
+            (is_soon && has_grown && self.still_grows(pick, third, per_second)).then(|| Forecast {
                 level,
                 per_minute: (per_second * 60.0).round() as u64,
                 seconds_left: (left as f64 / per_second) as u64,
             })
         })
+    }
+
+    /// Returns whether growth continues now, because the last third of a long window still holds a load that has ended.
+    /// Growth in steps may pause for twice as long as it did in the middle third.
+    fn still_grows(&self, pick: fn(&Levels) -> Level, third: usize, per_second: f64) -> bool {
+        let window = self.levels.range(self.levels.len() - 2 * third - 1..);
+        let peaks = Vec::from_iter(window.scan(0, |peak: &mut u64, (_, levels)| {
+            *peak = pick(levels).used.max(*peak);
+            Some(*peak)
+        }));
+        let longest_pause = peaks[..=third].chunk_by(|one, next| one == next).map(<[u64]>::len).max();
+        let recent = (2 * longest_pause.unwrap_or(0)).max(RECENT_INTERVALS);
+        let expected = per_second * OBSERVATION_INTERVAL.as_secs_f64() * recent as f64;
+        recent >= third || (peaks[2 * third] - peaks[2 * third - recent]) as f64 >= expected / 4.0
     }
 
     fn slow_clients(&mut self, mut unread: Vec<UnreadOutput>) -> Vec<UnreadOutput> {
@@ -267,7 +282,11 @@ mod tests {
     #[test]
     fn only_steady_growth_that_soon_reaches_the_limit_is_forecast() {
         type Used = fn(u64) -> u64;
-        let rows: [(Used, Option<(usize, usize)>); 6] = [
+        let rows: [(Used, Option<(usize, usize)>); 9] = [
+            // A bulk load of ten minutes, alone or followed by light traffic, and a batch every minute.
+            (|second| 1000 * second.min(600), Some((45, 615))),
+            (|second| 1000 * second.min(600) + second, Some((45, 615))),
+            (|second| 12_000 * (second / 60), Some((360, 3995))),
             (|second| 1000 * second.min(100), Some((45, 105))),
             (|second| if second < 100 { 1000 * second } else { 0 }, Some((45, 95))),
             (|second| if second < 100 { 0 } else { 900_000 }, None),

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use quorate_engine::CriticalTasks;
+use quorate_engine::metrics::Outcomes;
 use quorate_engine::session::{
     Admission, Backend, ClientOrigin, PROTECTED, ServerContext, Session, Tunables,
 };
@@ -162,9 +163,12 @@ impl<B: Backend> Shared<B> {
         let is_protected = self.protected_mode && !origin.local;
         let rejection = if admission == Admission::Draining {
             Some(DRAINING.into())
+        } else if is_protected && !admission.is_unsettled() && tunables.rejects_remote_clients() {
+            let host = origin.addr.rsplit_once(':').unwrap_or_default().0;
+            context.note_failed_connection(Outcomes::PROTECTED, host);
+            Some(format!("-{PROTECTED}\r\n"))
         } else {
-            (is_protected && !admission.is_unsettled() && tunables.rejects_remote_clients())
-                .then(|| format!("-{PROTECTED}\r\n"))
+            None
         };
         if let Some(reason) = rejection {
             context.stats.connections_rejected.fetch_add(1, Relaxed);
@@ -209,8 +213,12 @@ impl<B: Backend> Shared<B> {
         };
         let (shared, acceptor) = (self.clone(), acceptor.clone());
         self.connections.spawn(async move {
+            let on_rejection = |reason: &str| {
+                let cause = format!("{} ({reason})", Outcomes::TLS_FAILED);
+                shared.backend.context().note_failed_connection(&cause, &peer.ip().to_string());
+            };
             let entered = tokio::select! {
-                accepted = acceptor.accept(stream, peer, handshake) => accepted,
+                accepted = acceptor.accept(stream, peer, handshake, on_rejection) => accepted,
                 () = shared.stop.drain.cancelled() => None,
             };
             if let Some(stream) = entered {

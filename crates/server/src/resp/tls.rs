@@ -71,21 +71,31 @@ impl TlsAcceptor {
         peer: SocketAddr,
         stop: &CancellationToken,
     ) -> Option<Stream<TcpStream>> {
-        stop.run_until_cancelled(self.accept(stream, peer, self.permit()?)).await?
+        stop.run_until_cancelled(self.accept(stream, peer, self.permit()?, |_| ())).await?
     }
 
     /// Performs the handshake. Returns `None` if it fails, and logs the reason.
+    ///
+    /// `on_rejection` gets the reason too if the peer is a client that cannot connect, unlike a health check that
+    /// disconnects or a port scanner that speaks another protocol.
     pub(crate) async fn accept(
         &self,
         stream: TcpStream,
         peer: SocketAddr,
         permit: Permit,
+        on_rejection: impl FnOnce(&str),
     ) -> Option<Stream<TcpStream>> {
         let result = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)).await;
         drop(permit.0);
         let failure = match result {
             Ok(Ok(stream)) => return stream,
-            Ok(Err(error)) => explain(&error),
+            Ok(Err(error)) => {
+                let failure = explain(&error);
+                if error.kind() == io::ErrorKind::InvalidData {
+                    on_rejection(&failure);
+                }
+                failure
+            }
             Err(_) => format!("the handshake timed out after {} s", HANDSHAKE_TIMEOUT.as_secs()),
         };
         self.server.record_rejection(self.port);
@@ -102,8 +112,9 @@ impl TlsAcceptor {
                 let _told = stream.try_write(TLS_ONLY);
                 // Consume the input: closing with unread data would reset the connection and drop the error.
                 let _dropped = stream.try_read(&mut [0; 4096]);
+                let is_resp = first[0] == b'*';
                 return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
+                    if is_resp { io::ErrorKind::InvalidData } else { io::ErrorKind::InvalidInput },
                     "the client sent plaintext instead of a TLS handshake",
                 ));
             }

@@ -401,6 +401,23 @@ groups:
           summary: The nodes of cluster {{ $labels.cluster_id }} have had different election timeouts for an hour.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#settings-differ
 
+      # Unknown while a ready node runs a version without the metric.
+      - record: quorate:cluster_successes:increase
+        expr: |
+          sum by (job, cluster_id) (
+            increase(quorate_request_outcomes_total{outcome="succeeded"}[1m])
+            * on (job, instance) group_left (cluster_id) quorate:node:info
+          )
+          unless on (job, cluster_id) (
+            quorate:node:info and on (job, instance) (quorate_ready == 1 unless on (job, instance) quorate_request_outcomes_total)
+          )
+      - record: quorate:cluster_failures:increase
+        expr: |
+          sum by (job, cluster_id) (
+            (increase(quorate_request_outcomes_total{outcome="failed"}[1m]) and on (job, instance) quorate_ready == 1)
+            * on (job, instance) group_left (cluster_id) quorate:node:info
+          )
+
       # A single burst leaves the range of one minute before these alerts fire.
       - alert: QuorateRequestsFailing
         expr: |
@@ -408,6 +425,7 @@ groups:
             (increase(quorate_client_incidents_total{kind="request-failed"}[1m]) and on (job, instance) quorate_ready == 1)
             * on (job, instance) group_left (cluster_id) quorate:node:info
           ) > 0
+          or (quorate:cluster_failures:increase >= 12) >= 20 * quorate:cluster_successes:increase
         for: 75s
         labels: { severity: critical, finding: requests-failing }
         annotations:

@@ -7,6 +7,7 @@ mod connection;
 mod golden;
 mod host_hooks;
 mod node;
+mod outcomes;
 mod pipeline;
 mod pubsub;
 mod tracking;

@@ -81,6 +81,7 @@ fn restore_blocked(facts: &Facts, status: &ArchiveStatus) -> Option<Finding> {
     Some(
         Finding::new(Kind::ArchiveRestoreBlocked, Severity::Warning, None, summary)
             .evidence(format!("The check of `restore-from`: {problem}"))
-            .remedy(format!("Move other clusters' subdirectories out of the archive.{removal}")),
+            .remedy(format!("The subdirectory of another cluster may be the only copy of its data. Stop that cluster, move the \
+                 subdirectory to another location, and check it there with `quorate verify LOCATION`.{removal}")),
     )
 }

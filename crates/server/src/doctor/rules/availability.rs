@@ -126,7 +126,9 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
                 ))
                 .remedy(
                     "Start the unreachable voters, and check the network between the nodes. If they are running, \
-                     this node is partitioned from them: query one of them.",
+                     this node is partitioned from them: query one of them. If their disks are lost, no node can \
+                     replace them: stop the survivor with the longest log, save its data with `quorate recover \
+                     DATA-DIR FILE`, and start a new cluster with `quorate restore FILE --stage`.",
                 )
         }
         Outage::NoLeader => finding(Kind::NoLeader).evidence(reported).remedy(
@@ -170,11 +172,19 @@ fn unreachable(facts: &Facts, id: u64, member: &Member) -> Finding {
     if !member.trouble.is_empty() {
         evidence = format!("{evidence} ({})", member.trouble);
     }
+    let mentions = |words: &[&str]| words.iter().any(|word| member.trouble.contains(word));
     Finding::new(Kind::NodeUnreachable, Severity::Warning, Some(id), format!("Node {id} is unreachable."))
         .evidence(evidence)
-        .remedy(if ["secret", "TLS", "certificate"].iter().any(|word| member.trouble.contains(word)) {
+        .remedy(if mentions(&["expired", "not valid yet"]) {
+            // TLS has one alert for a certificate that has expired and for one that is not valid yet.
+            "The node runs, but a certificate is not valid at the time of one host's clock. Compare `date` on both \
+             hosts, and correct the wrong clock. If both are right, replace the expired certificate."
+        } else if mentions(&["secret", "TLS", "certificate"]) {
             "The node runs, but the handshake fails. Give all nodes the same `secret-file` and `peer-tls`, and \
              certificates from a CA that they all trust."
+        } else if outage(facts) == Some(Outage::NoQuorum) {
+            "Start the node with its data, or check its host and the network path to its peer port. It cannot be \
+             replaced without a quorum: see the finding no-quorum."
         } else {
             "Start the node, or check its host and the network path to its peer port. If the host is lost, replace \
              the node."

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::metrics::{IncidentKind, Incidents, UnreadOutput};
 
+use super::requests::requests_failing;
 use super::text::{bytes, join, latency, nodes, percent, span};
 use super::{forecast_evidence, forecast_severity};
 use crate::doctor::facts::{Facts, NodeFacts};
@@ -19,6 +20,7 @@ pub(super) const SYMPTOMS: [Kind; 4] =
 /// Findings that explain a high latency.
 const LATENCY_CAUSES: [Kind; 3] = [Kind::SlowFsync, Kind::SlowLink, Kind::LargePacketsDropped];
 const LISTED_MAX: usize = 3;
+const CLOSE_IDLE: &str = "close idle connections with `quorate cluster set timeout 30`";
 
 /// `causes` are the findings about disks and links.
 pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
@@ -38,9 +40,9 @@ pub(super) fn findings(facts: &Facts, causes: &[Finding]) -> Vec<Finding> {
 
 /// The incidents of one kind, summed over the nodes on which they continue.
 #[derive(Default)]
-struct Ongoing {
-    nodes: Vec<u64>,
-    count: u64,
+pub(super) struct Ongoing {
+    pub(super) nodes: Vec<u64>,
+    pub(super) count: u64,
     /// Whether some node had one in every interval that has ended.
     is_lasting: bool,
     causes: BTreeMap<String, u64>,
@@ -48,11 +50,15 @@ struct Ongoing {
 }
 
 impl Ongoing {
+    pub(super) fn find(facts: &Facts, kind: IncidentKind) -> Option<Ongoing> {
+        Ongoing::among(facts, |node| node.incidents.get(kind.name()))
+    }
+
     /// A node that is not ready has a finding of its own.
-    fn find(facts: &Facts, kind: IncidentKind) -> Option<Ongoing> {
+    pub(super) fn among(facts: &Facts, pick: impl Fn(&NodeFacts) -> Option<&Incidents>) -> Option<Ongoing> {
         let mut sum = Ongoing::default();
         for (id, node) in facts.checked().filter(|(id, _)| !facts.members[id].is_unready) {
-            let Some(Incidents { recent, causes, sources, .. }) = node.incidents.get(kind.name()) else {
+            let Some(Incidents { recent, causes, sources, .. }) = pick(node) else {
                 continue;
             };
             let intervals = recent.iter().filter(|count| **count > 0).count();
@@ -68,12 +74,16 @@ impl Ongoing {
         (!sum.nodes.is_empty()).then_some(sum)
     }
 
-    fn severity(&self) -> Severity {
+    pub(super) fn commonest_cause(&self) -> &str {
+        self.causes.iter().min_by_key(|(_, count)| Reverse(**count)).map_or("", |(cause, _)| cause.as_str())
+    }
+
+    pub(super) fn severity(&self) -> Severity {
         if self.is_lasting { Severity::Critical } else { Severity::Warning }
     }
 
     /// `what` is the plural of the incident's name.
-    fn finding(&self, kind: Kind, severity: Severity, summary: &str, what: &str) -> Finding {
+    pub(super) fn finding(&self, kind: Kind, severity: Severity, summary: &str, what: &str) -> Finding {
         let mut evidence = format!("{} {what} on {} within 25 s", self.count, nodes(&self.nodes));
         if !self.causes.is_empty() {
             evidence = format!("{evidence}: {}", join(most_frequent(&self.causes), ", "));
@@ -97,31 +107,21 @@ fn most_frequent(counts: &BTreeMap<String, u64>) -> Vec<String> {
     counts.into_iter().take(LISTED_MAX).map(|(text, count)| format!("{text}: {count}")).collect()
 }
 
-fn requests_failing(facts: &Facts) -> Option<Finding> {
-    let failed = Ongoing::find(facts, IncidentKind::RequestFailed)?;
-    let code = failed.causes.iter().max_by_key(|(_, count)| **count).map(|(code, _)| code.as_str());
-    let remedy = match code {
-        Some("OOM") if facts.checked().any(|(_, node)| node.policy.starts_with("volatile-")) => {
-            "The eviction policy frees too little memory; a `volatile-` policy evicts only keys with a TTL. Delete \
-             data, give keys a TTL, or raise the limit that the error names."
-        }
-        Some("OOM") => "Delete data, or raise the memory limit that the error names.",
-        Some("MISCONF") => "Free space on the data volume, or send smaller requests.",
-        Some("BUSY") => "Find the long command with `SLOWLOG GET`, and split its work.",
-        _ => "Read the error in a client's log, and look it up in messages.md.",
-    };
-    let finding =
-        failed.finding(Kind::RequestsFailing, failed.severity(), "Requests are failing.", "error replies");
-    Some(finding.remedy(remedy))
-}
-
 fn connections_rejected(facts: &Facts) -> Option<Finding> {
     let rejected = Ongoing::find(facts, IncidentKind::ConnectionRejected)?;
     let summary = "New connections are rejected.";
+    let crowded =
+        facts.checked().find(|(id, node)| rejected.nodes.contains(id) && node.connections.is_some());
+    let remedy = match crowded {
+        Some((_, node)) => leak_remedy(node),
+        None => format!(
+            "Raise the limit that the evidence names, or {CLOSE_IDLE}. The console lists the clients."
+        ),
+    };
     Some(
         rejected
             .finding(Kind::ConnectionsRejected, rejected.severity(), summary, "rejected connections")
-            .remedy("Find the clients that hold connections with `CLIENT LIST`, or raise the limit."),
+            .remedy(remedy),
     )
 }
 
@@ -213,12 +213,18 @@ fn connection_sources(node: &NodeFacts) -> Vec<String> {
     most_frequent(&node.connections.iter().flat_map(|all| &all.sources).cloned().collect())
 }
 
-fn leak_remedy(node: &NodeFacts) -> &'static str {
-    if node.is_limited_by_capacity {
-        "Close the connections that a client has leaked, or raise the node's open file limit."
-    } else {
-        "Close the connections that a client has leaked, or raise `maxclients`."
-    }
+/// Its commands use the admin API, because a node at its limit accepts no Redis client.
+fn leak_remedy(node: &NodeFacts) -> String {
+    let raise = match &node.connections {
+        Some(all) if !node.is_limited_by_capacity => {
+            format!(
+                "raise the limit with `quorate cluster set maxclients {}`",
+                all.limit.max(all.open).saturating_mul(2)
+            )
+        }
+        _ => "raise the node's open file limit".to_owned(),
+    };
+    format!("Fix or restart the client that leaks connections. Meanwhile {raise}, or {CLOSE_IDLE}.")
 }
 
 /// A client that fetches much data over a slow link lags too, but its requests continue.
@@ -254,7 +260,7 @@ fn slow_clients(facts: &Facts) -> Option<Finding> {
                 table::RECENT_SECONDS
             ))
             .with_sources(slow.iter().take(LISTED_MAX).map(source).collect())
-            .remedy(remedy),
+            .remedy(format!("{remedy} `CLIENT KILL ID {}` disconnects it.", worst.id)),
     )
 }
 

@@ -4,7 +4,7 @@
 
 use quorate_engine::metrics::HotKeys;
 
-use super::text::{bytes, key, percent, span};
+use super::text::{DELETE_DATA, bytes, key, percent, span};
 use super::{forecast_evidence, forecast_severity};
 use crate::doctor::facts::Facts;
 use crate::doctor::report::{Finding, Severity};
@@ -41,7 +41,8 @@ fn evictions(facts: &Facts) -> Option<Finding> {
         _ => (Severity::Warning, "Lists or streams without a TTL are evicted."),
     };
     let remedy = if node.policy.starts_with("allkeys-") {
-        "Unless all data is a cache, give the cached keys a TTL, and set `maxmemory-policy` to `volatile-lru`."
+        "Unless all data is a cache, give the cached keys a TTL, and run `quorate cluster set maxmemory-policy \
+         volatile-lru`."
     } else {
         "The policy has changed since. Check whether the application needs the evicted keys."
     };
@@ -87,7 +88,7 @@ fn memory_filling(facts: &Facts) -> Option<Finding> {
         Finding::new(Kind::MemoryFilling, forecast_severity(forecast), None, summary)
             .evidence(forecast_evidence(forecast, bytes))
             .remedy(format!(
-                "The console shows the memory by key prefix. Delete data, give keys a TTL, or {raise}."
+                "The console shows the memory by key prefix. Stop its growth, {raise}, or {DELETE_DATA}."
             )),
     )
 }

@@ -10,6 +10,7 @@ mod configuration;
 mod data;
 mod durability;
 mod network;
+mod requests;
 pub(super) mod resources;
 #[cfg(test)]
 mod tests;

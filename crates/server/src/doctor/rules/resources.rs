@@ -1,8 +1,9 @@
 //! Findings about disks, memory, CPU, clocks and certificates.
 
+use quorate_commands::MemoryCeiling;
 use quorate_engine::metrics::HostPressure;
 
-use super::text::{bytes, join, latency, percent, span, subject};
+use super::text::{DELETE_DATA, bytes, join, latency, percent, span, subject};
 use super::{forecast_evidence, forecast_severity, latency_limit, slowness};
 use crate::doctor::facts::{Certificate, Disk, Facts, Memory, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
@@ -22,6 +23,7 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     // All nodes hold the same data. One that is catching up has less.
     let fullest = facts.checked().map(|(_, node)| node.memory).max_by_key(|memory| memory.data);
     findings.extend(fullest.and_then(data_size));
+    findings.extend(small_nodes(facts));
     findings.extend(clock_skew(facts));
     findings
 }
@@ -75,11 +77,9 @@ fn disk_space(node: Option<u64>, disk: Disk) -> Option<Finding> {
         evidence = format!("{evidence}, and the next snapshot needs {}", bytes(disk.reserved));
     }
     let finding = Finding::new(kind, severity, node, format!("The disk of {} {state}.", subject(node)));
-    Some(
-        finding
-            .evidence(evidence)
-            .remedy("Delete other files on the volume, or grow it. No restart is needed."),
-    )
+    Some(finding.evidence(evidence).remedy(
+        "Grow the volume, or move files that are not in `data-dir` to another one. No restart is needed.",
+    ))
 }
 
 fn disk_filling(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
@@ -92,7 +92,7 @@ fn disk_filling(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
     Some(
         Finding::new(Kind::DiskFilling, forecast_severity(forecast), node, summary)
             .evidence(format!("Without the log, {}", forecast_evidence(forecast, bytes)))
-            .remedy("Find the files that grow on the volume and move them elsewhere, or grow the volume."),
+            .remedy("Find the files outside `data-dir` that grow on the volume and move them elsewhere, or grow the volume."),
     )
 }
 
@@ -158,24 +158,19 @@ fn process_memory(
     );
     let limit = if has_maxmemory { "lower" } else { "set" };
     let remedy = format!(
-        "`INFO memory` shows what uses it. Delete data, {limit} `maxmemory`, or give the node more memory."
+        "`INFO memory` shows what uses it. Give the node more memory, {limit} `maxmemory`, or {DELETE_DATA}."
     );
     Some(Finding::new(Kind::MemoryHigh, severity, node, summary).evidence(evidence).remedy(remedy))
 }
 
 fn data_size(memory: Memory) -> Option<Finding> {
     let limits = [
-        (
-            "the memory ceiling",
-            memory.data,
-            memory.ceiling,
-            "Delete data, set an eviction policy, or give every voter more memory.",
-        ),
+        ("the memory ceiling", memory.data, memory.ceiling, "Give every voter more memory"),
         (
             "`maxmemory`",
             memory.data.saturating_add(USED_MEMORY_BASE_BYTES),
             memory.maxmemory,
-            "Delete data, raise `maxmemory`, or set `maxmemory-policy` to evict keys.",
+            "Raise `maxmemory`",
         ),
     ];
     let limits = limits.into_iter().filter(|(_, _, limit, _)| *limit > 0);
@@ -189,7 +184,45 @@ fn data_size(memory: Memory) -> Option<Finding> {
         percent(used, limit)
     );
     let finding = Finding::new(Kind::MemoryHigh, severity, None, format!("The data {state} {name}."));
+    let remedy = format!("{remedy}, or {DELETE_DATA}. For a cache, set `maxmemory-policy` to evict keys.");
     Some(finding.evidence(evidence).remedy(remedy))
+}
+
+/// The ceiling follows a quorum of the voters, so that one mistyped limit evicts nothing. A smaller node is killed.
+fn small_nodes(facts: &Facts) -> Vec<Finding> {
+    let largest =
+        |pick: fn(&Memory) -> u64| facts.checked().map(|(_, node)| pick(&node.memory)).max().unwrap_or(0);
+    let (data, data_max) = (largest(|memory| memory.data), largest(|memory| memory.data_max));
+    let finding = |(id, node): (u64, &NodeFacts)| {
+        let limit = [node.memory.lowest_limit, node.memory.limit].into_iter().find(|limit| *limit > 0)?;
+        let fits = MemoryCeiling::of_limit(limit) as u64;
+        if percent(data_max, fits) <= 100 + table::OVERSIZE_PERCENT_MAX {
+            return None;
+        }
+        let mut remedy =
+            format!("Give node {id} as much memory as the others, or correct its `process-memory-max`.");
+        // A lower `maxmemory` must not evict data or reject writes at once.
+        if data.saturating_add(USED_MEMORY_BASE_BYTES) < fits >> 20 << 20 {
+            remedy = format!(
+                "{remedy} Otherwise limit the data with `quorate cluster set maxmemory {}mb`.",
+                fits >> 20
+            );
+        }
+        let summary = format!("Node {id} has too little memory for the data that the cluster accepts.");
+        let evidence = format!(
+            "Its limit of {} holds {} of data. The data takes {} and may grow to {}, so the node would be killed",
+            bytes(limit),
+            bytes(fits),
+            bytes(data),
+            bytes(data_max)
+        );
+        Some(
+            Finding::new(Kind::NodeTooSmall, Severity::Warning, Some(id), summary)
+                .evidence(evidence)
+                .remedy(remedy),
+        )
+    };
+    facts.checked().filter_map(finding).collect()
 }
 
 fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Option<Finding> {

@@ -1,6 +1,8 @@
 //! Each row changes the facts of a healthy cluster, and lists all findings that result.
 
 mod causes;
+mod outcomes;
+mod remedies;
 
 use quorate_engine::metrics::{Incidents, LongCommand};
 

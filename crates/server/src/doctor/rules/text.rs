@@ -2,6 +2,9 @@
 
 use std::fmt::Display;
 
+/// The only way in which a remedy advises deleting keys.
+pub(super) const DELETE_DATA: &str = "save a copy with `quorate backup FILE` and then delete data";
+
 pub(in crate::doctor) fn bytes(bytes: u64) -> String {
     let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {

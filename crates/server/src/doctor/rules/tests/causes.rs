@@ -128,7 +128,7 @@ fn a_remedy_does_not_advise_what_is_already_the_case() {
             |f| node(f, 2).policy = "volatile-lru".into(),
             "`volatile-`",
         ),
-        (|f| node(f, 2).trends.evictions.keys = 1, |f| evict(f, 0), "to `volatile-lru`"),
+        (|f| node(f, 2).trends.evictions.keys = 1, |f| evict(f, 0), "maxmemory-policy volatile-lru"),
         (
             |f| {
                 let report = serde_json::json!({ "after_ms": 1, "reported_ms": 1000 });

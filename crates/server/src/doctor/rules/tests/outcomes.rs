@@ -1,0 +1,78 @@
+//! The verdict follows the share of requests that succeed.
+
+use quorate_engine::metrics::Outcomes;
+
+use super::*;
+
+/// One client of node 2 fails with `-NOPERM`, and node 1 has `succeeded` successes.
+fn fail(facts: &mut Facts, recent: &[u64], succeeded: u64) {
+    for id in 1..=3 {
+        node(facts, id).outcomes = Some(Outcomes::default());
+    }
+    let count = recent.iter().sum();
+    let failures = Incidents {
+        total: count,
+        recent: recent.to_vec(),
+        causes: vec![("NOPERM".into(), count), ("WRONGTYPE".into(), 1)],
+        sources: vec![("10.0.0.9 (billing)".into(), count)],
+    };
+    let weight = recent.iter().map(|count| Outcomes::CLIENT_WEIGHT_MAX.min(*count)).sum();
+    node(facts, 2).outcomes = Some(Outcomes { weight, failures, ..Outcomes::default() });
+    node(facts, 1).outcomes = Some(Outcomes { succeeded, ..Outcomes::default() });
+}
+
+#[test]
+fn clients_keep_trying_and_nearly_none_succeeds() {
+    check(
+        3,
+        &[
+            (|f| fail(f, &[1; 5], 0), "critical requests-failing"),
+            (|f| fail(f, &[9000; 5], 12), "critical requests-failing"),
+            // A client in a tight loop, alongside one success per second on another node.
+            (|f| fail(f, &[9000; 5], 25), ""),
+            (|f| fail(f, &[1, 1, 1, 1, 0], 0), ""),
+            (|f| fail(f, &[0, 0, 900, 900, 900], 0), ""),
+            (|f| fail(f, &[900, 900, 900, 0, 0], 0), ""),
+            (
+                |f| {
+                    fail(f, &[900; 5], 0);
+                    node(f, 3).outcomes = None;
+                },
+                "",
+            ),
+            (
+                |f| {
+                    fail(f, &[900; 5], 0);
+                    kill(f, 3);
+                },
+                "critical requests-failing, warning no-fault-tolerance, warning node-unreachable 3",
+            ),
+            (
+                |f| {
+                    fail(f, &[900; 5], 9000);
+                    suffer(f, "request-failed", &[1; 5]);
+                },
+                "critical requests-failing",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn the_finding_names_the_commonest_failure_and_its_clients() {
+    let mut facts = cluster(3);
+    fail(&mut facts, &[20; 5], 0);
+    let report = diagnose(&facts);
+    assert!(report.verdict.starts_with("Critical. Requests are failing, and nearly none succeeds."));
+    let finding = &report.findings[0];
+    assert_eq!(finding.evidence, "100 failures on node 2 within 25 s: NOPERM: 100, WRONGTYPE: 1.");
+    assert_eq!(finding.sources, Some(vec!["10.0.0.9 (billing): 100".into()]));
+    assert!(finding.remedy.contains("`ACL LOG`"));
+    assert!(!format!("{:?}", report.anonymized()).contains("billing"));
+}
+
+#[test]
+fn the_facts_of_version_0_4_0_lack_the_outcomes() {
+    let facts: NodeFacts = serde_json::from_str(r#"{"election_ms": 500, "memory": {"limit": 9}}"#).unwrap();
+    assert_eq!((facts.outcomes, facts.memory.limit, facts.memory.data_max), (None, 9, 0));
+}
