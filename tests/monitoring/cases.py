@@ -16,6 +16,8 @@ class Fault:
     transients = ()
     # The same about the faulty node.
     node_transients = ()
+    # Findings about the faulty node that its set-up causes, before and after the fault too.
+    standing = ()
 
     def __init__(self, host):
         self.host = host
@@ -118,6 +120,7 @@ class HighMemory(Fault):
     finding = "memory-high"
     # On a busy machine, the data grows slowly enough for a forecast.
     transients = ("memory-filling",)
+    standing = ("node-too-small",)
     LIMIT, VALUE_BYTES = 256 << 20, 500_000
 
     def __init__(self, host):

@@ -6,11 +6,14 @@ import os
 import pathlib
 import resource
 import secrets
+import signal
 import socket
+import ssl
 import time
 
 from common import issue_certificate, shell
-from harness import UNAVAILABLE, ErrorReply, call
+from harness import UNAVAILABLE, ErrorReply, Failed, call, until
+from remedies import run_quorate
 
 CLIENT = "127.0.0.1 (billing)"
 SCRIPT = "for i = 1, ARGV[1] do end return redis.call('INCR', KEYS[1])"
@@ -26,6 +29,10 @@ class Cause:
     # Whether all nodes must stay ready.
     keeps_readiness = True
     flags = ()
+    # The start of the remedy's command that must end the finding while the clients carry on, and the values of its
+    # placeholders.
+    fix = None
+    placeholders = ()
 
     def __init__(self, directory):
         self.directory, self.cleanup, self.numbers = directory, contextlib.ExitStack(), itertools.count()
@@ -51,9 +58,16 @@ class Cause:
                 and all(name in sources for name in self.sources)
                 and all(part in text for part in self.texts)
             ):
-                self.reported = finding["id"]
+                self.reported = finding
                 return True
         return False
+
+    def run_command(self, words: list[str]) -> None:
+        """Runs a command of the remedy as an operator does: on the faulty node, with a new connection."""
+        if words[0] == "quorate":
+            run_quorate(*words[1:], "--url", self.cluster[2].url)
+        else:
+            call(self.cluster[2].port, *words)
 
     def inject(self):
         self.client = self.connect()
@@ -68,6 +82,7 @@ class Cause:
 
 class ConnectionLeak(Cause):
     finding, severities, sources = "connections-growing", ("info",), (CLIENT,)
+    fix = "quorate cluster set timeout"
 
     def inject(self):
         self.configure("maxclients", 900)
@@ -77,14 +92,19 @@ class ConnectionLeak(Cause):
 
 
 class ConnectionLimit(Cause):
-    finding, sources = "connections-high", (CLIENT,)
+    """A pool needs more connections than the node accepts."""
+
+    finding, sources, fix = "connections-high", (CLIENT,), "quorate cluster set maxclients"
+    pooled = 0
 
     def inject(self):
         self.configure("maxclients", 10)
 
     def tick(self):
         with contextlib.suppress(*UNAVAILABLE):
-            self.connect()
+            if self.pooled < 14:
+                self.connect()
+                self.pooled += 1
 
     def is_named(self, report):
         return "New connections are rejected" in report["verdict"] and super().is_named(report)
@@ -92,6 +112,7 @@ class ConnectionLimit(Cause):
 
 class SlowSubscriber(Cause):
     finding, sources, texts = "slow-clients", (CLIENT,), ("subscriber",)
+    fix = "CLIENT KILL ID"
 
     def inject(self):
         self.connect()("SUBSCRIBE", "news")
@@ -116,6 +137,7 @@ class DroppedSubscriber(Cause):
 
 class SlowReader(Cause):
     finding, sources, texts = "slow-clients", (CLIENT,), ("replies",)
+    fix = "CLIENT KILL ID"
 
     def inject(self):
         super().inject()
@@ -157,6 +179,7 @@ class SlowCommand(Cause):
 
 class EvictedQueue(Cause):
     finding, sources, texts = "eviction-without-ttl", ('"jobs:',), ("allkeys-lru",)
+    fix = "quorate cluster set maxmemory-policy"
 
     def inject(self):
         super().inject()
@@ -208,6 +231,151 @@ class MemoryFull(Cause):
 
     def repair(self):
         self.configure("maxmemory", 0)
+
+
+class NothingSucceeds(Cause):
+    """Every request of the application fails, while the load balancer's checks and an exporter succeed."""
+
+    finding, severities, sources = "requests-failing", ("critical",), (CLIENT,)
+    request: tuple[str, ...] = ("INCR", "orders")
+
+    def tick(self) -> None:
+        with contextlib.suppress(ErrorReply):
+            self.client(*self.request)
+        with self.cluster[2].client() as monitor, contextlib.suppress(ErrorReply):
+            monitor.pipeline([("PING",), ("INFO", "server")])
+
+
+class NoPermission(NothingSucceeds):
+    texts, fix, placeholders = ("NOPERM",), "ACL SETUSER", (("USER", "app"), ("RULE", "+@write"))
+
+    def inject(self) -> None:
+        super().inject()
+        self.client("ACL", "SETUSER", "app", "on", ">app-password", "~*", "+@all", "-@write")
+        self.client("AUTH", "app", "app-password")
+
+
+class NoPassword(NothingSucceeds):
+    sources, texts = ("127.0.0.1",), ("NOAUTH", "password")
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        super().__init__(directory)
+        (directory / "password").touch(0o600)
+        (directory / "password").write_text("cluster-password")
+        self.flags = [f"--requirepass-file={directory / 'password'}"]
+
+    def inject(self) -> None:
+        self.client = self.cleanup.enter_context(self.cluster[2].client())
+
+
+class AbortedScripts(NothingSucceeds):
+    texts, request = ("aborted scripts", "script-max-steps"), ("EVAL", SCRIPT, "1", "counter", "10000000")
+
+    def inject(self) -> None:
+        super().inject()
+        self.configure("script-max-steps", 100_000)
+
+
+class UntrustedCertificate(Cause):
+    """The node's certificate is from a CA that the clients do not know."""
+
+    finding, sources, texts = "requests-failing", ("127.0.0.1",), ("TLS handshakes", "trust the CA")
+
+    def inject(self) -> None:
+        issue_certificate(self.directory, days=365)
+        node, self.port = self.cluster[2], self.cluster[2].port + 3000
+        node.stop()
+        node.command += [f"--tls-port=127.0.0.1:{self.port}", "--tls-auth-clients=no"]
+        node.command += [f"--tls-cert-file={self.directory}/node.crt", f"--tls-key-file={self.directory}/node.key"]
+        node.start()
+        self.cluster.wait_until_ready()
+
+    def tick(self) -> None:
+        with socket.create_connection(("127.0.0.1", self.port)) as plain, contextlib.suppress(ssl.SSLError):
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(plain, server_hostname="127.0.0.1")
+
+
+class ForgottenPause(Cause):
+    """Clients give up on their writes and reconnect. Reads succeed."""
+
+    finding, sources, texts, fix = "requests-failing", ("127.0.0.1",), ("CLIENT PAUSE WRITE",), "CLIENT UNPAUSE"
+
+    def inject(self) -> None:
+        super().inject()
+        self.client("CLIENT", "PAUSE", 3_600_000, "WRITE")
+
+    def tick(self) -> None:
+        self.client("GET", "orders")
+        with contextlib.suppress(TimeoutError):
+            call(self.cluster[2].port, "INCR", "orders", timeout=1)
+
+
+class ForgottenFullPause(Cause):
+    """A client without a timeout waits for its only request."""
+
+    finding, sources, texts = "requests-failing", (CLIENT,), ("CLIENT PAUSE ALL", "restart node 2")
+
+    def inject(self) -> None:
+        super().inject()
+        self.client("CLIENT", "PAUSE", 3_600_000)
+        self.client.send("GET", "orders")
+
+    def repair(self) -> None:
+        self.cluster[2].stop()
+        self.cluster[2].start()
+        self.cluster.wait_until_ready()
+
+
+class SmallNode(Cause):
+    finding, texts, fix = "node-too-small", ("Node 2", "168.0 MiB"), "quorate cluster set maxmemory 168mb"
+    flags = ("--process-memory-max=384mb",)
+
+    def inject(self) -> None:
+        self.cluster[2].stop()
+        self.cluster[2].command += ["--process-memory-max=256mb"]
+        self.cluster[2].start()
+        self.cluster.wait_until_ready()
+
+
+class LostMajority(Cause):
+    """Two hosts are lost, and an empty one tries to take the place of node 2."""
+
+    finding, keeps_readiness, fix = "no-quorum", False, "quorate restore"
+
+    def inject(self) -> None:
+        call(self.cluster[1].port, "SET", "orders", 7)
+        self.placeholders = (("DATA-DIR", str(self.cluster[1].directory)), ("FILE", str(self.directory / "recovered")))
+        for number in (2, 3):
+            self.cluster[number].stop(signal.SIGKILL)
+            self.move_data_away(number)
+        newcomer = self.cluster[2]
+        newcomer.start()
+        until("advice to recover", lambda: "quorate recover" in newcomer.log.read_text(), explain=newcomer.last_lines)
+
+    def move_data_away(self, number: int) -> None:
+        shell(
+            f"find {self.cluster[number].directory} -mindepth 1 -maxdepth 1 "
+            f"-exec mv -t $(mktemp -d -p {self.directory}) {{}} +"
+        )
+
+    def is_named(self, report: dict) -> bool:
+        return super().is_named(report) and "replace the node" not in str(report)
+
+    def run_command(self, words: list[str]) -> None:
+        for node in self.cluster:
+            node.stop()
+        if words[1] == "recover":
+            run_quorate(*words[1:])
+            return
+        for node in self.cluster:
+            self.move_data_away(node.number)
+        survivor = self.cluster[1]
+        run_quorate(*words[1:], "--data-dir", survivor.directory, "--node=1", "--peers", self.cluster.peers)
+        for node in self.cluster:
+            node.start()
+        self.cluster.wait_until_ready()
+        if call(self.cluster[3].port, "GET", "orders") != b"7":
+            raise Failed("the restored cluster lacks an acknowledged write")
 
 
 class DiskFilling(Cause):
@@ -346,6 +514,18 @@ class WrongCertificate(WrongSecret):
         return self.certificate_flags("wrong")
 
 
+class ClockBehind(WrongCertificate):
+    """The clock of node 2 is a year behind, so no certificate is valid for it yet."""
+
+    texts = ("The node runs", "correct the wrong clock")
+
+    def inject(self) -> None:
+        library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+        clock = [f"LD_PRELOAD={library}", "FAKETIME=-365d", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
+        self.command = self.cluster[2].command
+        self.restart(["env", *clock, *self.command])
+
+
 class ManyShortScripts(Cause):
     """No rule knows this cause: a pipeline of 20 scripts takes a second, and none of them counts as slow."""
 
@@ -391,12 +571,21 @@ CAUSES = {
     "slow-command": SlowCommand,
     "evicted-queue": EvictedQueue,
     "memory-full": MemoryFull,
+    "no-permission": NoPermission,
+    "no-password": NoPassword,
+    "aborted-scripts": AbortedScripts,
+    "untrusted-certificate": UntrustedCertificate,
+    "forgotten-pause": ForgottenPause,
+    "forgotten-full-pause": ForgottenFullPause,
+    "small-node": SmallNode,
+    "lost-majority": LostMajority,
     "cpu-quota": CpuQuota,
     "swapping": Swapping,
     "one-way-link": OneWayLink,
     "invalid-declared-file": InvalidDeclaredFile,
     "wrong-secret": WrongSecret,
     "wrong-certificate": WrongCertificate,
+    "clock-behind": ClockBehind,
     "many-short-scripts": ManyShortScripts,
     "no-file-descriptors": NoFileDescriptors,
 }

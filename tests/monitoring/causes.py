@@ -1,5 +1,8 @@
 """Injects faults of clients, data, hosts and set-up. The doctor must name each in time, and then fall silent.
 
+The commands of the printed remedy are run while the fault lasts. If the case names one as its fix, the finding must end
+without any other repair.
+
 Each case has a cluster and a thread of its own. Faults hit node 2, and the doctor is that of node 1.
 """
 
@@ -11,7 +14,8 @@ import sys
 import threading
 import time
 
-from cause_cases import CAUSES
+import remedies
+from cause_cases import CAUSES, Cause
 from common import start_cluster
 from harness import UNAVAILABLE, Failed, Node, Servers, until
 
@@ -38,6 +42,26 @@ def keep_injecting(cause, is_done):
         cause.tick()
 
 
+def follow_remedy(cause: Cause) -> list[str]:
+    """Runs the remedy's commands up to the fix, and returns them. Any later ones are alternatives."""
+    followed = []
+    for words in remedies.commands(
+        cause.reported["remedy"], {"FILE": str(cause.directory / "backup")} | dict(cause.placeholders)
+    ):
+        cause.run_command(words)
+        followed.append(" ".join(words))
+        if cause.fix and followed[-1].startswith(cause.fix):
+            watch(
+                cause,
+                "the remedy to work",
+                lambda report: all(one["id"] != cause.finding for one in report["findings"]),
+            )
+            return followed
+    if cause.fix:
+        raise Failed(f"the remedy lacks the command {cause.fix!r}: {cause.reported['remedy']}")
+    return followed
+
+
 def run(cause):
     cluster = cause.cluster
     cluster.wait_until_ready()
@@ -56,6 +80,7 @@ def run(cause):
         try:
             named = watch(cause, "the cause", cause.is_named)
             public = json.dumps(cluster[1].api("/v1/doctor"))
+            followed = follow_remedy(cause)
         finally:
             is_done.set()
             ticks.result()
@@ -63,7 +88,7 @@ def run(cause):
         raise Failed(f"{leaked} appear without admin rights: {public}")
     cause.repair()
     silent = watch(cause, "silence", lambda report: not report["findings"])
-    return f"{cause.reported} in {named:.0f} s, silent in {silent:.0f} s"
+    return f"{cause.finding} in {named:.0f} s, followed {followed}, silent in {silent:.0f} s"
 
 
 def run_case(servers, name, index):

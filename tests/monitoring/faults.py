@@ -11,6 +11,7 @@ import time
 
 import browser
 import hosts
+import remedies
 from cases import FAULTS
 from harness import Failed, until
 from prometheus import Prometheus
@@ -35,12 +36,14 @@ class Case:
         self.name, self.cluster = name, hosts.Cluster(subnet)
         self.observer, self.victim = self.cluster.hosts[0], self.cluster.hosts[2]
         self.fault = FAULTS[name](self.victim) if name in FAULTS else None
+        self.standing = {(finding, self.victim.number) for finding in (self.fault.standing if self.fault else ())}
         self.prometheus = self.cluster_id = self.page = self.shown = self.report = None
 
     def read_console(self):
         """Runs on the browser's thread. A page that cannot reach its node does not count as silent."""
         health = self.page.locator("#health").get_attribute("data-status")
-        self.shown = set(browser.findings(self.page)) if health in EXIT_STATUSES else {(f"status {health}", None)}
+        shown = set(browser.findings(self.page)) if health in EXIT_STATUSES else {(f"status {health}", None)}
+        self.shown = shown - self.standing
 
     def doctor(self):
         done = self.observer.cli("doctor", "--json")
@@ -49,7 +52,7 @@ class Case:
         self.report = json.loads(done.stdout)
         if done.returncode != EXIT_STATUSES[self.report["status"]]:
             raise Failed(f"quorate doctor exits with {done.returncode} for the status {self.report['status']}")
-        return {(finding["id"], finding["node"]) for finding in self.report["findings"]}
+        return {(finding["id"], finding["node"]) for finding in self.report["findings"]} - self.standing
 
     def wait_until_settled(self):
         """Starting all clusters and pages at once saturates the CPUs, which can make links slow."""
@@ -88,6 +91,15 @@ class Case:
         if wrong := self.prometheus.alerts(self.cluster_id, ever=True) - allowed:
             raise Failed(f"unexpected alerts have fired: {wrong}")
 
+    def follow_remedy(self) -> None:
+        """Runs the commands of the remedy. The repair then does what it describes in words."""
+        remedy = next(one["remedy"] for one in self.report["findings"] if one["id"] == self.fault.finding)
+        for words in remedies.commands(remedy, {"FILE": str(self.observer.directory / "backup")}):
+            if words[0] != "quorate":
+                self.victim.redis(*words)
+            elif (done := self.observer.cli(*words[1:])).returncode != 0:
+                raise Failed(f"the remedy's command {words} fails: {done.stderr}")
+
     def run_fault(self):
         cause = (self.fault.finding, self.victim.number)
         allowed = {cause} | {(finding, None) for finding in self.fault.consequences}
@@ -105,6 +117,7 @@ class Case:
         if set(reported) != SOURCES or max(reported.values()) > REPORT_TIMEOUT:
             raise Failed(f"{cause} is reported late: {times(reported)}")
 
+        self.follow_remedy()
         self.fault.repair()
         silent = {}
         for elapsed, seen in self.watch("after the repair", REPORT_TIMEOUT, allowed | transients):

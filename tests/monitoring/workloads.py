@@ -9,7 +9,7 @@ import sys
 import time
 
 from common import ROOT, start_cluster
-from harness import QUORATE, Failed, Servers, call, until
+from harness import QUORATE, Cluster, Failed, Servers, call, until
 
 WORK = pathlib.Path(os.environ["QUORATE_WORK"])
 POLL_INTERVAL = 5
@@ -31,6 +31,10 @@ def cache(cluster, _):
     return bench(cluster, 2 * APPLICATION_SECONDS, *options.split())
 
 
+def strays(cluster: Cluster, _: argparse.Namespace) -> list[object]:
+    return [sys.executable, "-B", pathlib.Path(__file__).with_name("strays.py"), cluster[1].port, cluster[2].port]
+
+
 def celery(*_):
     return [WORK / "venv/bin/python", "-B", ROOT / "tests/programs/celery_check.py"]
 
@@ -39,7 +43,7 @@ def bullmq(*_):
     return ["node", WORK / "bullmq_check.mjs"]
 
 
-WORKLOADS = {workload.__name__: workload for workload in (nodeapi, cache, celery, bullmq)}
+WORKLOADS = {workload.__name__: workload for workload in (nodeapi, cache, strays, celery, bullmq)}
 
 
 def run(name, cluster, arguments):
@@ -50,7 +54,7 @@ def run(name, cluster, arguments):
     variables = {"QUORATE_SURVIVORS": f"{cluster[2].port},{cluster[3].port}", "QUORATE_KILLS": str(kills)}
     until("a healthy cluster", lambda: cluster[1].api("/v1/doctor")["status"] == "ok")
     start, polls, warnings, infos = time.monotonic(), 0, [], set()
-    command = WORKLOADS[name](cluster, arguments)
+    command = list(map(str, WORKLOADS[name](cluster, arguments)))
     with subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.DEVNULL) as process:
         while process.returncode is None:
             with contextlib.suppress(subprocess.TimeoutExpired):
