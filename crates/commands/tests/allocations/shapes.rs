@@ -4,17 +4,17 @@ use quorate_commands::{Command, Group};
 use quorate_conformance::measured::Measured;
 
 /// The generator's commonest words. Every collection holds them, padded to the length of its elements.
-pub const NAMES: [&str; 8] = ["a", "b", "c", "d", "f1", "f2", "foo", "bar"];
+pub(crate) const NAMES: [&str; 8] = ["a", "b", "c", "d", "f1", "f2", "foo", "bar"];
 
 /// The size of a value: its number of elements, and the length of each.
 #[derive(Debug)]
-pub struct Shape {
+pub(crate) struct Shape {
     elements: usize,
     bytes: usize,
 }
 
 /// The smallest values, nearly the largest packed ones, many short elements, and long elements.
-pub const SHAPES: [Shape; 4] = [
+pub(crate) const SHAPES: [Shape; 4] = [
     Shape { elements: 12, bytes: 0 },
     Shape { elements: 100, bytes: 40 },
     Shape { elements: 1200, bytes: 30 },
@@ -22,13 +22,13 @@ pub const SHAPES: [Shape; 4] = [
 ];
 
 /// Returns whether a write concerns only scripts and libraries, whose sizes are those of their code.
-pub fn changes_no_key(command: &Command) -> bool {
+pub(crate) fn changes_no_key(command: &Command) -> bool {
     command.group == Group::Scripting
 }
 
 impl Shape {
     /// Pads a word to the length of this shape's elements.
-    pub fn element(&self, word: &[u8]) -> Vec<u8> {
+    pub(crate) fn element(&self, word: &[u8]) -> Vec<u8> {
         [word, &vec![b'.'; self.bytes.saturating_sub(word.len())]].concat()
     }
 
@@ -44,7 +44,7 @@ impl Shape {
     }
 
     /// Creates a key's value. Keys that end in 3 or more stay missing, and those that end in 1 expire.
-    pub fn fill(&self, node: &mut Measured, key: &[u8]) {
+    pub(crate) fn fill(&self, node: &mut Measured, key: &[u8]) {
         let &[family, number @ (b'1' | b'2')] = key else { return };
         let text = |text: String| text.into_bytes();
         let mut run = |name: &str, args: Vec<Vec<u8>>| {

@@ -29,6 +29,11 @@ use crate::requests::internal_requests;
 use quorate_machine::log::batch::{self, Origin};
 use quorate_machine::state::machine::Replicated;
 
+/// How often each peer is pinged, to check that it is reachable and to sample its clock.
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// Used until the clocks of a quorum are known, because a leader needs them to start.
+const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Stops the node when a critical task exits. The process keeps running, to report the cause.
 pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
     let ended = tokio::select! {

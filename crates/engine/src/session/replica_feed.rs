@@ -425,9 +425,11 @@ impl<B: Backend> Feed<B> {
         let timed = entry.has_expiring_fields() && !entry.is_expired(now);
         let Some(hash) = entry.value().as_hash().filter(|_| timed) else { return Ok(()) };
         self.select(db);
-        let mut all = hash.iter_with_expiries().filter_map(|(field, _, at)| Some((at?, field))).peekable();
-        while all.peek().is_some() {
-            let mut expiring: Vec<(Millis, &[u8])> = all.by_ref().take(SORTED_FIELDS_MAX).collect();
+        let mut all: Box<dyn Iterator<Item = (Millis, &[u8])> + Send> =
+            Box::new(hash.iter_with_expiries().filter_map(|(field, _, at)| Some((at?, field))));
+        while let Some(first) = all.next() {
+            let mut expiring = vec![first];
+            expiring.extend(all.by_ref().take(SORTED_FIELDS_MAX));
             expiring.sort_unstable();
             for together in
                 expiring.chunk_by(|(a, _), (b, _)| a == b).flat_map(|same| same.chunks(FIELDS_MAX))
