@@ -33,7 +33,7 @@ pub(crate) struct InitArgs {
     /// The application whose ports and names the cluster takes [default: redis].
     #[arg(long, value_enum, requires = "hosts")]
     profile: Option<Profile>,
-    /// The client port. The TLS port is the next one [default: that of the profile].
+    /// The client port. The TLS port is the next one; the profile hsts keeps 31415 and 31416 beside 31414 [default: that of the profile].
     #[arg(long, requires = "hosts", value_parser = clap::value_parser!(u16).range(1..65_535))]
     port: Option<u16>,
     /// Open the Sentinel port, for clients that ask for this master name.
@@ -207,6 +207,12 @@ fn changed_site(
             Site { hosts, profile, names: Vec::new(), settings }
         }
     };
+    // The command that wrote such a site can be repeated.
+    if let Some(before) = before.filter(|before| args.port == Some(31414) && before.has_tls_on_hsts_port()) {
+        let ports =
+            before.settings.iter().filter(|(name, _)| ["resp-bind", "tls-port"].contains(&name.as_str()));
+        site.settings.extend(ports.map(|(name, value)| (name.clone(), value.clone())));
+    }
     for (name, value) in &args.set {
         if ["node", "peers"].contains(&name.as_str()) || FILE_SETTINGS.iter().any(|(own, _)| own == name) {
             return Err(usage(format!("--set {name}: each bundle has its own value for this setting")));

@@ -49,10 +49,18 @@ impl Site {
         let bind = |port: u16| {
             if has_ipv6 { format!("0.0.0.0:{port} [::]:{port}") } else { format!("0.0.0.0:{port}") }
         };
+        // HSTS 3.9 reaches HAProxy on the port below its own, and its watch services still use that own port.
+        // The first address is advertised, and only the own port is known to be open to other hosts.
+        let replaces_haproxy = profile == Profile::Hsts && port + 1 == own_port;
+        let (resp_bind, tls_port) = if replaces_haproxy {
+            (format!("{} {}", bind(own_port), bind(port)), own_port + 1)
+        } else {
+            (bind(port), port + 1)
+        };
         let mut settings = vec![
             ("data-dir", quorate_settings::DATA_DIR.default.to_owned()),
-            ("resp-bind", bind(port)),
-            ("tls-port", (port + 1).to_string()),
+            ("resp-bind", resp_bind),
+            ("tls-port", tls_port.to_string()),
             ("tls-auth-clients", "no".into()),
             ("peer-bind", bind(PEER_PORT)),
             ("peer-tls", "yes".into()),
@@ -67,6 +75,12 @@ impl Site {
             settings.push(("roles", "any".into()));
         }
         settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    /// Whether 0.4.0 wrote this site for `--profile hsts --port 31414`, with TLS on HSTS' own port.
+    pub(super) fn has_tls_on_hsts_port(&self) -> bool {
+        self.profile == Profile::Hsts
+            && (self.port("resp-bind"), self.port("tls-port")) == (Some(31414), Some(31415))
     }
 
     /// Returns the settings of the host at this position.
@@ -90,6 +104,19 @@ impl Site {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_port_of_hsts_stays_plaintext() {
+        for (profile, port, resp_bind, tls_port) in [
+            (Profile::Hsts, 31414, "0.0.0.0:31415 0.0.0.0:31414", "31416"),
+            (Profile::Hsts, 31415, "0.0.0.0:31415", "31416"),
+            (Profile::Hsts, 7000, "0.0.0.0:7000", "7001"),
+            (Profile::Redis, 6378, "0.0.0.0:6378", "6379"),
+        ] {
+            let settings = Site::first_settings(profile, Some(port), None, false);
+            assert_eq!([&settings["resp-bind"], &settings["tls-port"]], [resp_bind, tls_port]);
+        }
+    }
 
     #[test]
     fn the_hsts_profile_agrees_with_the_packaged_example() {
