@@ -38,6 +38,7 @@ pub(super) struct Bundle {
     pub(super) settings: BTreeMap<String, String>,
     pub(super) secret: String,
     pub(super) admin_token: String,
+    /// Empty if the cluster starts without a password.
     pub(super) password: String,
     pub(super) ca_certificate: String,
     pub(super) certificate: String,
@@ -80,13 +81,23 @@ impl Bundle {
     }
 
     /// Returns the other files, except the configuration.
-    pub(super) fn secrets(&self) -> [(&'static str, &str); 3] {
-        [(SECRET, &self.secret), (ADMIN_TOKEN, &self.admin_token), (PASSWORD, &self.password)]
+    pub(super) fn secrets(&self) -> Vec<(&'static str, &str)> {
+        let files = [(SECRET, &self.secret), (ADMIN_TOKEN, &self.admin_token), (PASSWORD, &self.password)];
+        files
+            .into_iter()
+            .filter(|(name, _)| self.has_file(name))
+            .map(|(name, text)| (name, text.as_str()))
+            .collect()
+    }
+
+    fn has_file(&self, name: &str) -> bool {
+        name != PASSWORD || !self.password.is_empty()
     }
 
     /// Returns the configuration file for an installation in `dir`, and its validated settings.
     pub(super) fn config(&self, dir: &Path) -> Result<(String, ServeOptions), Failure> {
-        let files = FILE_SETTINGS.map(|(name, file)| (name, dir.join(file).display().to_string()));
+        let files = FILE_SETTINGS.into_iter().filter(|(_, file)| self.has_file(file));
+        let files = files.map(|(name, file)| (name, dir.join(file).display().to_string()));
         let mut text = format!(
             "# The node on {}, from `quorate init`. `quorate serve --help` describes all settings.\n",
             self.host.escape_debug()

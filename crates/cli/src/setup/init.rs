@@ -42,6 +42,9 @@ pub(crate) struct InitArgs {
     /// Use the password in this file, such as that of the Redis that is replaced [default: a random one].
     #[arg(long, value_name = "FILE", requires = "hosts")]
     password_file: Option<PathBuf>,
+    /// Require no password, like the Redis that is replaced. Clients on other hosts also need --set protected-mode=no.
+    #[arg(long, requires = "hosts", conflicts_with = "password_file")]
+    no_password: bool,
     /// Give all nodes this setting, such as archive=/backup. An empty value removes it. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
@@ -204,7 +207,7 @@ fn changed_site(
         Some(before) if args.hosts.is_empty() => Site { hosts, ..before.clone() },
         _ => {
             let settings = Site::first_settings(profile, args.port, args.sentinel_name.as_deref(), has_ipv6);
-            Site { hosts, profile, names: Vec::new(), settings }
+            Site { hosts, profile, no_password: args.no_password, names: Vec::new(), settings }
         }
     };
     // The command that wrote such a site can be repeated.
@@ -252,21 +255,10 @@ fn write_bundles(
 ) -> Result<(), Failure> {
     let secret = changes.keep(SECRET, is_new, random_secret)?;
     let admin_token = changes.keep(ADMIN_TOKEN, is_new, random_secret)?;
-    let given =
-        args.password_file.as_deref().map(|file| read_password_file("password-file", file)).transpose()?;
-    let password = changes.keep(PASSWORD, is_new, || {
-        given.as_ref().map_or_else(random_secret, |given| Ok(format!("{given}\n")))
-    })?;
+    let password = if site.no_password { String::new() } else { password(args, is_new, changes)? };
     // The operator may have placed these files there.
     Secret::read("secret-file", &changes.path(SECRET)).map_err(usage)?;
     Secret::read("admin-token-file", &changes.path(ADMIN_TOKEN)).map_err(usage)?;
-    let kept = read_password_file("requirepass-file", &changes.path(PASSWORD))?;
-    if given.is_some_and(|given| given != kept) {
-        return Err(usage(format!(
-            "{} holds another password; nothing was changed",
-            changes.path(PASSWORD).display()
-        )));
-    }
     let ca_certificate = ca_certificate(args, is_new, changes)?;
     for (position, host) in site.hosts.iter().enumerate() {
         let name = bundle_name(host);
@@ -297,6 +289,22 @@ fn write_bundles(
         changes.write(&name, &bundle.to_json())?;
     }
     Ok(())
+}
+
+fn password(args: &InitArgs, is_new: bool, changes: &mut Changes<'_>) -> Result<String, Failure> {
+    let given =
+        args.password_file.as_deref().map(|file| read_password_file("password-file", file)).transpose()?;
+    let password = changes.keep(PASSWORD, is_new, || {
+        given.as_ref().map_or_else(random_secret, |given| Ok(format!("{given}\n")))
+    })?;
+    let kept = read_password_file("requirepass-file", &changes.path(PASSWORD))?;
+    if given.is_some_and(|given| given != kept) {
+        return Err(usage(format!(
+            "{} holds another password; nothing was changed",
+            changes.path(PASSWORD).display()
+        )));
+    }
+    Ok(password)
 }
 
 fn read_required(path: &Path) -> Result<String, Failure> {
@@ -392,11 +400,9 @@ fn next_steps(args: &InitArgs, site: &Site, before: Option<&Site>, has_changed: 
             ("rediss", "tls-port", format!("    with the CA in {}", file(CA_CERTIFICATE))),
         ] {
             if let Some(port) = site.port(setting) {
-                text += &format!(
-                    "  {scheme}://:$(cat {})@{}{note}\n",
-                    file(PASSWORD),
-                    HostPort { host: first, port }
-                );
+                let login =
+                    if site.no_password { String::new() } else { format!(":$(cat {})@", file(PASSWORD)) };
+                text += &format!("  {scheme}://{login}{}{note}\n", HostPort { host: first, port });
             }
         }
         return text;

@@ -27,6 +27,9 @@ pub(super) struct Site {
     /// The first is node 1.
     pub(super) hosts: Vec<String>,
     pub(super) profile: Profile,
+    /// Whether the cluster starts without a password.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) no_password: bool,
     /// Further names that all certificates are valid for.
     pub(super) names: Vec<String>,
     /// The node settings that all hosts share.

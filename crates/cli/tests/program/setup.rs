@@ -108,6 +108,17 @@ fn later_changes_keep_the_secrets_and_the_other_hosts_certificates() {
 }
 
 #[test]
+fn a_cluster_without_a_password_stays_without_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, init) = (dir.path(), format!("init --dir {}", dir.path().display()));
+    assert!(succeeds(&format!("{init} {HOSTS} --no-password")).contains("redis://192.0.2.201:6379"));
+    changes_nothing(dir, &format!("{init} {HOSTS} --no-password"), 0, "Nothing was changed");
+    changes_nothing(dir, &format!("{init} {HOSTS}"), 2, "with other options");
+    succeeds(&format!("{init} --add 192.0.2.204 192.0.2.205"));
+    assert!(bundle(dir, "192.0.2.204")["password"] == "" && !dir.join("password").exists());
+}
+
+#[test]
 fn existing_certificates_are_checked_and_used() {
     let (dir, ca) = (tempfile::tempdir().unwrap(), Authority::new("site"));
     let dir = dir.path();
