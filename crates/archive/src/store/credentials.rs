@@ -7,13 +7,14 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use object_store::client::HttpClient;
 
-use super::http::is_local;
+use super::container::Agent;
 use crate::{Credentials, Error};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
-const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+pub(super) const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
+pub(super) const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN: &str = "AWS_SESSION_TOKEN";
 const PROFILE: &str = "AWS_PROFILE";
 const DEFAULT_PROFILE: &str = "default";
@@ -29,6 +30,7 @@ pub(super) fn configure(
     builder: AmazonS3Builder,
     source: &Credentials,
     variable: Variables<'_>,
+    client: HttpClient,
 ) -> Result<AmazonS3Builder, Error> {
     match source {
         Credentials::InstanceMetadata => Ok(builder),
@@ -36,7 +38,7 @@ pub(super) fn configure(
             let profiles = std::iter::once(DEFAULT_PROFILE.to_owned()).chain(variable(PROFILE)).collect();
             from_file(builder, FileProvider { path: path.clone(), profiles })
         }
-        Credentials::Environment => from_environment(builder, variable),
+        Credentials::Environment => from_environment(builder, variable, client),
     }
 }
 
@@ -46,7 +48,11 @@ fn from_file(builder: AmazonS3Builder, file: FileProvider) -> Result<AmazonS3Bui
 }
 
 /// Uses the first source that is set, even if it fails.
-fn from_environment(builder: AmazonS3Builder, variable: Variables<'_>) -> Result<AmazonS3Builder, Error> {
+fn from_environment(
+    builder: AmazonS3Builder,
+    variable: Variables<'_>,
+    client: HttpClient,
+) -> Result<AmazonS3Builder, Error> {
     let invalid = |reason: &str| Error::Credentials { reason: reason.to_owned() };
     if variable(KEY_ID).is_none() {
         if let Some((token_file, role)) =
@@ -63,25 +69,8 @@ fn from_environment(builder: AmazonS3Builder, variable: Variables<'_>) -> Result
                 path.ok_or_else(|| invalid("AWS_PROFILE requires HOME or AWS_SHARED_CREDENTIALS_FILE"))?;
             return from_file(builder, FileProvider { path: path.into(), profiles: vec![profile] });
         }
-        if let Some(path) = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
-            // The library appends it to the address of the ECS agent.
-            if !path.starts_with('/') {
-                return Err(invalid("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI must start with a slash"));
-            }
-            return Ok(builder.with_config(AmazonS3ConfigKey::ContainerCredentialsRelativeUri, path));
-        }
-        if let Some(url) = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
-            if !reqwest::Url::parse(&url).is_ok_and(|url| url.scheme() == "https" || is_local(&url)) {
-                return Err(invalid(
-                    "AWS_CONTAINER_CREDENTIALS_FULL_URI must use HTTPS, or a loopback or link-local address",
-                ));
-            }
-            let token_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").ok_or_else(|| {
-                invalid("AWS_CONTAINER_CREDENTIALS_FULL_URI requires AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
-            })?;
-            return Ok(builder
-                .with_config(AmazonS3ConfigKey::ContainerCredentialsFullUri, url)
-                .with_config(AmazonS3ConfigKey::ContainerAuthorizationTokenFile, token_file));
+        if let Some(agent) = Agent::of(variable, client)? {
+            return Ok(builder.with_credentials(Arc::new(agent)));
         }
     }
     let keys = keys(variable).map_err(|problem| {
@@ -101,7 +90,7 @@ pub(crate) enum Problem {
     Malformed(&'static str),
 }
 
-fn keys(variable: Variables<'_>) -> Result<AwsCredential, Problem> {
+pub(super) fn keys(variable: Variables<'_>) -> Result<AwsCredential, Problem> {
     // Secrets that come from files often end in a newline. The client panics on one in a header.
     let optional = |name: &'static str| match variable(name).as_deref().map(str::trim) {
         None | Some("") => Ok(None),
@@ -121,18 +110,26 @@ fn keys(variable: Variables<'_>) -> Result<AwsCredential, Problem> {
 pub(crate) fn parse(text: &str, profile: &str) -> Result<AwsCredential, Problem> {
     keys(&|wanted| {
         let (mut is_selected, mut found) = (profile == DEFAULT_PROFILE, None);
-        for line in text.lines().map(str::trim) {
+        // A byte-order mark is inside the text if two files were concatenated.
+        for line in text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim()) {
             if let Some(heading) = line.strip_prefix('[') {
-                is_selected = heading.strip_suffix(']') == Some(profile);
+                is_selected = heading.split_once(']').is_some_and(|(name, _comment)| name.trim() == profile);
             } else if let Some((name, value)) = line.trim_start_matches("export ").split_once('=')
                 && is_selected
                 && name.trim().eq_ignore_ascii_case(wanted)
             {
-                found = Some(value.trim().trim_matches(['"', '\'']));
+                found = Some(without_comment(value).trim().trim_matches(['"', '\'']));
             }
         }
         found.map(str::to_owned)
     })
+}
+
+/// Cuts off a comment that follows a value and a space. A key has no spaces, but may have `#` or `;`.
+fn without_comment(value: &str) -> &str {
+    let value = value.trim();
+    let split = value.split_once(char::is_whitespace);
+    split.filter(|(_, rest)| rest.trim_start().starts_with(['#', ';'])).map_or(value, |(value, _)| value)
 }
 
 #[derive(Debug, Clone)]
@@ -204,6 +201,8 @@ mod tests {
 
     #[test]
     fn an_environment_without_keys_is_an_error() {
+        let transport = super::super::http::Transport::new(None, true, "region", &crate::Options::default());
+        let client = HttpClient::new(transport.unwrap());
         for set in [
             &[][..],
             &[KEY_ID],
@@ -213,32 +212,23 @@ mod tests {
             &[PROFILE],
         ] {
             let variable = |name: &str| set.contains(&name).then(|| "value".to_owned());
-            let result = configure(AmazonS3Builder::new(), &Credentials::Environment, &variable);
+            let result =
+                configure(AmazonS3Builder::new(), &Credentials::Environment, &variable, client.clone());
             assert!(matches!(result, Err(Error::Credentials { .. })), "{set:?}");
         }
     }
 
     #[test]
-    fn a_container_names_a_complete_and_safe_source() {
-        let (relative, full) =
-            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI");
-        let token = ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "/token");
-        let configured = |set: &[(&str, &str)]| {
-            let variable =
-                |name: &str| set.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned());
-            configure(AmazonS3Builder::new(), &Credentials::Environment, &variable).ok()
-        };
-        let task = configured(&[(relative, "/v2/credentials/id")]).unwrap();
-        assert_eq!(
-            task.get_config_value(&AmazonS3ConfigKey::ContainerCredentialsRelativeUri).unwrap(),
-            "/v2/credentials/id"
-        );
-        for set in [
-            &[(relative, ".example/")][..],
-            &[(full, "http://localhost/")],
-            &[(full, "http://agent.example/"), token],
+    fn a_profile_may_have_comments_spaces_and_any_line_end() {
+        let (id, secret) = ("aws_access_key_id", "aws_secret_access_key");
+        for text in [
+            format!("[prod] # comment\n{id} = id\n{secret} = s#;\n"),
+            format!("[ prod ]; see [default]\n{id} = id ; rotated\n{secret} = \"s#;\"\t# quoted\n"),
+            format!("[prod]\r{id}=id\r{secret}=s#;\r[other] # comment\r{id}=other\r"),
+            format!("[other]\n{id}=other\n\u{feff}[prod]\n{id}=id\n{secret}=s#;\n# {id}=old\n"),
         ] {
-            assert!(configured(set).is_none(), "{set:?}");
+            let keys = parse(&text, "prod").unwrap();
+            assert_eq!((&keys.key_id[..], &keys.secret_key[..]), ("id", "s#;"), "{text}");
         }
     }
 }

@@ -10,6 +10,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::HttpClient;
 use object_store::path::Path;
 use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, PutOptions, RetryConfig};
 use quorate_service::Blocking;
@@ -57,15 +58,17 @@ impl Client {
 
         let transport = Transport::new(endpoint.as_deref(), is_plaintext, &region, options)?;
         let backoff = BackoffConfig { init_backoff: RETRY_BACKOFF, ..BackoffConfig::default() };
-        let mut builder = credentials::configure(AmazonS3Builder::new(), &options.credentials, variable)?
-            .with_bucket_name(&bucket.name)
-            .with_region(region)
-            .with_virtual_hosted_style_request(bucket.is_virtual_hosted)
-            .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT })
-            // TLS already protects the body, and hashing it would occupy a runtime thread.
-            .with_unsigned_payload(!is_plaintext)
-            .with_http_connector(transport.clone());
+        let http = HttpClient::new(transport.clone());
+        let mut builder =
+            credentials::configure(AmazonS3Builder::new(), &options.credentials, variable, http)?
+                .with_bucket_name(&bucket.name)
+                .with_region(region)
+                .with_virtual_hosted_style_request(bucket.is_virtual_hosted)
+                .with_disable_bulk_delete(true)
+                .with_retry(RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT })
+                // TLS already protects the body, and hashing it would occupy a runtime thread.
+                .with_unsigned_payload(!is_plaintext)
+                .with_http_connector(transport.clone());
         if let Some(endpoint) = endpoint {
             let url =
                 if bucket.is_virtual_hosted { virtual_host(&endpoint, &bucket.name)? } else { endpoint };

@@ -35,9 +35,18 @@ impl Bucket {
         };
         let url = reqwest::Url::parse(&format!("http://bucket.invalid{target}")).unwrap();
         // It stands in for the EKS Pod Identity agent too.
-        if url.path() == "/agent" && authorization == "pod-token" {
+        let expected_token = match url.path() {
+            "/agent" | "/expiring-agent" => Some("pod-token"),
+            "/open-agent" => Some(""),
+            _ => None,
+        };
+        if let Some(expected) = expected_token {
+            if authorization != expected {
+                return error(401, "InvalidToken");
+            }
+            let year = if url.path() == "/expiring-agent" { 2000 } else { 2100 };
             let keys = format!(
-                r#"{{"AccessKeyId":"{KEY_ID}-pod","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}}"#
+                r#"{{"AccessKeyId":"{KEY_ID}-pod","SecretAccessKey":"s","Token":"t","Expiration":"{year}-01-01T00:00:00Z"}}"#
             );
             return (200, keys.into_bytes());
         }
