@@ -125,6 +125,15 @@ impl Parser<'_> {
         self.config.problems.push(format!("{place}: {what}"));
     }
 
+    fn read_text(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let text = self.files.read(path)?;
+        // Without a byte-order mark, the first character of such a file has a zero byte.
+        if matches!(text[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..]) {
+            return Err(io::Error::other("the file is in UTF-16, or is not text; save it as UTF-8"));
+        }
+        Ok(text)
+    }
+
     /// Redis resolves a relative path in its working directory, which `dir` changes. If the file is not there, it was
     /// probably copied together with the main file.
     fn resolve(&self, path: &Path) -> PathBuf {
@@ -148,13 +157,18 @@ impl Parser<'_> {
         if self.open.iter().any(|open| open == path) {
             return self.problem(named_at, format!("{} includes itself", path.display()));
         }
-        let text = match self.files.read(path) {
+        let text = match self.read_text(path) {
             Ok(text) => text,
             Err(error) => return self.problem(named_at, format!("cannot read {}: {error}", path.display())),
         };
         self.open.push(path.to_owned());
         for (place, line) in content_lines(path, &text) {
             match split_line(line).as_deref() {
+                // Otherwise `requirepass` with a no-break space would count as an unknown directive, and be left out.
+                Some([name, ..]) if !name.iter().all(u8::is_ascii_graphic) => self.problem(
+                    &place,
+                    "the name has an invisible character, or one outside ASCII; type the start of the line again",
+                ),
                 Some([name, args @ ..]) if !args.is_empty() => self.directive(&place, name, args),
                 Some(_) => self.problem(&place, "expected a name and a value, such as: maxmemory 2gb"),
                 None => self.problem(&place, "the quotes are unbalanced, or the line is too long"),
@@ -223,7 +237,7 @@ impl Parser<'_> {
     }
 
     fn acl_file(&mut self, named_at: &str, path: &Path, advice: &str) {
-        let text = match self.files.read(path) {
+        let text = match self.read_text(path) {
             Ok(text) => text,
             Err(error) => {
                 return self.problem(named_at, format!("cannot read {}: {error}{advice}", path.display()));
@@ -287,7 +301,10 @@ impl Parser<'_> {
 
 /// The lines that are neither blank nor comments, each with its place as `FILE:LINE`.
 fn content_lines<'a>(path: &'a Path, text: &'a [u8]) -> impl Iterator<Item = (String, &'a [u8])> {
-    let lines = (1_usize..).zip(text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii));
+    let line_end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
+    // A byte-order mark is inside the text if two files were concatenated.
+    let trimmed = |line: &'a [u8]| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line).trim_ascii();
+    let lines = (1_usize..).zip(text.split(move |byte| *byte == line_end).map(trimmed));
     let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(b"#"));
     lines.map(move |(number, line)| (format!("{}:{number}", path.display()), line))
 }

@@ -150,7 +150,8 @@ impl Plan {
             let shown = quoted(name);
             if name == DEFAULT_USER && !was_open && is_open(user) {
                 self.events.push(Event::Warning(
-                    "the source's configuration has no password, so the cluster keeps its own; give it to the clients".into(),
+                    "the source's configuration has no password, so the cluster keeps its own; give it to the \
+                     clients, or remove it with CONFIG SET requirepass \"\"".into(),
                 ));
             } else if name == DEFAULT_USER && !was_open && !has_password(user) {
                 let what =

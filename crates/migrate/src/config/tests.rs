@@ -52,6 +52,28 @@ fn admits(cluster: &Cluster, name: &str, password: &str) -> bool {
 }
 
 #[test]
+fn files_from_other_editors_are_read_or_rejected() {
+    for text in [
+        "\u{feff}requirepass secret\r\n",
+        "\u{feff}# The site's Redis\nrequirepass secret",
+        "port 1\n\u{feff}requirepass secret\n",
+        "# The site's Redis\rrequirepass secret\r",
+    ] {
+        assert_eq!(conf(text).logins, [(None, "secret".to_owned())], "{text:?}");
+    }
+    let with_users = read(&[("redis.conf", "aclfile users"), ("users", "\u{feff}user app on >secret\r\n")]);
+    assert!(with_users.problems.is_empty() && with_users.users[&b"app"[..]].admits(b"secret"));
+    for (text, problem) in [
+        ("\u{a0}requirepass secret", "redis.conf:1: the name has an invisible character"),
+        ("requirepass\u{a0}secret", "redis.conf:1: the name has an invisible character"),
+        ("#\0 \0a\0\n\0", "save it as UTF-8"),
+    ] {
+        let problems = read(&[("redis.conf", text)]).problems.join("\n");
+        assert!(problems.contains(problem) && !problems.contains("secret"), "{text:?}: {problems}");
+    }
+}
+
+#[test]
 fn includes_and_the_acl_file_are_followed() {
     let config = read(&[
         (
