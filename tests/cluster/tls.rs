@@ -42,6 +42,27 @@ fn peer_error(cluster: &Cluster, reporter: usize, about: usize) -> Option<String
     status["nodes"][&number]["trouble"].as_str().map(str::to_owned).filter(|text| !text.is_empty())
 }
 
+#[test]
+fn an_expired_certificate_is_reported_with_its_remedy() {
+    let ca = Authority::new("ours");
+    let mut cluster = prepare(&ca, &["--peer-tls", "yes", "--admin-tls", "yes"]);
+    for i in 0..2 {
+        ca.issue(cluster.dir(), &format!("node{i}"), &["127.0.0.1"], Valid::Past);
+        cluster.spawn(i);
+    }
+    cluster.wait_logged(0, "days ago; renew it (for a node: run `quorate init --renew`");
+    cluster.wait_logged(0, "days ago); renew it (for a node: run `quorate init --renew`");
+    let (url, trusted) = (format!("https://{}", cluster.nodes[0].admin), cluster.dir().join("ca.crt"));
+    for command in [&["cluster", "status"][..], &["doctor"], &["health"]] {
+        let mut run = cluster.binary_command();
+        let done =
+            run.args(command).args(["--url", &url, "--cacert"]).arg(&trusted).output().expect("it runs");
+        let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+        assert!(said.contains("has expired") && said.contains("quorate init --renew"), "{command:?}: {said}");
+        assert!(!said.contains("--cacert"), "{command:?}: {said}");
+    }
+}
+
 /// A bad certificate is reported differently from a node that is down. The others keep serving, and the node returns
 /// without any restart once its certificate is good.
 #[test]

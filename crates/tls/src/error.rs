@@ -8,6 +8,10 @@ use rustls::{AlertDescription, CertificateError};
 use crate::advice::{Defect, NEW_KEY, REISSUE, SUPPORTED_KEYS, unsupported_key_type};
 use crate::pin::PinMismatch;
 
+/// The remedy for a certificate that has expired, or is about to.
+pub(crate) const RENEW: &str = "renew it (for a node: run `quorate init --renew` and the commands that it prints, or replace \
+     its certificate files)";
+
 /// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -39,12 +43,27 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
 /// Explains a connection error for a log line, falling back to rustls' message.
 pub fn explain(error: &io::Error) -> String {
     match tls_error(error) {
+        Some(error) if is_expiry(error) => format!("{}; {RENEW}, or correct the clock", explain_tls(error)),
         Some(error) => explain_tls(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             "the peer closed the connection during the TLS handshake".to_owned()
         }
         None => error.to_string(),
     }
+}
+
+/// Returns whether either side rejected the other's certificate as expired.
+pub fn is_expired(error: &io::Error) -> bool {
+    tls_error(error).is_some_and(is_expiry)
+}
+
+fn is_expiry(error: &rustls::Error) -> bool {
+    matches!(
+        error,
+        rustls::Error::InvalidCertificate(
+            CertificateError::Expired | CertificateError::ExpiredContext { .. }
+        ) | rustls::Error::AlertReceived(AlertDescription::CertificateExpired)
+    )
 }
 
 /// Returns whether either side rejected the handshake, in which case a retry cannot help.

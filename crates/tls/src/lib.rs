@@ -34,7 +34,7 @@ use rustls::crypto::CryptoProvider;
 
 pub use self::authority::{Authority, Identity, NODE_CERTIFICATE_DAYS};
 pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
-pub use self::error::{Error, explain, is_rejection};
+pub use self::error::{Error, explain, is_expired, is_rejection};
 pub use self::files::{Files, Validity, alternative_names, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
 pub use self::pin::Pin;

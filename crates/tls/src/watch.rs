@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use quorate_service::{Blocking, poll_files};
 use tokio::sync::Notify;
 
+use crate::error::RENEW;
 use crate::{Error, Validity};
 
 /// How often the files are checked for changes.
@@ -79,7 +80,7 @@ struct ExpiryWarnings(BTreeMap<(String, &'static str), i64>);
 impl ExpiryWarnings {
     fn log(&mut self, one: &dyn Reload) {
         for line in self.lines(one.name(), one.validity(), unix_now()) {
-            tracing::warn!(what = one.name(), "TLS: {line}");
+            tracing::warn!(what = one.name(), "TLS: {line}; {RENEW}");
         }
     }
 

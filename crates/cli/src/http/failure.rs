@@ -72,6 +72,9 @@ fn broken_connection(url: &str, server: &str, error: &io::Error) -> CallError {
                 "{url} does not use TLS: use http:// instead of https://, and omit --tls"
             )),
             Protocol::Redis => wrong_port(url, Protocol::Redis),
+            _ if quorate_tls::is_expired(error) => {
+                CallError::Unreachable(anyhow!("cannot reach {url}: {why}"))
+            }
             _ if quorate_tls::is_rejection(error) => CallError::Unreachable(anyhow!(
                 "cannot reach {url}: {why}; use --cacert FILE for the CA to trust, and --cert and --key \
                  for a client certificate"

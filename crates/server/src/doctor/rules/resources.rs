@@ -207,7 +207,10 @@ fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Opt
     Some(
         Finding::new(Kind::CertificateExpiring, severity, node, summary)
             .evidence(join(expiring().map(describe), ". "))
-            .remedy("Replace the certificate and key files. A running node reloads them without a restart."),
+            .remedy(
+                "Run `quorate init --renew` and the commands that it prints, or replace the certificate and key \
+                 files. A running node reloads them without a restart.",
+            ),
     )
 }
 
