@@ -57,6 +57,47 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
     });
 }
 
+#[test]
+fn the_admin_token_restores_a_default_user_that_is_locked_out() {
+    let mut cluster = crate::prepare_cluster(3, &[]);
+    let dir = cluster.dir().to_owned();
+    let write = |name: &str, text: &str| {
+        std::fs::write(dir.join(name), format!("{text}\n")).expect("it writes");
+        dir.join(name).display().to_string()
+    };
+    let token = write("admin-token", "the-token-of-the-admin");
+    (0..3).for_each(|node| cluster.add_args(node, &["--admin-token-file", &token]));
+    (0..3).for_each(|node| cluster.spawn(node));
+    let is_ok =
+        |node: usize, args: &[&str]| !matches!(cluster.client(node).call(args), Ok(Value::Error(_)) | Err(_));
+    let url = cluster.nodes[0].admin.to_string();
+    let run =
+        |args: &[&str]| cluster.binary_command().args(args).args(["--url", &url]).output().expect("it runs");
+    wait_until("the node is ready", || run(&["health"]).status.success());
+    let mut admin = cluster.client(0);
+    call_ok(&mut admin, &["ACL", "SETUSER", "app", "on", ">app-password", "~*", "+@read"]);
+
+    let mut old = "a-password-of-nobody".to_owned();
+    for (round, rule) in ["off", "-@all", "resetpass", "reset"].into_iter().enumerate() {
+        call_ok(&mut admin, &["ACL", "SETUSER", "default", rule]);
+        let new = format!("new password {round}");
+        let reset = ["cluster", "reset-default-user", &write("password", &new)];
+        assert_eq!(run(&reset).status.code(), Some(3), "it needs the token");
+        let done = run(&[&reset[..], &["--token-file", &token]].concat());
+        assert!(done.status.success(), "{rule}: {done:?}");
+        wait_until("another node has the change", || is_ok(2, &["AUTH", &new]));
+        assert!(
+            !is_ok(2, &["AUTH", &old]) && !is_ok(2, &["PING"]) && is_ok(2, &["AUTH", "app", "app-password"])
+        );
+        admin = cluster.client(0);
+        call_ok(&mut admin, &["AUTH", &new]);
+        call_ok(&mut admin, &["SET", "key", "value"]);
+        old = new;
+    }
+    cluster.wait_logged(0, "(redacted)");
+    assert!(!cluster.has_logged(0, "new password"));
+}
+
 /// A user created or deleted on one node is created or deleted on all.
 #[test]
 fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {

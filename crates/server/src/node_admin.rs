@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, stream};
-use quorate_commands::Users;
 use quorate_commands::settings::{Scope, Setting, settings};
+use quorate_commands::{PasswordHash, Users};
 use quorate_engine::admin::{
     Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind,
 };
@@ -260,22 +260,35 @@ impl AdminBackend for NodeAdmin {
             let mut args = vec!["CONFIG".to_owned(), "SET".to_owned()];
             let names = changes.keys().cloned().collect::<Vec<_>>().join(", ");
             args.extend(changes.into_iter().flat_map(|(name, value)| [name, value]));
-            match self.client.execute(&args).await {
-                Ok(_) => Ok(Done { changed: true, message: format!("set: {names}"), nodes: Vec::new() }),
-                Err(refused) if refused.code() == Some("ERR") => {
-                    Err(Refusal { kind: RefusalKind::Invalid, detail: refused.to_string() })
-                }
-                Err(ClientError::Unknown) => Err(Refusal {
-                    kind: RefusalKind::Timeout,
-                    detail:
-                        "the outcome is unknown; read the settings to check whether the change was applied"
-                            .into(),
-                }),
-                Err(error) => Err(Refusal { kind: RefusalKind::Unavailable, detail: error.to_string() }),
-            }
+            let if_unknown = "read the settings to check whether the change was applied";
+            run_change(&self.client, &args, format!("set: {names}"), if_unknown).await
         }
         .boxed()
     }
+
+    fn reset_default_user(&self, password: PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>> {
+        let hash = format!("#{}", password.to_hex());
+        let args =
+            ["ACL", "SETUSER", "default", "reset", "on", &hash, "~*", "&*", "+@all"].map(str::to_owned);
+        let message = "the user default is enabled, with all permissions and the new password".to_owned();
+        async move { run_change(&self.client, &args, message, "repeat the request").await }.boxed()
+    }
+}
+
+/// Runs a Redis command that changes the cluster's configuration. `if_unknown` is the advice after a lost reply.
+async fn run_change(
+    client: &Client,
+    args: &[String],
+    message: String,
+    if_unknown: &str,
+) -> Result<Done, Refusal> {
+    let (kind, detail) = match client.execute(args).await {
+        Ok(_) => return Ok(Done { changed: true, message, nodes: Vec::new() }),
+        Err(refused) if refused.code() == Some("ERR") => (RefusalKind::Invalid, refused.to_string()),
+        Err(ClientError::Unknown) => (RefusalKind::Timeout, format!("the outcome is unknown; {if_unknown}")),
+        Err(error) => (RefusalKind::Unavailable, error.to_string()),
+    };
+    Err(Refusal { kind, detail })
 }
 
 #[cfg(test)]

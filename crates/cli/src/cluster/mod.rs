@@ -8,6 +8,7 @@ mod watch;
 
 use std::io::IsTerminal;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,7 @@ use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
 use crate::output;
+use crate::password::read_password_file;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
@@ -106,6 +108,13 @@ enum Action {
     /// Resume without an absent voter after all voters crashed with acknowledge = memory. Acknowledged writes that
     /// only the absent voter has are lost. Send it to one running voter.
     AcceptLoss,
+    /// Regain access to the client port: enable the Redis user default with all permissions and one password. Other
+    /// users do not change.
+    ResetDefaultUser {
+        /// File with the new password: its first line, after any comment lines that start with #.
+        #[arg(value_name = "FILE")]
+        new_password_file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -157,6 +166,9 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         Action::Status { watch: None } => status(&client, args.json),
         Action::Status { watch: Some(pause) } => watch::run(&client, *pause, args.json),
         Action::Slow { limit } => slow_requests(&client, *limit, args.json),
+        Action::ResetDefaultUser { new_password_file } => {
+            reset_default_user(&client, &read_password_file("new password", new_password_file)?, args.json)
+        }
         action => change(&client, action, args.json),
     };
     result.map_err(|error| report_error(error, args.json))
@@ -223,10 +235,18 @@ fn slow_requests(client: &AdminClient, limit: NonZeroUsize, json: bool) -> Resul
     Ok(())
 }
 
+fn reset_default_user(client: &AdminClient, password: &str, json: bool) -> Result<(), ClusterError> {
+    let body = json!({ "new_password": password });
+    print_done(&client.send("POST", "/v1/users/default/reset", Some(&body))?, json);
+    Ok(())
+}
+
 fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), ClusterError> {
     let none = ChangeOptions::default();
     let done = match action {
-        Action::Status { .. } | Action::Slow { .. } => unreachable!("`run` handles the queries"),
+        Action::Status { .. } | Action::Slow { .. } | Action::ResetDefaultUser { .. } => {
+            unreachable!("`run` handles these")
+        }
         Action::Add(add) => return self::add(client, add, json),
         Action::Promote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/voters", nodes, how)?,
         Action::Demote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/learners", nodes, how)?,

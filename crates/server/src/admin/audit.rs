@@ -44,7 +44,8 @@ impl Audit {
     /// Records the arguments of an authorized request.
     pub(super) fn describe(&self, route: &str, query: Option<&str>, body: Option<Value>) {
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
-        let body = body.map(|body| if route == SETTINGS { redact(body) } else { body });
+        let has_secrets = [SETTINGS, super::default_user::PATH].contains(&route);
+        let body = body.map(|body| if has_secrets { redact(body) } else { body });
         self.0.lock().arguments = query + &body.map(|body| format!(" {body}")).unwrap_or_default();
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use quorate_commands::Users;
+use quorate_commands::{PasswordHash, Users};
 use quorate_engine::NotReady;
 use quorate_engine::admin::{
     Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind,
@@ -149,6 +149,14 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// [`Invalid`](quorate_engine::admin::RefusalKind::Invalid) for an unknown name or a wrong value, and as
     /// for [`Self::call`].
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>>;
+
+    /// Enables the user `default` with all permissions, and with this password only.
+    ///
+    /// # Errors
+    /// As for [`Self::call`].
+    fn reset_default_user(&self, _password: PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>> {
+        Box::pin(async { Err(no_log()) })
+    }
 
     /// The statistics of the nodes that respond in time.
     ///

@@ -18,6 +18,7 @@ mod audit;
 mod backend;
 mod connections;
 mod console;
+mod default_user;
 mod doctor;
 mod exposition;
 mod input;

@@ -47,6 +47,7 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(transfer))
         .routes(routes!(take_snapshot))
         .routes(routes!(super::accept_loss::accept_loss))
+        .routes(routes!(super::default_user::reset_default_user))
         .routes(routes!(archive))
         .routes(routes!(make_backup))
         .routes(routes!(stream_backup))

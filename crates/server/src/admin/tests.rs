@@ -130,6 +130,9 @@ impl AdminBackend for Fake {
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.done(serde_json::to_value(changes).expect("JSON"))
     }
+    fn reset_default_user(&self, _: quorate_commands::PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>> {
+        self.done(json!("reset"))
+    }
     fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
         let starting = Refusal { kind: RefusalKind::Unavailable, detail: "starting".into() };
         async { self.users.clone().ok_or(starting) }.boxed()
@@ -459,6 +462,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "get /v1/history",
         "get /v1/hot-keys",
         "post /v1/snapshots",
+        "post /v1/users/default/reset",
         "post /v1/voters",
     ];
     let (_, api) = api(Fake::default(), AdminOptions::default());

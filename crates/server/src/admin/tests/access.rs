@@ -56,6 +56,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /v1/log/entries", "", Kind::Admin),
     ("POST /v1/undo", "", Kind::Admin),
     ("POST /v1/node/accept-loss", "", Kind::Admin),
+    ("POST /v1/users/default/reset", r#"{"new_password":"p"}"#, Kind::Admin),
     ("POST /v1/snapshots", "", Kind::Admin),
     ("POST /v1/leader/transfer", "", Kind::Admin),
     ("POST /v1/learners", r#"{"nodes":[4]}"#, Kind::Admin),

@@ -1,0 +1,41 @@
+//! The route with which an administrator who is locked out of the client port gets back in.
+//!
+//! Users are replicated and persistent, so a restart does not undo `ACL SETUSER default off`, as it does in Redis.
+
+use axum::Json;
+use axum::extract::State;
+use quorate_commands::PasswordHash;
+use quorate_engine::admin::Done;
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::SharedBackend;
+use super::problem::{Problem, ProblemKind};
+use super::schema::{Object, doc};
+
+pub(super) const PATH: &str = "/v1/users/default/reset";
+
+/// The new login of the user `default`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DefaultUserReset {
+    /// The password that replaces all of its passwords.
+    #[schema(min_length = 1)]
+    new_password: String,
+}
+
+/// Enable the Redis user `default` with all permissions and one password. Other users do not change.
+#[utoipa::path(post, path = "/v1/users/default/reset", tag = "operation", request_body = DefaultUserReset,
+    responses((status = 200, description = "The result.", body = doc::Done)))]
+pub(super) async fn reset_default_user(
+    State(backend): State<SharedBackend>,
+    Json(Object(DefaultUserReset { new_password })): Json<Object<DefaultUserReset>>,
+) -> Result<Json<Done>, Problem> {
+    if new_password.is_empty() {
+        return Err(Problem::new(
+            ProblemKind::Invalid,
+            "invalid new_password: expected at least one character",
+        ));
+    }
+    Ok(Json(backend.reset_default_user(PasswordHash::of(new_password.as_bytes())).await?))
+}
