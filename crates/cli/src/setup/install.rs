@@ -126,8 +126,10 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     });
     check_host(&config, account.as_ref())?;
     if args.start {
-        if bundle.profile == Profile::Hsts && args.spare_port.is_none() {
-            service::take_the_name_of_hsts_redis()?;
+        match (bundle.profile, args.spare_port) {
+            (Profile::Hsts, None) => service::take_the_name_of_hsts_redis()?,
+            (Profile::Hsts, Some(_)) => service::return_the_name_of_hsts_redis()?,
+            (Profile::Redis, _) => {}
         }
         service::start(&config, &options)
     } else {

@@ -18,6 +18,7 @@ use crate::{output, url};
 
 const UNIT: &str = "quorate";
 const HSTS_UNIT: &str = "/etc/systemd/system/asperaredisd.service";
+const HSTS_UNIT_KEPT: &str = "/etc/systemd/system/asperaredisd.service.ibm";
 const HSTS_DROP_IN: &str = "/etc/systemd/system/quorate.service.d/hsts.conf";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,9 +28,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
     // The alias is a link in this place. It overrides a unit in /lib.
     if fs::symlink_metadata(HSTS_UNIT).is_ok_and(|found| found.is_file()) {
-        let kept = format!("{HSTS_UNIT}.ibm");
-        fs::rename(HSTS_UNIT, &kept).with_context(|| format!("cannot rename {HSTS_UNIT}"))?;
-        output::line(&format!("Renamed IBM's unit to {kept}, so that asperaredisd now means Quorate."));
+        fs::rename(HSTS_UNIT, HSTS_UNIT_KEPT).with_context(|| format!("cannot rename {HSTS_UNIT}"))?;
+        output::line(&format!(
+            "Renamed IBM's unit to {HSTS_UNIT_KEPT}, so that asperaredisd now means Quorate."
+        ));
     }
     let drop_in = Path::new(HSTS_DROP_IN);
     drop_in
@@ -38,6 +40,26 @@ pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
         .and_then(|()| fs::write(drop_in, include_str!("../../../../packaging/hsts/hsts.conf")))
         .with_context(|| format!("cannot write {HSTS_DROP_IN}"))?;
     systemctl(&["daemon-reload"])
+}
+
+/// Undoes [`take_the_name_of_hsts_redis`]. While the node is on a spare port, `asperaredisd` must mean IBM's Redis.
+pub(super) fn return_the_name_of_hsts_redis() -> Result<(), Failure> {
+    let is_alias = fs::read_link(HSTS_UNIT).is_ok_and(|target| target.ends_with(format!("{UNIT}.service")));
+    let has_drop_in = Path::new(HSTS_DROP_IN).exists();
+    for (path, exists) in [(HSTS_UNIT, is_alias), (HSTS_DROP_IN, has_drop_in)] {
+        if exists {
+            fs::remove_file(path).with_context(|| format!("cannot remove {path}"))?;
+        }
+    }
+    let is_renamed = Path::new(HSTS_UNIT_KEPT).exists() && fs::symlink_metadata(HSTS_UNIT).is_err();
+    if is_renamed {
+        fs::rename(HSTS_UNIT_KEPT, HSTS_UNIT).with_context(|| format!("cannot rename {HSTS_UNIT_KEPT}"))?;
+    }
+    if is_alias || has_drop_in || is_renamed {
+        systemctl(&["daemon-reload"])?;
+        output::line("asperaredisd means IBM's Redis again.");
+    }
+    Ok(())
 }
 
 /// Starts the service. A running node is restarted only if it has not read its current files.
