@@ -15,7 +15,10 @@ LATER_TASKS = (
     ("docs/scaling.md", "Add a node"),
     ("docs/security.md", "Rotate a certificate"),
 )
-PASSWORD = "the-old-password"
+# A shell would run the part after the `&`.
+PASSWORD = "the-old&password"
+# A user that is created while Quorate serves.
+NEW_USER = "ACL SETUSER later on '>later-password' '~later:*' +@all -@dangerous '(%R~rollbacks +get)'"
 REDIS = """
 bind 0.0.0.0
 requirepass {password}
@@ -123,10 +126,31 @@ def start_redis_with_sentinel(reader: Reader):
     reader.site["a"].sh("until redis-cli -p 26379 SENTINEL ckquorum mymaster | grep 'OK 3'; do sleep 0.2; done")
 
 
+def go_back(reader: Reader, blocks: list[Block], port: int, password: str) -> None:
+    """Returns to the Redis on the same hosts, and checks that each has the data and `NEW_USER`."""
+    site, here = reader.site, reader.site["here"]
+    start_redis, export, copy_users, start_sentinel = blocks
+    cli = f"redis-cli -p {port}"
+    login = f"export REDISCLI_AUTH='{password}'\n" if password else ""
+    marker = site["a"].sh(f"{login}{cli} INCR rollbacks")
+    reader.type(start_redis, here)
+    # A real unit reports when its server is ready.
+    reader.everywhere(THREE, f"{login}until {cli} PING; do sleep 0.1; done")
+    reader.type(export, here)
+    for name in THREE:
+        reader.type(copy_users, site[name])
+    reader.type(start_sentinel, here)
+    reader.everywhere(THREE, f'{login}until [ "$({cli} GET rollbacks)" = {marker} ]; do sleep 0.1; done')
+    reader.everywhere(THREE, f"{login}{cli} INFO server > info; ! grep quorate_version info")
+    reader.everywhere(THREE, f"{cli} --user later --pass later-password GET rollbacks | grep -x {marker}")
+    reader.everywhere(THREE, "grep '^user later on ' /etc/redis/redis.conf")
+
+
 def from_redis_and_back(reader: Reader):
     site, here = reader.site, reader.site["here"]
     start_redis_with_sentinel(reader)
     here.environment["PASSWORD"] = PASSWORD
+    here.write("/root/password", f"{PASSWORD}\n", 0o600)
     here.write("/root/load.py", LOAD)
     more_writes = 'n=$(wc -l < written); until [ "$(wc -l < written)" -gt $((n + 50)) ]; do sleep 0.1; done'
     here.sh(
@@ -142,10 +166,18 @@ def from_redis_and_back(reader: Reader):
 
     has_all_writes("b")
     here.sh('redis-cli -h c.example -a "$PASSWORD" CONFIG GET notify-keyspace-events | grep -x xE')
-    site["old"].sh(f"redis-server --daemonize yes --requirepass {PASSWORD} --protected-mode no")
-    site["old"].sh(f"until redis-cli -a {PASSWORD} PING; do sleep 0.1; done")
+    site["old"].sh(f"redis-server --daemonize yes --requirepass '{PASSWORD}' --protected-mode no")
+    site["old"].sh(f"until redis-cli -a '{PASSWORD}' PING; do sleep 0.1; done")
     task(reader, reader.take("Go back to Redis"), 5)
     has_all_writes("old")
+
+    reader.everywhere(THREE, "systemctl enable --now quorate; until quorate health; do sleep 0.1; done")
+    site["a"].sh(f"redis-cli {NEW_USER}", REDISCLI_AUTH=PASSWORD)
+    go_back(reader, reader.take("Go back on the same hosts"), 6379, PASSWORD)
+    for name in THREE:
+        has_all_writes(name)
+    here.sh(f"setsid /usr/bin/python3 load.py >> written 2>/var/log/load.log & echo $! > pid; {more_writes}")
+    here.sh('kill "$(cat pid)"')
 
 
 def deploy(reader: Reader):

@@ -108,11 +108,26 @@ def with_password(reader: Reader, cluster: Cluster):
 
 def administration(reader: Reader, cluster: Cluster):
     # The page shows the status of a cluster that node 3 leads.
-    reader.site["a"].sh("quorate cluster transfer 3")
-    as_written(reader, cluster)
+    a = reader.site["a"]
+    a.sh("quorate cluster transfer 3")
+    *blocks, regain_access = reader.take_rest()
+    run(reader, blocks)
+    a.sh("redis-cli ACL SETUSER default off; ! redis-cli PING")
+    reader.type(regain_access, a)
+    a.sh('REDISCLI_AUTH="$(cat password)" redis-cli CONFIG SET requirepass ""')
+    reader.everywhere(THREE, "until redis-cli PING; do sleep 0.1; done")
 
 
 def maintenance(reader: Reader, cluster: Cluster):
+    a = reader.site["a"]
+    reader.run("Rolling restart", a)
+    a.sh("redis-cli CONFIG SET acknowledge memory; redis-cli SET last-write kept")
+    for block in reader.take("Stop the whole cluster"):
+        reader.at = str(block)
+        for name in THREE:
+            reader.type(block, reader.site[name])
+    reader.everywhere(THREE, SERVING)
+    a.sh("redis-cli GETDEL last-write | grep -x kept; redis-cli CONFIG SET acknowledge disk")
     as_written(reader, cluster)
     reader.everywhere(THREE, SERVING)
 
@@ -122,8 +137,17 @@ def with_package(reader: Reader, cluster: Cluster):
     as_written(reader, cluster)
 
 
+def install(reader: Reader, _: Cluster) -> None:
+    host = reader.site["old"]
+    shutil.copy(reader.site.package, host.path("/root"))
+    run(reader, reader.take_rest(), "old")
+    host.sh("for path in /usr/bin/quorate /etc/quorate /var/lib/quorate; do [ ! -e $path ]; done")
+
+
 def security(reader: Reader, cluster: Cluster):
     site, a = reader.site, reader.site["a"]
+    for name in ("app-password", "new-password"):
+        a.write(f"/root/{name}", f"{name}\n", 0o600)
     run(reader, reader.take("Users"))
     generate, settings, *connect = reader.take("TLS")
     reader.type(generate, a)
@@ -242,7 +266,7 @@ STORIES = {
     "docs/durability.md": as_written,
     "docs/sentinel.md": as_written,
     "docs/faq.md": as_written,
-    "docs/install.md": with_package,
+    "docs/install.md": install,
     "docs/upgrading.md": with_package,
     "docs/maintenance.md": maintenance,
     "docs/security.md": security,

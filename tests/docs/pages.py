@@ -14,6 +14,14 @@ import tomllib
 COMMANDS = ("sh", "console", "python", "toml", "haproxy")
 OTHERS = ("text", "rust", "yaml", "json")
 
+# Other local users can read a command line, and `ssh` passes it to a shell, which runs what follows a `&`.
+SECRET_ARGUMENT = re.compile(
+    r"://[^/\s]*:[^/\s]+@|redis-cli.* (-a|--pass) |--(source-)?password[ =]|\$\{?PASSWORD|\$\(cat [^)]*(password|token|secret)"
+    r"|requirepass [^\s\"]|SETUSER .*[ '\"][<>]\S|--from-literal"
+)
+# The shell handles these itself: an assignment, and its own `echo` and `printf`.
+NO_PROCESS = re.compile(r'\b[A-Z_]+="\$\([^)]*\)"|\b(echo|printf) [^|]*')
+
 
 class Wrong(Exception):
     """The documentation, or the list beside it, says something that is not so."""
@@ -57,6 +65,13 @@ def blocks(page: str, markdown: str) -> list[Block]:
     if opened is not None:
         raise Wrong(f"{page}:{opened[0]}: a block without an end")
     return found
+
+
+def check_secrets(block: Block) -> None:
+    """Rejects a command that has a password or a token among its arguments."""
+    for line in block.lines() if block.language in ("sh", "console") else []:
+        if SECRET_ARGUMENT.search(line if line.startswith("ssh ") else NO_PROCESS.sub("", line)):
+            raise Wrong(f"{block}: a secret on a command line; pass it in a file or on standard input: {line}")
 
 
 class LeftOut:

@@ -123,6 +123,8 @@ def migration(reader: Reader):
         "redis-server --daemonize yes --protected-mode no --bind 0.0.0.0 --requirepass password --dir /var/lib/redis"
     )
     old.sh(f"{server}\n{DATA}\ncp /var/lib/redis/dump.rdb .", PORT="6379", REDISCLI_AUTH="password")
+    for host in (old, site["a"]):
+        host.write("/root/password", "password\n", 0o600)
     reader.run("From a running Redis", old)
     # The rest of the page assumes a cluster without a password.
     site["a"].sh('redis-cli CONFIG SET requirepass ""', REDISCLI_AUTH="password")
@@ -143,41 +145,6 @@ def migration(reader: Reader):
     site["a"].sh("redis-cli EXISTS cart:17 cart:18 | grep -x 0")
 
 
-# What HSTS brings, as far as the page speaks of it.
-IBM = {
-    "asperaredisd": "/usr/bin/redis-server --port 31415 --requirepass ${PASSWORD} --dir /var/lib/redis",
-    "asperanoded": "/bin/sleep infinity",
-    "asperarund": "/bin/sleep infinity",
-}
-
-
-def hsts(reader: Reader):
-    site, a, password = reader.site, reader.site["a"], "a-site-s-own-password"
-    a.environment["PASSWORD"] = site["here"].environment["PASSWORD"] = password
-    for name in THREE:
-        for unit, command in IBM.items():
-            line = command.replace("${PASSWORD}", password)
-            site[name].write(f"/etc/systemd/system/{unit}.service", f"[Service]\nExecStart={line}\n")
-        site[name].sh(f"systemctl start {' '.join(IBM)}")
-    a.sh(f"until redis-cli -p 31415 PING; do sleep 0.1; done\n{DATA}", PORT="31415", REDISCLI_AUTH=password)
-
-    reader.run("Replace Redis", site["here"])
-    a.sh(
-        'quorate doctor; [ "$(readlink /etc/systemd/system/asperaredisd.service)" = /lib/systemd/system/quorate.service ]'
-    )
-    keys = site["b"].sh("redis-cli -p 31415 DBSIZE", REDISCLI_AUTH=password)
-
-    (checks,) = reader.take("Keeping HAProxy")
-    reader.at = str(checks)
-    a.write("/root/haproxy.cfg", f"listen redis\nmode tcp\nbind 127.0.0.1:31414\n{checks.text}\n")
-    a.sh("haproxy -c -f haproxy.cfg")
-
-    spare = "redis-server --port 31999 --daemonize yes; until redis-cli -p 31999 PING; do sleep 0.1; done"
-    a.sh(spare)
-    reader.run("Roll back", a)
-    a.sh(f'{spare}; [ "$(redis-cli -p 31999 DBSIZE)" = {keys} ] && [ {keys} -gt 0 ]')
-
-
 def chaos(reader: Reader):
     reader.run("Run a test", reader.site["here"])
 
@@ -186,7 +153,6 @@ STORIES = {
     "README.md": readme,
     "docs/chaos.md": chaos,
     "docs/failover.md": failover,
-    "docs/hsts.md": hsts,
     "docs/migration.md": migration,
     "docs/tutorial.md": tutorial,
 }

@@ -6,6 +6,7 @@ import sys
 import time
 
 import bundles
+import hsts
 import manual
 import pages
 import stories
@@ -13,7 +14,7 @@ from hosts import Failed, Site
 
 REPOSITORY = pathlib.Path(__file__).resolve().parent.parent.parent
 # The stories that start on fresh hosts.
-OWN_HOSTS = stories.STORIES | {manual.DEPLOY: bundles.deploy}
+OWN_HOSTS = stories.STORIES | {manual.DEPLOY: bundles.deploy, "docs/hsts.md": hsts.story}
 
 
 def main() -> int:
@@ -31,6 +32,8 @@ def main() -> int:
     found = {}
     for page in known:
         blocks = pages.blocks(page, (REPOSITORY / page).read_text())
+        for block in blocks:
+            pages.check_secrets(block)
         found[page] = [block for block in blocks if block.language in pages.COMMANDS and left_out.apply(block)]
     if stale := left_out.stale():
         raise pages.Wrong("not-run.toml names what the documentation does not have:\n  " + "\n  ".join(stale))
