@@ -139,8 +139,18 @@ fn log_panics() {
         let thread = std::thread::current();
         let message = panic.payload_as_str().unwrap_or("no message");
         let at = panic.location().map(ToString::to_string).unwrap_or_default();
-        tracing::error!(thread = thread.name(), at, "panicked: {message}");
+        if is_in_sled(&at) {
+            tracing::warn!(at, "a sled database has failed: {message}");
+        } else {
+            tracing::error!(thread = thread.name(), at, "panicked: {message}");
+        }
     }));
+}
+
+/// sled reports some I/O errors by panicking, such as a failed fsync when it closes. Storage catches those panics and
+/// treats them as the errors that they are.
+fn is_in_sled(location: &str) -> bool {
+    location.split('/').any(|part| part == "sled" || part.starts_with("sled-0."))
 }
 
 /// The writing end of the log queue. Clones share the queue.

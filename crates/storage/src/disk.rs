@@ -33,6 +33,10 @@ pub trait Disk: Send + Sync + 'static {
     fn create(&self, path: &str) -> io::Result<Arc<dyn File>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &str) -> io::Result<Arc<dyn File>>;
+    /// Returns the [inode](File::inode) that has this name.
+    fn inode(&self, path: &str) -> io::Result<u64> {
+        self.open(path)?.inode()
+    }
     /// Renames a file, replacing any file named `to`. Atomic, even across a crash.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Unlinks a file.
@@ -69,6 +73,10 @@ pub trait File: Send + Sync {
     }
     /// Releases the resources kept for the next durable append.
     fn end_appends(&self) {}
+    /// Returns a number that tells this file from the others of its disk, while it is open.
+    fn inode(&self) -> io::Result<u64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Whether the file is empty.
@@ -106,6 +114,21 @@ pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result
     file.sync_data()?;
     disk.rename(&temporary, path)?;
     disk.sync_dir(parent_dir(path))
+}
+
+/// Unlinks a file, unless something else has done so.
+pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &str) -> io::Result<()> {
+    disk.remove(path).or_else(|error| if is_missing(&error) { Ok(()) } else { Err(error) })
+}
+
+/// Returns whether an error says that a path leads nowhere.
+pub(crate) fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// Compares the inode of a name with that of an open file. An I/O error is no evidence of a deletion.
+pub(crate) fn names_other_file(named: io::Result<u64>, open: io::Result<u64>) -> bool {
+    named.map_or_else(|error| is_missing(&error), |named| open.is_ok_and(|open| open != named))
 }
 
 /// Deletes a directory with its contents, and returns whether it existed. Subdirectories of a simulated disk stay.

@@ -14,6 +14,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -41,12 +42,33 @@ pub(crate) enum Opened {
 /// An open database. Every commit is durable when it returns.
 #[derive(Debug)]
 pub(crate) struct DurableSled {
-    db: sled::Db,
+    db: Database,
     dir: PathBuf,
     /// Our own handle of sled's `db` file, for the fsyncs that sled omits.
     file: fs::File,
     syncs: AtomicU64,
     has_sync_failed: AtomicBool,
+}
+
+/// sled's handle. Dropping that panics if its last fsync fails, so every drop goes through [`guard`].
+#[derive(Debug)]
+struct Database(Option<sled::Db>);
+
+impl Database {
+    fn call<T>(&self, call: impl FnOnce(&sled::Db) -> Result<T, sled::Error>) -> Result<T, Error> {
+        let db = self.0.as_ref().ok_or(Error::Closed)?;
+        guard(|| call(db))
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        // Every commit has had its own fsync.
+        let _nothing_is_pending = guard(|| {
+            drop(self.0.take());
+            Ok(())
+        });
+    }
 }
 
 /// Changes to be committed together.
@@ -104,6 +126,7 @@ impl DurableSled {
             Error::DiskFull { .. } => error,
             error => Error::corrupt(name.as_str(), 0, error.to_string()),
         })?;
+        let db = Database(Some(db));
         let io = |error| Error::io("open", name.as_str(), error);
         let file = fs::OpenOptions::new().read(true).write(true).open(dir.join("db")).map_err(io)?;
         sync_tree(dir).map_err(|error| Error::io("sync", name.as_str(), error))?;
@@ -121,7 +144,7 @@ impl DurableSled {
                 Err(Error::corrupt(name, 0, "the database's marker key is missing"))
             }
             // A crash before the first commit leaves a database without content; one that had content had a sentinel.
-            (true, false) if store.db.was_recovered() => {
+            (true, false) if store.db.call(|db| Ok(db.was_recovered()))? => {
                 Err(Error::corrupt(name, 0, "the database's contents are missing"))
             }
             (_, false) => {
@@ -139,9 +162,9 @@ impl DurableSled {
         if changes.is_empty {
             return Ok(());
         }
-        guard(|| {
-            self.db.apply_batch(changes.batch)?;
-            self.db.flush()
+        self.db.call(|db| {
+            db.apply_batch(changes.batch)?;
+            db.flush()
         })?;
         self.file.sync_data().map_err(|error| {
             self.has_sync_failed.store(true, Relaxed);
@@ -156,18 +179,18 @@ impl DurableSled {
         self.file.try_clone().ok().filter(|_| !self.has_sync_failed.load(Relaxed))
     }
 
-    /// Closes the database. sled panics when its last fsync fails.
-    pub(crate) fn close(self) {
-        let _ = guard(|| {
-            drop(self);
-            Ok(())
-        });
+    /// Returns whether the data file was deleted, moved or replaced.
+    pub(crate) fn is_unlinked(&self) -> bool {
+        disk::names_other_file(
+            fs::metadata(self.dir.join("db")).map(|named| named.ino()),
+            self.file.metadata().map(|open| open.ino()),
+        )
     }
 
     /// Closes a database that was deleted, and frees its space even if sled's threads keep the file open.
     pub(crate) fn discard(self) {
         let file = self.file.try_clone();
-        self.close();
+        drop(self);
         if let Err(error) = file.and_then(|file| file.set_len(0)) {
             tracing::debug!(%error, "cannot truncate a replaced database");
         }
@@ -180,7 +203,7 @@ impl DurableSled {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        Ok(guard(|| self.db.get(key))?.map(|value| value.to_vec()))
+        Ok(self.db.call(|db| db.get(key))?.map(|value| value.to_vec()))
     }
 
     /// Calls `take` for each pair in `start..end`, in order, until it returns false.
@@ -190,8 +213,8 @@ impl DurableSled {
         end: &[u8],
         mut take: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), Error> {
-        guard(|| {
-            for pair in self.db.range(start..end) {
+        self.db.call(|db| {
+            for pair in db.range(start..end) {
                 let (key, value) = pair?;
                 if !take(&key, &value) {
                     break;
@@ -226,7 +249,7 @@ impl DurableSled {
     }
 
     fn is_empty(&self) -> Result<bool, Error> {
-        guard(|| Ok(self.db.is_empty()))
+        self.db.call(|db| Ok(db.is_empty()))
     }
 }
 

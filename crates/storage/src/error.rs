@@ -152,6 +152,13 @@ impl Error {
         }
     }
 
+    /// Returns whether a file or directory that the operation needed does not exist.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_missing_file(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if crate::disk::is_missing(source))
+    }
+
     pub(crate) fn io(action: &'static str, path: impl Into<String>, source: io::Error) -> Self {
         if source.kind() == io::ErrorKind::StorageFull || source.kind() == io::ErrorKind::QuotaExceeded {
             return Self::DiskFull { what: action, needed_bytes: 0 };

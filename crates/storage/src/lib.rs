@@ -28,6 +28,7 @@ mod identity;
 mod ledger;
 mod lineage;
 mod log;
+mod missing_files;
 mod panics;
 mod quarantine;
 #[cfg(test)]
@@ -56,6 +57,7 @@ pub use log::{
     Done, Executor, Later, Log, LogEngineKind, LogMemory, LogMetrics, LogOptions, LogSpace, LogState,
     Recovered, WhenFull,
 };
+pub use missing_files::{has_orphaned_files, missing_file};
 use quorate_raft_types as id;
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{

@@ -350,6 +350,11 @@ impl Log {
         self.handle.reserve(space::Reserve { bytes, kept_bytes: kept_bytes.min(bytes) })
     }
 
+    /// Returns a file of this log on `disk` that was deleted, moved or replaced.
+    pub(crate) fn missing_file(&self, disk: &dyn Disk) -> Option<String> {
+        self.handle.missing_file(disk)
+    }
+
     /// Returns the counters and the fsync latency histogram.
     #[must_use]
     pub fn metrics(&self) -> Arc<LogMetrics> {

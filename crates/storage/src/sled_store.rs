@@ -73,6 +73,12 @@ impl SledStore {
         })
     }
 
+    /// Returns whether the open data file was deleted, moved or replaced, other than by a rewrite or a repair.
+    pub(crate) fn is_unlinked(&self) -> bool {
+        let health = self.health.lock();
+        matches!(*health, Health::Healthy) && self.db.read().as_ref().is_some_and(DurableSled::is_unlinked)
+    }
+
     /// Reopens the database if a write has failed.
     ///
     /// # Errors
@@ -90,9 +96,7 @@ impl SledStore {
             }
         }
         let mut db = self.db.write();
-        if let Some(failed) = db.take() {
-            failed.close();
-        }
+        drop(db.take());
         let is_durable = matches!(health, Health::WriteFailed(file) if file.sync_data().is_ok());
         let reopened = match is_durable.then(|| DurableSled::open(&self.dir)) {
             Some(result @ (Ok(_) | Err(Error::DiskFull { .. }))) => result,
@@ -121,11 +125,7 @@ impl SledStore {
         let (new, old) = (self.dir.with_extension("new"), self.dir.with_extension("old"));
         let io = |error| io_error("rewrite", &self.dir, error);
         finish_rewrite(&self.dir).map_err(io)?;
-        let filled = DurableSled::open(&new).and_then(|(copy, _)| {
-            let filled = self.read(|db| fill(db, &copy));
-            copy.close();
-            filled
-        });
+        let filled = DurableSled::open(&new).and_then(|(copy, _)| self.read(|db| fill(db, &copy)));
         if let Err(error) = filled {
             // If this fails as well, the next attempt deletes it.
             let _ = remove_dir_if_exists(&new);

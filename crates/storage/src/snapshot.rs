@@ -9,7 +9,7 @@
 //! - A `*.snap` file is complete and durable. A crash leaves a `*.tmp`, which is removed at open, or a `*.part`, which
 //!   is resumed after its last complete block.
 //! - The name contains the log position and checksums, so equal names mean equal bytes on every node.
-//! - A deleted snapshot stays readable while it is open.
+//! - A deleted snapshot stays readable while it is open. The store keeps the newest one open.
 //! - A snapshot that a [`Hold`] keeps is not deleted.
 //!
 //! Every call blocks. See [`format`] for the bytes.
@@ -26,7 +26,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 
-use crate::{disk::Disk, error::Error, id::LogId};
+use crate::{
+    disk::{self, Disk, File},
+    error::Error,
+    id::LogId,
+};
 
 mod encoder;
 mod format;
@@ -127,6 +131,8 @@ struct Shared {
     disk: Arc<dyn Disk>,
     /// Newest first.
     finished: Mutex<Vec<SnapshotInfo>>,
+    /// The open file of the newest one. Locked after `finished`.
+    newest_file: Mutex<Option<(SnapshotId, Arc<dyn File>)>>,
     /// Oldest first.
     holds: Mutex<Vec<Hold>>,
     /// The holds on disk. Locked while they are written.
@@ -172,8 +178,11 @@ impl SnapshotStore {
             disk.sync_dir(DIR).map_err(|error| Error::io("sync", DIR, error))?;
         }
         finished.sort_by_key(|info| std::cmp::Reverse(sort_key(info)));
+        let newest_file =
+            finished.first().and_then(|info| Some((info.id.clone(), disk.open(&info.id.path()).ok()?)));
         let shared = Shared {
             disk,
+            newest_file: Mutex::new(newest_file),
             finished: Mutex::new(finished),
             saved_holds: Mutex::new(holds.clone()),
             holds: Mutex::new(holds),
@@ -215,7 +224,7 @@ impl SnapshotStore {
         let finished = self.shared.finished.lock();
         let info = if Mutation::OldSnapshot.is_on() { finished.last() } else { finished.first() }.cloned();
         // Opened under the lock: otherwise a newer snapshot could get this one deleted first.
-        info.map(|info| SnapshotReader::open(self.shared.disk.as_ref(), info)).transpose()
+        info.map(|info| self.reader(info)).transpose()
     }
 
     /// Opens a snapshot by name.
@@ -224,7 +233,29 @@ impl SnapshotStore {
     /// [`Error::NotFound`] if there is none of that name (any more).
     pub fn open_snapshot(&self, id: &SnapshotId) -> Result<SnapshotReader, Error> {
         let info = self.find(id).ok_or_else(|| Error::NotFound(format!("snapshot {id}")))?;
-        SnapshotReader::open(self.shared.disk.as_ref(), info)
+        self.reader(info)
+    }
+
+    fn reader(&self, info: SnapshotInfo) -> Result<SnapshotReader, Error> {
+        let path = info.id.path();
+        let file = self.shared.disk.open(&path).or_else(|error| match &*self.shared.newest_file.lock() {
+            Some((id, file)) if *id == info.id && disk::is_missing(&error) => Ok(Arc::clone(file)),
+            _ => Err(Error::io("open", path, error)),
+        })?;
+        Ok(SnapshotReader::new(file, info))
+    }
+
+    /// Returns the file of the newest snapshot, if it was deleted or moved.
+    pub(crate) fn missing_file(&self) -> Option<String> {
+        let newest = || self.shared.finished.lock().first().map(|info| info.id.path());
+        let is_missing =
+            |path: &str| self.shared.disk.inode(path).is_err_and(|error| disk::is_missing(&error));
+        // A snapshot is deleted only after a newer one is listed.
+        newest().filter(|path| is_missing(path) && newest().as_ref() == Some(path))
+    }
+
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        self.shared.disk.as_ref()
     }
 
     /// Whether [`SnapshotStore::delete_older`] would remove a snapshot. Does no I/O.
@@ -242,7 +273,9 @@ impl SnapshotStore {
                 self.oldest_unneeded(&finished, keep).map(|position| finished.remove(position).id)
             };
             let Some(id) = id else { break };
-            self.shared.disk.remove(&id.path()).map_err(|error| Error::io("remove", id.path(), error))?;
+            self.shared.newest_file.lock().take_if(|(open, _)| *open == id);
+            disk::remove_if_exists(self.disk(), &id.path())
+                .map_err(|error| Error::io("remove", id.path(), error))?;
             removed.push(id);
         }
         if !removed.is_empty() {
@@ -297,12 +330,16 @@ impl SnapshotStore {
     fn publish(&self, temporary: &str, info: SnapshotInfo) -> Result<SnapshotInfo, Error> {
         self.save_holds();
         let path = info.id.path();
+        let file = self.shared.disk.open(temporary).map_err(|error| Error::io("open", temporary, error))?;
         self.shared.disk.rename(temporary, &path).map_err(|error| Error::io("rename", path, error))?;
         self.sync_dir()?;
         let mut finished = self.shared.finished.lock();
         finished.retain(|known| known.id != info.id);
         finished.push(info.clone());
         finished.sort_by_key(|info| std::cmp::Reverse(sort_key(info)));
+        if finished.first() == Some(&info) {
+            *self.shared.newest_file.lock() = Some((info.id.clone(), file));
+        }
         Ok(info)
     }
 }
@@ -312,7 +349,7 @@ fn sort_key(info: &SnapshotInfo) -> (Option<(u64, LogId)>, u64, SnapshotId) {
     (position, info.manifest.created_ms, info.id.clone())
 }
 
-fn write_at(file: &dyn crate::disk::File, path: &str, offset: u64, parts: &[&[u8]]) -> Result<u64, Error> {
+fn write_at(file: &dyn File, path: &str, offset: u64, parts: &[&[u8]]) -> Result<u64, Error> {
     let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
     file.write_at(offset, &slices).map_err(|error| Error::io("write", path, error))?;
     Ok(parts.iter().map(|part| part.len() as u64).sum())

@@ -79,7 +79,7 @@ impl UnsyncedMarker {
     /// # Errors
     /// An I/O error. The file may remain.
     pub fn remove(&self) -> Result<(), Error> {
-        let removed = self.disk.remove(Self::PATH);
+        let removed = disk::remove_if_exists(self.disk.as_ref(), Self::PATH);
         removed.and_then(|()| self.sync_dir()).map_err(|error| Error::io("remove", Self::PATH, error))
     }
 

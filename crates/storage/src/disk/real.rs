@@ -5,7 +5,7 @@
 use std::{
     fs,
     io::{self, IoSlice, Read, Seek, SeekFrom, Write},
-    os::unix::fs::{DirBuilderExt, FileExt},
+    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -59,10 +59,16 @@ impl RealDisk {
     }
 }
 
-/// Free space of the volume that holds `path`, for a user without privileges.
+/// Free space of the volume that holds `path`, for a user without privileges. A deleted directory is created again in
+/// its parent, so that counts instead.
 pub(crate) fn free_bytes_at(path: &Path) -> io::Result<u64> {
-    let stat = rustix::fs::statvfs(path)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    match (rustix::fs::statvfs(path), path.parent()) {
+        (Err(rustix::io::Errno::NOENT), Some(parent)) if !parent.as_os_str().is_empty() => {
+            free_bytes_at(parent)
+        }
+        (Err(rustix::io::Errno::NOENT), Some(_)) if path != Path::new(".") => free_bytes_at(Path::new(".")),
+        (stat, _) => Ok(stat.map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))?),
+    }
 }
 
 /// Creates a private directory and its parents, and fsyncs the parent of each new one.
@@ -99,6 +105,10 @@ impl Disk for RealDisk {
     fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
         let file = fs::OpenOptions::new().read(true).write(true).open(self.path(path))?;
         Ok(Arc::new(RealFile::from(file)))
+    }
+
+    fn inode(&self, path: &str) -> io::Result<u64> {
+        Ok(fs::metadata(self.path(path))?.ino())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -240,6 +250,10 @@ impl File for RealFile {
 
     fn end_appends(&self) {
         self.direct.end();
+    }
+
+    fn inode(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.ino())
     }
 
     fn len(&self) -> io::Result<u64> {

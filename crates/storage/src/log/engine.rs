@@ -51,6 +51,8 @@ pub(crate) trait LogReader: Send + Sync {
     /// Reads the entries of `range`, which must be durable. Stops at `bytes_max`, but not before the first entry.
     /// Entries that are purged concurrently may be missing from the front.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Error>;
+    /// Returns a file of the log that was deleted, moved or replaced while the log needs it.
+    fn missing_file(&self, disk: &dyn Disk) -> Option<String>;
 }
 
 /// The state that an engine recovered.

@@ -298,6 +298,10 @@ struct SledReader {
 }
 
 impl LogReader for SledReader {
+    fn missing_file(&self, _disk: &dyn Disk) -> Option<String> {
+        self.store.is_unlinked().then(|| format!("{DIR}/db"))
+    }
+
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         self.store.read(|db| read_entries(db, range, bytes_max))
     }

@@ -247,6 +247,10 @@ impl Handle {
         read(&self.shared.state.lock().view)
     }
 
+    pub(super) fn missing_file(&self, disk: &dyn crate::Disk) -> Option<String> {
+        self.shared.reader.missing_file(disk)
+    }
+
     pub(super) fn reserve(&self, reserve: super::space::Reserve) -> Result<LogSpace, Error> {
         self.shared.allocator.reserve(reserve).map_err(|error| Error::io("measure", "the free space", error))
     }

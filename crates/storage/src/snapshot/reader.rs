@@ -24,10 +24,8 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    pub(super) fn open(disk: &dyn Disk, info: SnapshotInfo) -> Result<Self, Error> {
-        let path = info.id.path();
-        let file = disk.open(&path).map_err(|error| Error::io("open", path.as_str(), error))?;
-        Ok(Self { info, path, file, offset: HEADER_BYTES })
+    pub(super) fn new(file: Arc<dyn File>, info: SnapshotInfo) -> Self {
+        Self { path: info.id.path(), info, file, offset: HEADER_BYTES }
     }
 
     /// Opens any snapshot file read-only.

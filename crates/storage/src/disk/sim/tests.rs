@@ -1,5 +1,7 @@
 //! Tests of the simulated disk's durability model.
 
+use std::io::IoSlice;
+
 use super::*;
 
 fn write(file: &Arc<dyn File>, offset: u64, bytes: &[u8]) {

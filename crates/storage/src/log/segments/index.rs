@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 
 use super::format::VerifiedRecord;
 use crate::{
-    disk::File,
+    disk::{Disk, File, names_other_file},
     error::Error,
     id::Entry,
     log::{LogReader, Record},
@@ -166,6 +166,16 @@ pub(super) struct SegmentReader {
 }
 
 impl LogReader for SegmentReader {
+    fn missing_file(&self, disk: &dyn Disk) -> Option<String> {
+        let open = |segment: &Segment| (segment.number, segment.path.clone(), Arc::clone(&segment.file));
+        let live: Vec<_> = self.index.read().segments.iter().map(open).collect();
+        // A purged segment leaves the index before it is recycled or deleted.
+        let is_live = |number| self.index.read().segments.iter().any(|segment| segment.number == number);
+        live.into_iter().find_map(|(number, path, file)| {
+            (names_other_file(disk.inode(&path), file.inode()) && is_live(number)).then_some(path)
+        })
+    }
+
     fn read(&self, mut range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         let mut entries = Vec::new();
         let mut bytes = 0;

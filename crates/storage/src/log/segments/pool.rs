@@ -20,7 +20,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{DIR, format::SegmentHeader, index::Segment, segment_path};
 use crate::{
-    disk::Disk,
+    disk::{self, Disk},
     error::Error,
     log::{LogSpace, space::Reserve},
     panics::catch_panic,
@@ -256,8 +256,8 @@ impl PoolShared {
             let Some(segment) = state.retired.pop_front() else { break };
             state.transit_bytes = segment.file_bytes;
             drop(state);
-            let result =
-                self.disk.remove(&segment.path).map_err(|error| Error::io("remove", &segment.path, error));
+            let result = disk::remove_if_exists(self.disk.as_ref(), &segment.path)
+                .map_err(|error| Error::io("remove", &segment.path, error));
             // The space is free once the file is closed.
             drop(segment);
             self.state.lock().transit_bytes = 0;
@@ -307,20 +307,25 @@ impl PoolShared {
             Source::New(file_bytes) => *file_bytes,
         };
         self.state.lock().transit_bytes = file_bytes;
-        let result = match source {
-            Source::Recycled(segment) => self.recycle(&segment),
-            Source::New(_) => self.fill(file_bytes),
-        };
         let path = segment_path(number);
         let salt = salt_of(self.salt_seed, number);
-        let finished = result.and_then(|file| {
+        let finish = |file: Arc<dyn disk::File>| -> io::Result<_> {
             let header = SegmentHeader { number, salt, file_bytes }.encode();
             file.write_at(0, &[IoSlice::new(&header)])?;
             file.sync_data()?;
             self.disk.rename(TEMPORARY, &path)?;
             self.disk.sync_dir(DIR)?;
             Ok(file)
-        });
+        };
+        let prepared = match source {
+            Source::Recycled(segment) => self.recycle(&segment),
+            Source::New(_) => self.fill(file_bytes),
+        };
+        let finished = match prepared.and_then(finish) {
+            // Something has deleted the file. A failure would stop the node, whose memory may hold the only copy.
+            Err(error) if disk::is_missing(&error) => self.fill(file_bytes).and_then(finish),
+            finished => finished,
+        };
         self.state.lock().transit_bytes = 0;
         match finished.map_err(|error| Error::io("make", path.as_str(), error)) {
             Ok(file) => Ok(Segment::new(number, path, file, salt, file_bytes)),
