@@ -369,6 +369,12 @@ impl Raft {
         self.raft.elections.votes.lock().missing()
     }
 
+    /// Returns the last entry that is committed here, if Raft has stopped because the leader's log lacks it.
+    #[must_use]
+    pub fn lost_entry(&self) -> Option<LogId> {
+        self.raft.storage.lost_entry.get().copied()
+    }
+
     /// Returns the index at which the durable prefix of the log ends. Entries that are not applied may still be
     /// replaced.
     #[must_use]

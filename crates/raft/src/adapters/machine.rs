@@ -22,7 +22,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore};
+use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore, missing_file};
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, timeout},
@@ -353,8 +353,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         }
         let started = Instant::now();
         let write = move || {
-            to_measure.map_or(Ok(()), |capture| claim_space(&storage, capture))?;
-            write(&storage, &replication, capture, last, membership)
+            let claimed = to_measure.map_or(Ok(()), |capture| claim_space(&storage, capture));
+            let written = claimed.and_then(|()| write(&storage, &replication, capture, last, membership));
+            written.map_err(|error| {
+                let has_lost_files =
+                    error.is_missing_file() || missing_file(&storage.log, &storage.snapshots).is_some();
+                (error, has_lost_files)
+            })
         };
         let written = blocking(self.storage.executor, write).await;
         self.storage.space.lending.snapshot_bytes.store(0, Relaxed);
@@ -371,16 +376,21 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 self.storage.instruments.snapshot_write.record(took);
                 open_snapshot(reader)
             }
-            Err(error) if error.kind() == ErrorKind::DiskFull => {
-                // Not a fault: the log still has everything. openraft ignores a snapshot older than its current one.
-                tracing::warn!(%error, "not enough disk space for a snapshot; delete data, free space in data-dir or grow its volume");
+            // Not a fault: the log still has everything, or else only this process has.
+            Err((error, has_lost_files)) if error.kind() == ErrorKind::DiskFull || has_lost_files => {
+                if error.kind() == ErrorKind::DiskFull {
+                    tracing::warn!(%error, "not enough disk space for a snapshot; delete data, free space in data-dir or grow its volume");
+                } else {
+                    tracing::warn!(%error, "cannot write a snapshot, because files in data-dir were deleted or moved");
+                }
                 self.storage.snapshot_failed.send_modify(|(count, reason)| {
                     *count += 1;
                     *reason = error.to_string();
                 });
+                // openraft ignores a snapshot older than its current one.
                 Ok(empty_snapshot())
             }
-            Err(error) => Err(self.storage.fail(Fault::new(error))),
+            Err((error, _)) => Err(self.storage.fail(Fault::new(error))),
         }
     }
 }

@@ -256,9 +256,11 @@ fn admit(
         types::vote(&request.vote).leader >= own.leader
     };
     if durability.is_contradicted_by(ids.map(types::log_id)) && is_current() {
+        raft.storage.lost_entry.get_or_init(|| durability.committed().unwrap_or_default());
         let fault = Fault::new(
-            "this node has applied writes that the cluster has lost; restart it, and if this error recurs, \
-             empty its data directory",
+            "this node has applied writes that the cluster has lost, and its data directory may hold the only \
+             copy; save them with `quorate recover DIRECTORY FILE`. Then restart the node, and if this error \
+             recurs, move the directory away",
         );
         raft.abort(fault.clone());
         return Err(fault);

@@ -4,7 +4,7 @@ use std::{
     fmt::Display,
     io,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64},
     },
 };
@@ -31,7 +31,7 @@ pub(crate) struct Storage {
     pub(crate) written: Notify,
     /// Cancelled when Raft shuts down.
     pub(crate) stopped: CancellationToken,
-    /// The number of snapshots that found no disk space, and the last error.
+    /// The number of snapshots that found no disk space or no directory, and the last error.
     pub(crate) snapshot_failed: watch::Sender<(u64, String)>,
     /// Limits the snapshots that are streamed from a capture.
     pub(crate) streamed_snapshots: Arc<Semaphore>,
@@ -43,6 +43,8 @@ pub(crate) struct Storage {
     pub(super) replay: Mutex<ReplayTime>,
     /// The last applied entry; openraft may learn of it later.
     pub(super) applied: Mutex<Option<LogId>>,
+    /// The last entry that is committed here, if the leader's log has contradicted it.
+    pub(crate) lost_entry: OnceLock<LogId>,
     /// The first fault of the log or the state machine; later ones follow from it.
     pub(super) fault: Mutex<Option<Fault>>,
 }
@@ -67,6 +69,7 @@ impl Storage {
             snapshot_stats: Mutex::default(),
             replay: Mutex::default(),
             applied: Mutex::default(),
+            lost_entry: OnceLock::new(),
             fault: Mutex::default(),
         }
     }
