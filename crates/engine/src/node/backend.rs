@@ -23,12 +23,16 @@ use crate::membership::rules;
 use crate::node::{Departure, Inner, Node, Running, Stage};
 use crate::replication::health::NotReady;
 use crate::replication::read_index::BEHIND;
+use crate::requests::disk_admission;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests;
 use crate::session::{
     self, Admission, Backend, DataSummary, MemberFacts, NodeFacts, ReadMode, ServerContext, StartWait,
 };
 use quorate_machine::state::internal;
+
+/// How long a write on a full disk waits for the state, to find out whether it frees data.
+const STATE_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reply to a local read that would exceed `staleness-max`.
 const TOO_STALE: &str =
@@ -107,7 +111,11 @@ impl Node {
 impl Backend for Node {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let running = self.serving_parts()?;
-        let replies = running.batcher.write(group).await.map_err(|failure| running.with_cause(failure))?;
+        // Boxed, because the future of every write would contain it.
+        let frees_data =
+            self.inner.peers.disks.restricts() && Box::pin(running.frees_data(&group.slots)).await;
+        let replies = running.batcher.write_freeing(group, frees_data).await;
+        let replies = replies.map_err(|failure| running.with_cause(failure))?;
         if let Some(index) = running.shared.durability.unconfirmed()
             && !running.wait_on_disks(index, self.inner.options.limits.hold).await
         {
@@ -411,6 +419,13 @@ impl Backend for Node {
 }
 
 impl Running {
+    /// Returns whether a group is known to free data in the local state.
+    async fn frees_data(&self, slots: &[Slot]) -> bool {
+        let checked =
+            self.shared.read_async(|replicated| disk_admission::frees_data(slots, &replicated.state));
+        tokio::time::timeout(STATE_LOCK_TIMEOUT, checked).await.unwrap_or(false)
+    }
+
     /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
     /// about to expire.
     async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {

@@ -113,6 +113,7 @@ impl Forwarder {
         let decision = self.peers.disks.decide(&Observed {
             me: metrics.node,
             own_disk: self.raft.full_disk(),
+            stored_bytes: metrics.log_bytes + self.shared.memory_bytes(),
             is_quorum_full: metrics.is_full(&members),
             members: &members,
             responsive: others.chain([metrics.node]).collect(),

@@ -161,7 +161,7 @@ impl Inner {
 
     /// Returns the error reply for a group that may not be queued.
     fn rejection(&self, pending: &PendingGroup) -> Option<&'static str> {
-        if self.is_closed { Some(STOPPING) } else { self.disk.rejection(&pending.group.slots, pending.bytes) }
+        if self.is_closed { Some(STOPPING) } else { self.disk.rejection(pending.claim(), pending.bytes) }
     }
 
     fn groups_in_flight(&self) -> usize {
@@ -264,12 +264,22 @@ impl Batcher {
     ///
     /// # Errors
     /// See [`Failure`]: a rejected group is never executed, and an unknown one may be.
-    pub(crate) async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+    pub(crate) fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> {
+        self.write_freeing(group, false)
+    }
+
+    /// Like [`Batcher::write`]. A group that `frees_data` has a stronger claim to the last space of a full disk.
+    pub(crate) async fn write_freeing(
+        &self,
+        group: RequestGroup,
+        frees_data: bool,
+    ) -> Result<Bytes, Failure> {
         let bytes: usize = group.slots.iter().map(Slot::bytes).sum();
         if bytes > self.limits.group_bytes_max {
             return Err(Failure::Refused(TOO_LARGE.into()));
         }
-        let (pending, replies) = PendingGroup::new(group, bytes);
+        let (mut pending, replies) = PendingGroup::new(group, bytes);
+        pending.frees_data = frees_data;
         let since = pending.since;
         if pending.received.elapsed() >= WAIT_MIN
             && self.late.clients.stalls.since(pending.received) >= WAIT_MIN
@@ -293,7 +303,7 @@ impl Batcher {
                 // A lone group larger than the bound still passes when nothing else waits.
                 let fits =
                     inner.queued.is_empty() || inner.queued_bytes + bytes <= self.limits.waiting_bytes_max;
-                if fits && inner.disk.try_spend(&pending.group.slots, bytes) {
+                if fits && inner.disk.try_spend(pending.claim(), bytes) {
                     if inner.queued.is_empty() && inner.in_flight.is_empty() {
                         self.activated.notify_one();
                     }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::{ABANDONED, TIMED_OUT};
 use crate::clients::registry::ClientRegistry;
 use crate::metrics::IncidentKind;
+use crate::requests::disk_admission::Claim;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 
 /// A group and the connection that waits for its replies.
@@ -20,6 +21,8 @@ pub(crate) struct PendingGroup {
     pub(crate) group: RequestGroup,
     pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
     pub(super) bytes: usize,
+    /// Whether it is known to [free data](crate::requests::disk_admission::frees_data).
+    pub(super) frees_data: bool,
     /// When its requests arrived.
     pub(super) received: Instant,
     /// When it was queued, less the stalls of the node since its arrival.
@@ -41,7 +44,24 @@ impl PendingGroup {
         let now = Instant::now();
         let (received, since) = group.client.as_ref().map_or((now, now), |client| client.presence.dates(now));
         let (busy, missing_from) = (Duration::ZERO, None);
-        (PendingGroup { group, reply, bytes, received, since, busy, sealed: since, missing_from }, replies)
+        (
+            PendingGroup {
+                group,
+                reply,
+                bytes,
+                frees_data: false,
+                received,
+                since,
+                busy,
+                sealed: since,
+                missing_from,
+            },
+            replies,
+        )
+    }
+
+    pub(super) fn claim(&self) -> Claim<'_> {
+        Claim { slots: &self.group.slots, frees_data: self.frees_data }
     }
 
     pub(super) fn is_report(&self) -> bool {
