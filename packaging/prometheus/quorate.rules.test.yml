@@ -343,6 +343,23 @@ tests:
           - { labels: '{alertname="QuorateDiskFull",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
       - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
 
+  - name: the last copy of writes
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_data_files_missing{job="q",instance="a1"}', values: 0x3 1x3 0x9 }
+      - { series: 'quorate_members_with_lost_writes{job="q",instance="a1"}', values: 0x7 1x3 0x5 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="QuorateDataFilesMissing",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="QuorateLostWritesFound",severity="critical",cluster_id="a"}', value: 1 }]
+      - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
+
   - name: the memory of a node
     interval: 15s
     input_series:

@@ -171,3 +171,41 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
     tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 }
+
+/// The ledger has nothing left to write, so it meets the error only when it closes.
+#[test]
+fn a_disk_that_turns_read_only_ends_the_node_without_a_panic() {
+    let mut disks = SmallDisks::mount(0, 0).expect("nothing is mounted");
+    let (image, volume) = (disks.dir.path().join("image"), disks.dir.path().join("volume"));
+    File::create(&image).and_then(|file| file.set_len(64 << 20)).expect("an image");
+    fs::create_dir(&volume).expect("a mount point");
+    let run = |command: &mut Command| command.output().ok().filter(|output| output.status.success());
+    let mounted = run(Command::new("mkfs.ext4").arg("-q").arg(&image)).and_then(|_| {
+        run(Command::new("mount").args(["-o", "loop,errors=remount-ro"]).args([&image, &volume]))
+    });
+    disks.mounted.extend(mounted.map(|_| volume.clone()));
+    let device = run(Command::new("findmnt").args(["-no", "SOURCE"]).arg(&volume))
+        .map(|found| String::from_utf8_lossy(&found.stdout).trim().replace("/dev/", "/sys/fs/ext4/"));
+    let trigger =
+        device.and_then(|device| File::options().write(true).open(device + "/trigger_fs_error").ok());
+    let Some(mut trigger) = trigger else {
+        println!("skipped: only root can mount ext4 and give it an error");
+        return;
+    };
+    let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
+    link(&volume.join("data"), &cluster.nodes[0].data);
+    cluster.start_all();
+    // A snapshot makes the ledger record the position at once.
+    let written = || fs::read(volume.join("data/ledger/db")).expect("the ledger");
+    let before = written();
+    cluster.nodes[0].request("POST", "/v1/snapshots", Some(serde_json::json!({}))).expect("a snapshot");
+    wait_until("the ledger is written", || written() != before);
+    let mut client = cluster.client(0);
+    trigger.write_all(b"a test").expect("the file system takes the error");
+    wait_until("the node exits", || {
+        let _closed = client.call(&["INCR", "n"]);
+        cluster.has_exited(0)
+    });
+    assert_eq!(cluster.exit_status(0).and_then(|status| status.code()), Some(1));
+    assert!(cluster.has_logged(0, "Read-only file system") && !cluster.has_logged(0, "panicked"));
+}

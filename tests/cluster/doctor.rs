@@ -6,14 +6,19 @@ use serde_json::Value;
 use crate::{call_line, call_ok, prepare_cluster};
 
 /// Runs the command, and returns its exit status and its report.
-fn doctor(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
+pub(crate) fn doctor(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
     let output =
         cluster.binary_command().args(["doctor", "--json"]).args(arguments).output().expect("it runs");
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
 }
 
 /// Waits for a finding, and returns it with the exit status. A busy machine may cause further findings.
-fn wait_finding(cluster: &Cluster, arguments: &[&str], id: &str, node: Option<u64>) -> (Option<i32>, Value) {
+pub(crate) fn wait_finding(
+    cluster: &Cluster,
+    arguments: &[&str],
+    id: &str,
+    node: Option<u64>,
+) -> (Option<i32>, Value) {
     until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
         let (status, report) = doctor(cluster, arguments);
         let is_wanted = |finding: &&Value| finding["id"] == id && finding["node"].as_u64() == node;

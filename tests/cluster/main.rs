@@ -24,6 +24,7 @@ mod eviction;
 mod failover;
 mod golden;
 mod health;
+mod last_copy;
 mod late_writes;
 mod listening;
 mod load;

@@ -2,6 +2,7 @@
 
 mod clients;
 mod extremes;
+mod pauses;
 
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};

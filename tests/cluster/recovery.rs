@@ -132,18 +132,18 @@ fn a_torn_write_does_not_make_a_majority_wait() {
     assert!(!cluster.has_logged(follower, "corrupt"));
 }
 
-fn recover(cluster: &Cluster, node: usize, file: &Path, more: &[&str]) -> Output {
+pub(crate) fn recover(cluster: &Cluster, node: usize, file: &Path, more: &[&str]) -> Output {
     let mut command = cluster.binary_command();
     command.arg("recover").args([&cluster.nodes[node].data, file]).args(more).output().expect("it runs")
 }
 
-fn printed(output: &Output) -> Json {
+pub(crate) fn printed(output: &Output) -> Json {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
 /// A new cluster of one node, restored from `file`.
-fn restored(file: &Path) -> Cluster {
+pub(crate) fn restored(file: &Path) -> Cluster {
     let mut cluster = prepare_cluster(1, &[]);
     printed(
         &cluster

@@ -3,6 +3,8 @@
 //! In order: removed values are freed, the allocator is purged, running snapshots release their copies, and the data is
 //! compacted. Apply goes on as soon as the node is below [`Budget::pause_bytes`], or nothing is left to free.
 //!
+//! The waits are [recorded](crate::clients::apply_pauses): a paused node names that cause, and a leader steps down.
+//!
 //! Invariants: the gate decides only when an entry is applied, never its result. It never blocks the consensus thread.
 
 use std::panic::RefUnwindSafe;
@@ -100,6 +102,7 @@ impl MemoryGate {
     /// Before a snapshot replaces the state, without the state lock. A capture would keep the old state in memory beside
     /// the new one.
     pub(crate) fn before_replacing_state(&self) {
+        let _waiting = is_measured(&self.context).then(|| self.context.memory.pauses.begin());
         self.wait_for_captures(self.context.memory.lasting_bytes(), &|| true);
     }
 
@@ -132,7 +135,7 @@ impl MemoryGate {
     /// Frees memory until `needed` bytes fit, or nothing is left to free.
     fn free(&self, needed: usize, unlocked: Option<&SharedState>) {
         let context = &*self.context;
-        let began = Instant::now();
+        let (began, _waiting) = (Instant::now(), context.memory.pauses.begin());
         purge(context);
         let worth_bytes = 2 * context.memory.budget().step_bytes() as u64;
         // A capture also keeps compaction from moving anything.
@@ -192,6 +195,7 @@ impl CopyGate for MemoryGate {
 
     fn before_copy(&self, bytes: usize, is_shared: &dyn Fn() -> bool) {
         if !fits(&self.context, bytes) {
+            let _waiting = self.context.memory.pauses.begin();
             run_blocking(|| {
                 purge(&self.context);
                 self.wait_for_captures(bytes, is_shared);

@@ -4,6 +4,7 @@
 //! and sockets in `quorate-server`.
 
 pub(crate) mod acl_log;
+pub(crate) mod apply_pauses;
 pub(crate) mod audit;
 pub(crate) mod blocked;
 mod buffer_limits;

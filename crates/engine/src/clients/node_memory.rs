@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use quorate_commands::State;
 use tokio::sync::Notify;
 
+use super::apply_pauses::ApplyPauses;
 use super::context::ServerContext;
 use crate::host::allocator::{Allocator, ProcessMemory};
 use crate::host::budget::Budget;
@@ -51,6 +52,8 @@ pub(crate) struct NodeMemory {
     pub(crate) captures: Counter,
     /// Notified while apply waits for a streamed backup to give up its capture.
     pub(crate) abort_backups: Notify,
+    /// The waits of apply for memory.
+    pub(crate) pauses: ApplyPauses,
     /// Bytes that the archiver's uploads hold.
     pub(crate) archiver: Counter,
     /// The memory limit of this process; 0 if it is unknown.
@@ -133,6 +136,7 @@ impl Default for NodeMemory {
             garbage: Counter::default(),
             captures: Counter::default(),
             abort_backups: Notify::new(),
+            pauses: ApplyPauses::default(),
             archiver: Counter::default(),
             limit_bytes: AtomicU64::new(0),
             measured: Measured::default(),

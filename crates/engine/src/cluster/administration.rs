@@ -47,6 +47,8 @@ pub(crate) trait LocalNode: Send + Sync + 'static {
     fn report(&self) -> NodeReport;
     /// By how many milliseconds each voter's wall clock is ahead of the cluster time, as far as this node knows.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, i64>;
+    /// Returns whether apply is paused at the memory limit.
+    fn is_apply_paused(&self) -> bool;
     /// Starts or ends draining. Returns `false` if nothing changed.
     fn drain(&self, on: bool) -> bool;
     /// Returns the addresses that this node advertises.

@@ -53,6 +53,12 @@ pub struct NodeMetrics {
     pub fsync_pending_ms: u64,
     /// The data volume, once it has been measured.
     pub disk: Option<DiskMetrics>,
+    /// A file in the data directory that was deleted or moved, and that the next start needs.
+    pub missing_file: Option<String>,
+    /// Members that have applied writes which the cluster has lost, by node ID, each with its last such entry.
+    pub lost_writes: BTreeMap<u64, u64>,
+    /// Whether apply is paused at the memory limit.
+    pub apply_paused: bool,
     /// Memory and its limits.
     pub memory: MemoryMetrics,
     /// Commands executed for the node's clients. `CONFIG RESETSTAT` resets it.

@@ -42,9 +42,10 @@ impl Node {
         self.inner.context.key_sampler.hot_keys()
     }
 
-    /// Returns the script or other long command that has been running longest on this node, if any.
+    /// Returns the script or other long command that has been running longest on this node, if any. A command that
+    /// waits for memory is not long.
     pub fn long_command(&self) -> Option<LongCommand> {
-        self.inner.context.long_commands.longest()
+        self.inner.context.long_commands.longest().filter(|_| !self.inner.context.memory.pauses.is_paused())
     }
 
     /// Returns the keys without a TTL that were evicted since the node started.

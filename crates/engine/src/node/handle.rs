@@ -134,6 +134,7 @@ impl Node {
                 transport.clone(),
                 crate::cluster::addresses::advertised(&options.announce.peer),
             ),
+            last_copy: Default::default(),
             memory_gate: MemoryGate::new(context.clone()),
             data_bytes_max: watch::Sender::new(None),
             context,
@@ -382,6 +383,7 @@ impl Node {
         if let Some(running) = inner.running.get() {
             running.shut_down_raft().await;
         }
+        super::last_copy::notify_peers_of_loss(&inner).await;
         inner.peers.transport().shutdown().await;
         inner.tasks.close();
         inner.tasks.wait().await;

@@ -24,6 +24,8 @@ use crate::requests::group::Failure;
 /// The reply to a request that has timed out behind a long entry, before it could enter the log.
 const BUSY: &str =
     "BUSY Quorate is busy running a script or another long command; the command was not executed";
+/// The same while apply waits for memory.
+const PAUSED: &str = "BUSY Quorate is at its memory limit, and waits for a snapshot or an RDB file; the command was not executed";
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks for which a node in `peers` is a learner before the log warns, and between two such warnings.
 const LEARNER_CHECKS_FIRST: u32 = 3;
@@ -88,7 +90,7 @@ impl Inner {
             }
             Stage::Removed | Stage::Ended => return Err(described()),
             Stage::Leaderless if running.contact.has_quorum() => {
-                self.check_replication(running)?;
+                running.check_replication()?;
                 return Err(NotReady::Starting("catching up with the leader".into()));
             }
             Stage::Leaderless => {
@@ -106,7 +108,7 @@ impl Inner {
         if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.is_alive(id)) {
             return Ok(());
         }
-        self.check_replication(running)?;
+        running.check_replication()?;
         if metrics.is_full(&members) {
             return Err(NotReady::QuorumDiskFull);
         }
@@ -115,18 +117,6 @@ impl Inner {
             Some(former) => Err(NotReady::AwaitingVote { former: former.0 }),
             None => Ok(()),
         }
-    }
-
-    /// Checks the state of replication, and names a long command if the node only waits for that.
-    fn check_replication(&self, running: &Running) -> Result<(), NotReady> {
-        running.contact.check().map_err(|cause| {
-            let waits_for_apply = matches!(
-                cause,
-                NotReady::Lagging { bottleneck: Bottleneck::Apply, .. } | NotReady::WritesStalled
-            );
-            let long = waits_for_apply.then(|| self.context.long_commands.longest()).flatten();
-            long.map_or(cause, |long| NotReady::LongCommand { command: long.name })
-        })
     }
 
     /// Members that `peers` lists and that do not vote under any id, and wait for an operator to promote them.
@@ -139,13 +129,28 @@ impl Inner {
 }
 
 impl Running {
+    /// Checks the state of replication, and names a pause or a long command if the node only waits for that.
+    fn check_replication(&self) -> Result<(), NotReady> {
+        self.contact.check().map_err(|cause| match cause {
+            NotReady::Lagging { bottleneck: Bottleneck::Apply, .. } | NotReady::WritesStalled => {
+                let long = || self.context.long_commands.longest();
+                match self.context.memory.pauses.is_paused() {
+                    true => NotReady::ApplyPaused,
+                    false => long().map_or(cause, |long| NotReady::LongCommand { command: long.name }),
+                }
+            }
+            cause => cause,
+        })
+    }
+
     /// Replaces the reply to a request that has timed out, if the node knows a more exact cause.
     #[cold]
     pub(crate) fn with_cause(&self, failure: Failure) -> Failure {
         let Failure::Refused(text) = &failure else { return failure };
         let has_timed_out = [NO_LEADER, TIMED_OUT, OVERLOADED, BEHIND].contains(&text.as_str());
-        if has_timed_out && self.shared.is_busy() && self.contact.has_quorum() {
-            return Failure::Refused(BUSY.into());
+        let is_paused = self.context.memory.pauses.is_paused();
+        if has_timed_out && (is_paused || self.shared.is_busy()) && self.contact.has_quorum() {
+            return Failure::Refused(if is_paused { PAUSED } else { BUSY }.into());
         }
         if text != NO_LEADER && text != TIMED_OUT {
             return failure;
@@ -163,10 +168,14 @@ impl Running {
 /// Logs each change of readiness and of its cause, and warns of nodes in `peers` that do not vote.
 pub(crate) async fn log_changes(inner: Arc<Inner>) {
     let mut rounds = inner.peers.transport().ticker().every(LOG_INTERVAL);
-    let mut logged = None;
+    let (mut logged, mut was_paused) = (None, false);
     let (mut learners, mut checks) = (BTreeSet::new(), 0_u32);
     while inner.stop.run_until_cancelled(rounds.tick()).await.is_some() {
         let Some(running) = inner.running.get() else { continue };
+        let is_paused = inner.context.memory.pauses.is_paused();
+        if !std::mem::replace(&mut was_paused, is_paused) && is_paused {
+            tracing::warn!(captures = inner.context.memory.captures.get(), "{}", NotReady::ApplyPaused);
+        }
         match inner.health() {
             // These have log lines of their own.
             Err(NotReady::Starting(_) | NotReady::Ended(_)) => {}

@@ -48,6 +48,7 @@ pub(crate) struct Inner {
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) progress: Progress,
     pub(crate) telemetry: Telemetry,
+    pub(crate) last_copy: super::last_copy::LastCopy,
     pub(crate) relayed_files: super::cluster_log::RelayedFiles,
     /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
     pub(crate) run_id: String,
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
 pub(crate) struct Running {
     pub(crate) identity: PeerIdentity,
     pub(crate) raft: Raft,
+    pub(crate) context: Arc<ServerContext>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) leader: Arc<Leader>,
@@ -174,6 +176,10 @@ impl LocalNode for Inner {
 
     fn clocks_ahead(&self) -> BTreeMap<NodeId, i64> {
         Inner::clocks_ahead(self)
+    }
+
+    fn is_apply_paused(&self) -> bool {
+        self.context.memory.pauses.is_paused()
     }
 
     fn drain(&self, on: bool) -> bool {

@@ -15,6 +15,7 @@ pub(crate) mod formats;
 mod handle;
 mod health;
 mod inner;
+mod last_copy;
 mod lifecycle;
 mod log_memory;
 mod memory_limit;

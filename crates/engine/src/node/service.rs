@@ -125,6 +125,7 @@ impl PeerService for Service {
                     Ok(json(&PeerReport {
                         node: node.report(),
                         leader_priority,
+                        is_paused: node.context.memory.pauses.is_paused(),
                         disk: node.peers.disks.own(),
                         unreachable_voters: node
                             .running

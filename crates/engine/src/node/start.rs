@@ -35,7 +35,7 @@ use crate::node::relay;
 use crate::node::services;
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running, Stage, Transition};
-use crate::node::{departures, durability, health, readiness, telemetry};
+use crate::node::{departures, durability, health, last_copy, readiness, telemetry};
 use crate::replication::cluster_clock::ClusterClock;
 use crate::replication::forwarding::Forwarder;
 use crate::replication::leader::Leader;
@@ -155,6 +155,12 @@ impl Startup {
         let storage = |error| Error::Storage(Arc::new(error));
         let system = |what| move |source: std::io::Error| Error::System { what, source: Arc::new(source) };
         DataDir::finish_quarantine(disk.as_ref()).map_err(storage)?;
+        if quorate_storage::has_orphaned_files(disk.as_ref()).map_err(storage)? {
+            let why =
+                "the data directory was emptied while the node ran, and has only the files written since";
+            tracing::error!(%why, "the log was rolled back; quarantining the data and rejoining as a new member");
+            DataDir::quarantine(disk.as_ref(), why).map_err(storage)?;
+        }
         let known = Identity::load(disk.as_ref()).map_err(storage)?;
         if let Some(identity) = known.filter(|identity| identity.cluster_id.is_some()) {
             let directory = self.open(disk, identity.node_id, None)?;
@@ -411,6 +417,7 @@ impl Startup {
         let running = Running {
             identity,
             raft: raft.clone(),
+            context: inner.context.clone(),
             shared,
             batcher,
             leader,
@@ -422,6 +429,7 @@ impl Startup {
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
         inner.tasks.spawn(durability::log_warnings(inner.clone()));
+        inner.tasks.spawn(last_copy::watch_files(inner.clone()));
         inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
         // Address discovery is needed only until the node has caught up with a leader.
         let settling = inner.clone();

@@ -21,7 +21,7 @@ use crate::host::clock::APART_MAX;
 use crate::membership::rules;
 use crate::metrics::EventKind;
 use crate::node::removal::{self, RemovalReports};
-use crate::node::{Error, Inner, Node, Transition};
+use crate::node::{Error, Inner, Node, Transition, last_copy};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
@@ -68,6 +68,7 @@ pub(crate) async fn fail(inner: Arc<Inner>, error: Error) {
     if let Some(running) = inner.running.get() {
         running.shut_down_raft().await;
     }
+    last_copy::notify_peers_of_loss(&inner).await;
     inner.peers.transport().shutdown().await;
 }
 
@@ -310,6 +311,7 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
     let requested = Instant::now();
     let Some(report) = inner.peers.peer_report(node, PING_INTERVAL).await else { return };
     inner.peers.note_readiness(node, &report.node);
+    inner.last_copy.record_report(node, &report.node);
     if let Some(running) = inner.running.get() {
         running.raft.record_snapshot_ticket(node, report.snapshot_ticket, requested);
     }

@@ -111,6 +111,8 @@ impl Inner {
             script_aborts: self.context.requests.script_aborts.load(Relaxed),
             blocked_clients,
             subscribers,
+            apply_paused: self.context.memory.pauses.is_paused(),
+            missing_file: self.last_copy.missing_file(),
             ..NodeMetrics::default()
         };
         telemetry.history.lock().copy_to(&mut metrics);
@@ -133,6 +135,7 @@ impl Inner {
         metrics.committed = raft.committed.map_or(0, |id| id.index);
         metrics.lease_reads_local = running.source.lease_reads.local.load(Relaxed);
         metrics.lease_reads_fallback = running.source.lease_reads.fallback.load(Relaxed);
+        metrics.lost_writes = self.last_copy.lost_writes(|node| members.nodes.contains_key(&node));
         metrics.voter = voters.contains(&me);
         metrics.voters = voters.len() as u64;
         metrics.voters_reachable = voters.iter().filter(is_reachable).count() as u64;

@@ -77,6 +77,12 @@ pub enum NotReady {
         /// The command's name, such as `EVAL`.
         command: String,
     },
+    /// The node is at its memory limit, and applies no entries until memory has been freed.
+    #[error(
+        "apply is paused at the memory limit, until a snapshot or an RDB file is written or memory is compacted; \
+         check the disks of data-dir and rdb-file, and lower maxmemory or give the node more memory"
+    )]
+    ApplyPaused,
     /// The writes of this node's own clients do not get into the log.
     #[error(
         "writes from this node do not reach the log in time; check its link to the leader, and the voters' disks"

@@ -226,6 +226,9 @@ pub(crate) struct PeerReport {
     pub(crate) unreachable_voters: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) snapshot_ticket: Option<u64>,
+    /// Whether apply is paused at its memory limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_paused: bool,
 }
 
 fn is_zero(count: &usize) -> bool {

@@ -62,7 +62,12 @@ pub(super) struct NodeFacts {
     /// The age of an fsync that has not finished.
     pub(super) fsync_pending_ms: u64,
     pub(super) disk: Disk,
+    /// A data file that was deleted or moved.
+    pub(super) missing_file: Option<String>,
+    /// The members that have applied writes which the cluster has lost, each with its last such entry.
+    pub(super) lost_writes: BTreeMap<u64, u64>,
     pub(super) memory: Memory,
+    pub(super) is_apply_paused: bool,
     pub(super) certificates: Vec<Certificate>,
     /// The values of [`COMPARED_SETTINGS`].
     pub(super) settings: BTreeMap<String, String>,

@@ -203,6 +203,14 @@ findings! {
             "All voters crashed with `acknowledge = memory`, and acknowledged writes may be missing.";
         alert QuorateWriteLoss Warning [];
     }
+    LostWritesFound("lost-writes-found", Cluster, Critical) {
+        doc "critical": "A member has stopped, because it has applied writes that the cluster has lost.";
+        alert QuorateLostWritesFound Critical [];
+    }
+    DataFilesMissing("data-files-missing", Cluster, Critical) {
+        doc "critical": "The identity, the log or the newest snapshot of a running node was deleted, moved or replaced.";
+        alert QuorateDataFilesMissing Critical [];
+    }
     NoFaultTolerance("no-fault-tolerance", Cluster, Warning) {
         doc "warning": "One more failure would stop the cluster. A cluster with a single voter is exempt.";
         alert QuorateNoFaultTolerance Warning [];
@@ -327,6 +335,9 @@ findings! {
             "or quorate:node_memory:ratio >= {}" = CACHE_CRITICAL_PERCENT as f64 / 100.0,
             "quorate:cluster_data:ratio >= {}" = DATA_CRITICAL_PERCENT as f64 / 100.0,
         ];
+    }
+    ApplyPaused("apply-paused", Cluster, Warning) {
+        doc "warning": "A node at its memory limit has applied almost nothing for 2 s.";
     }
     ClockSkew("clock-skew", Cluster, Warning) {
         const CLOCK_SKEW_SECONDS_MAX: u64 = 1;

@@ -29,6 +29,10 @@ impl Writer<'_> {
         self.consensus(metrics)?;
         self.peers(metrics)?;
         self.headroom(metrics)?;
+        let help = "1 if files in the data directory were deleted or moved, otherwise 0";
+        self.gauge("data_files_missing", help, None, metrics.missing_file.is_some().into())?;
+        let help = "Members that have applied writes which the cluster has lost";
+        self.gauge("members_with_lost_writes", help, None, metrics.lost_writes.len() as u64)?;
         self.gauge(
             "blocked_clients",
             "Clients that wait in a blocking command",

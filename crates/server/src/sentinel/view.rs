@@ -116,7 +116,10 @@ impl View {
                     Some(ready) => self.master = Some(ready),
                     None if matches!(
                         cause,
-                        NotReady::Lagging { .. } | NotReady::LongCommand { .. } | NotReady::WritesStalled
+                        NotReady::Lagging { .. }
+                            | NotReady::LongCommand { .. }
+                            | NotReady::ApplyPaused
+                            | NotReady::WritesStalled
                     ) =>
                     {
                         self.down = down;

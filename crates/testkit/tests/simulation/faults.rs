@@ -160,6 +160,7 @@ impl Run {
                 self.host_mut(number).image = Some(Default::default());
                 self.crash(number, Death::PowerCut, down);
             }
+            Fault::DeletedFiles { victim, age } => self.delete_files(self.number(victim), age),
             Fault::OldImage { victim, dies, age } => {
                 let number = self.number(victim);
                 let host = self.host_mut(number);
@@ -293,6 +294,22 @@ impl Run {
         }
     }
 
+    /// Empties the disk of a node that serves. It must keep running, and report the loss ([`Host::check_files`]).
+    ///
+    /// [`Host::check_files`]: crate::host::Host::check_files
+    fn delete_files(&mut self, number: u32, age: Duration) {
+        let host = self.host_mut(number);
+        let serves =
+            host.node.lock().as_ref().is_some_and(|node| matches!(*node.phase().borrow(), Phase::Serving));
+        if host.up && serves {
+            host.disk.delete_all();
+            (host.has_lost_data, host.unreported_deletion) = (true, Some(Duration::ZERO));
+            let restart =
+                Fault::Crash { victim: Victim::Node(number), death: Death::Kill, down: RESTART_DELAY };
+            self.then(age, restart);
+        }
+    }
+
     /// Replaces the node's disk with its older image at its next start.
     fn restore_old_image(&mut self, number: u32) {
         let host = self.host_mut(number);
@@ -360,7 +377,7 @@ impl Run {
         let applied = self.invariants.applied(number);
         self.note(format_args!("node {number} dies with {applied} entries applied"));
         let host = self.host_mut(number);
-        host.up = false;
+        (host.up, host.unreported_deletion) = (false, None);
         let dead = (host.node.lock().take(), host.services.lock().take());
         drop(dead);
         if silent {

@@ -23,6 +23,9 @@ use crate::services::Site;
 use crate::sim::{self, Sim};
 use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
 
+/// A node reports deleted files within this time.
+const DELETION_REPORT_TIMEOUT: Duration = Duration::from_millis(1_500);
+
 /// The run's handle to a host.
 pub(crate) struct Host {
     pub(crate) disk: SimDisk,
@@ -39,6 +42,8 @@ pub(crate) struct Host {
     pub(crate) is_full: bool,
     /// The disk was rolled back, wiped or corrupted since the last start.
     pub(crate) has_lost_data: bool,
+    /// If the files of the running node were deleted: for how long it has run without reporting that.
+    pub(crate) unreported_deletion: Option<Duration>,
     /// The disk was rolled back at some time.
     pub(crate) was_rolled_back: bool,
     /// How long it stays down after its next graceful shutdown.
@@ -101,6 +106,7 @@ impl Host {
             disk_is_healthy: true,
             is_full: false,
             has_lost_data: false,
+            unreported_deletion: None,
             was_rolled_back: false,
             stays_down: Duration::from_millis(300),
             image: None,
@@ -200,6 +206,26 @@ impl Host {
     /// Returns the identity on the disk, if it has a readable one.
     pub(crate) fn identity(&self) -> Option<Identity> {
         Identity::load(&self.disk).ok().flatten()
+    }
+
+    /// Checks that the node reports missing files soon after a deletion, and never without one. It has run for `passed`
+    /// since the last check.
+    pub(crate) fn check_files(&mut self, number: u32, passed: Duration) -> Result<(), String> {
+        let runs = self.up && self.final_phase().is_none();
+        let node = self.node.lock().clone().filter(|_| runs);
+        match (node.map(|node| node.missing_file()), &mut self.unreported_deletion) {
+            (Some(Some(file)), None) => {
+                Err(format!("node {number} misses {file}, which nothing has deleted"))
+            }
+            (Some(None), Some(unreported)) if !self.disk.is_powered_off() => {
+                *unreported += passed;
+                if *unreported > DELETION_REPORT_TIMEOUT {
+                    return Err(format!("node {number} has not noticed that its files were deleted"));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the node's phase, if it is neither starting nor serving.

@@ -81,6 +81,8 @@ pub(crate) enum Fault {
     Demote { victim: Victim, length: Duration },
     /// A node loses its disk, and comes back with an empty one.
     LostDisk { victim: Victim, down: Duration },
+    /// All files of a running node are deleted. It is restarted after `age`.
+    DeletedFiles { victim: Victim, age: Duration },
     /// A disk image is taken, and restored later. The node may restart in between.
     OldImage { victim: Victim, dies: bool, age: Duration },
     /// A node dies, and restarts with flipped bits on its disk.
@@ -113,7 +115,11 @@ impl Fault {
     pub(crate) fn loses_data(self) -> bool {
         matches!(
             self,
-            Fault::LostDisk { .. } | Fault::OldImage { .. } | Fault::Decay { .. } | Fault::Remove { .. }
+            Fault::LostDisk { .. }
+                | Fault::DeletedFiles { .. }
+                | Fault::OldImage { .. }
+                | Fault::Decay { .. }
+                | Fault::Remove { .. }
         )
     }
 }
@@ -241,7 +247,10 @@ fn fault(seeds: &Seeds, nodes: u32) -> Fault {
 fn data_loss(seeds: &Seeds, nodes: u32) -> Fault {
     let victim = victim(seeds, nodes);
     match seeds.below(7) {
-        0 => Fault::LostDisk { victim, down: length(seeds) },
+        0 => match length(seeds) {
+            down if down.as_millis() % 2 == 0 => Fault::LostDisk { victim, down },
+            age => Fault::DeletedFiles { victim, age: age * 4 },
+        },
         1..=3 => Fault::OldImage { victim, dies: seeds.below(3) == 0, age: between(seeds, 200, 1_500) },
         4 | 5 => Fault::Decay { victim, down: length(seeds) },
         _ => Fault::Remove { victim },

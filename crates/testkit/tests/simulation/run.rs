@@ -477,6 +477,12 @@ impl Run {
         if self.steps.is_multiple_of(16) {
             self.check_failures()?;
             self.hosts.iter().try_for_each(|(number, host)| host.readiness.check(*number))?;
+            for (number, host) in &mut self.hosts {
+                host.check_files(
+                    *number,
+                    if self.sim.is_paused(*number) { Duration::ZERO } else { TICK * 16 },
+                )?;
+            }
             self.supervise();
         }
         if now.as_millis().is_multiple_of(1_000) { self.check_attempts() } else { Ok(()) }

@@ -352,6 +352,23 @@ groups:
           summary: All voters of cluster {{ $labels.cluster_id }} crashed, and acknowledged writes may be missing.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#write-loss
 
+      - alert: QuorateLostWritesFound
+        expr: |
+          max by (job, cluster_id) (
+            (quorate_members_with_lost_writes > 0) * on (job, instance) group_left (cluster_id) quorate:node:info
+          )
+        labels: { severity: critical, finding: lost-writes-found }
+        annotations:
+          summary: Cluster {{ $labels.cluster_id }} has lost writes, and a stopped node may have the only copy.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#lost-writes-found
+
+      - alert: QuorateDataFilesMissing
+        expr: (quorate_data_files_missing == 1) * on (job, instance) group_left (cluster_id, node_id) quorate:node:info
+        labels: { severity: critical, finding: data-files-missing }
+        annotations:
+          summary: Data files of node {{ $labels.node_id }} ({{ $labels.instance }}) were deleted. Do not stop it.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#data-files-missing
+
       - alert: QuorateNodeLagging
         expr: |
           max by (job, cluster_id, node_id) (label_replace(

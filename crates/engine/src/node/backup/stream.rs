@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::reject;
 use crate::membership::admin::{Refusal, RefusalKind};
-use crate::node::Node;
+use crate::node::{Node, last_copy};
 
 /// How long the reader may take for one chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -51,11 +51,26 @@ impl Node {
     /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
     /// resumed. A node streams one backup at a time.
     ///
+    /// A node whose data files are missing needs no leader: its memory may be the only copy. Without a leader, the
+    /// backup has only the writes that this node has applied.
+    ///
     /// # Errors
     /// There is no leader, another backup is being streamed, or the node is not running.
     pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
-        let running = self.apply_acknowledged().await?;
-        running.cluster.refresh_old_timestamp().await;
+        let running = match self.apply_acknowledged().await {
+            Ok(running) => {
+                running.cluster.refresh_old_timestamp().await;
+                running
+            }
+            Err(refusal) => {
+                let is_last_copy = last_copy::check_files(&self.inner).await;
+                let running = self.inner.running.get().filter(|_| is_last_copy).ok_or(refusal)?;
+                tracing::warn!(
+                    "streaming a backup without a leader; it may lack the latest acknowledged writes"
+                );
+                running
+            }
+        };
         let captured = running.raft.capture_snapshot().await;
         let captured = captured.map_err(|error| reject(RefusalKind::Unavailable, error.to_string()))?;
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);

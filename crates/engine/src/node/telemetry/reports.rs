@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::shutdowns;
 use crate::metrics::{MissingReport, NodeMetrics, Reports, SlowRequests};
-use crate::node::Node;
+use crate::node::{Node, last_copy};
 use crate::replication::peers::{SECTION, json};
 use crate::services::declared;
 
@@ -116,6 +116,10 @@ impl Node {
             declared::SECTION => json(&inner.extensions.declared.fingerprints()),
             shutdowns::SECTION => {
                 inner.telemetry.shutdowns.record(&argument);
+                json(&())
+            }
+            last_copy::SECTION => {
+                inner.last_copy.record_witness(argument, self.id().unwrap_or_default());
                 json(&())
             }
             SLOW => {

@@ -6,7 +6,8 @@ use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{Kind, LEARNER_MINUTES_MAX, VOTERS_MIN};
 
 /// Findings that explain why a node lags or is not ready.
-const CAUSES: [Kind; 6] = [
+const CAUSES: [Kind; 7] = [
+    Kind::ApplyPaused,
     Kind::LongCommand,
     Kind::OneWayLink,
     Kind::SlowFsync,
@@ -56,7 +57,8 @@ pub(super) fn outage(facts: &Facts) -> Option<Outage> {
 }
 
 pub(super) fn failures_tolerated(facts: &Facts) -> u64 {
-    let serving = facts.voters().filter(|(id, _)| is_replicating(facts, *id)).count();
+    let has_files = |voter: &Member| voter.facts.as_ref().is_none_or(|node| node.missing_file.is_none());
+    let serving = facts.voters().filter(|(id, voter)| is_replicating(facts, *id) && has_files(voter)).count();
     if facts.is_joint { 0 } else { serving.saturating_sub(majority(facts)) as u64 }
 }
 
@@ -146,6 +148,10 @@ fn no_fault_tolerance(facts: &Facts) -> Option<Finding> {
     }
     let failed: Vec<u64> =
         facts.voters().filter(|(id, _)| !is_replicating(facts, *id)).map(|(id, _)| id).collect();
+    if voters - failed.len() > majority(facts) {
+        // Missing files have a finding of their own.
+        return None;
+    }
     let remedy = if failed.is_empty() {
         "Add a third voter: start a node with `join`, then run `quorate cluster promote`.".to_owned()
     } else {

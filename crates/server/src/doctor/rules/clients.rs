@@ -107,7 +107,9 @@ fn requests_failing(facts: &Facts) -> Option<Finding> {
         }
         Some("OOM") => "Delete data, or raise the memory limit that the error names.",
         Some("MISCONF") => "Free space on the data volume, or send smaller requests.",
-        Some("BUSY") => "Find the long command with `SLOWLOG GET`, and split its work.",
+        Some("BUSY") => {
+            "Unless a node waits for memory, find the long command with `SLOWLOG GET`, and split its work."
+        }
         _ => "Read the error in a client's log, and look it up in messages.md.",
     };
     let finding =

@@ -1,16 +1,54 @@
-//! Findings about `acknowledge = memory`: voters that wait in doubt, and a reported loss of writes.
+//! Findings about acknowledged writes: voters that wait in doubt, writes that were lost, and data without files.
+
+use std::collections::BTreeMap;
 
 use quorate_archive::format_time;
 use quorate_engine::admin::Acknowledge;
 
 use super::availability::outage;
 use super::text::nodes;
-use crate::doctor::facts::Facts;
+use crate::doctor::facts::{Facts, Member};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::Kind;
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
-    voters_in_doubt(facts).into_iter().chain(write_loss(facts)).collect()
+    let findings = voters_in_doubt(facts).into_iter().chain(write_loss(facts));
+    findings.chain(lost_writes(facts)).chain(missing_files(facts)).collect()
+}
+
+fn lost_writes(facts: &Facts) -> impl Iterator<Item = Finding> {
+    let witnesses: BTreeMap<_, _> = facts.checked().flat_map(|(_, node)| &node.lost_writes).collect();
+    witnesses.into_iter().map(|(&id, entry)| {
+        let summary = format!("The cluster has lost writes, and node {id} may have the only copy.");
+        Finding::new(Kind::LostWritesFound, Severity::Critical, Some(id), summary)
+            .evidence(format!("Node {id} has stopped: it has applied entry {entry}, which the leader's log lacks"))
+            .remedy(format!(
+                "Save the writes on node {id} with `quorate recover DIRECTORY FILE`. Then move its data directory \
+                 away and start it, or restore the cluster from that file."
+            ))
+    })
+}
+
+fn missing_files(facts: &Facts) -> impl Iterator<Item = Finding> {
+    let is_intact = |voter: &Member| voter.facts.as_ref().is_some_and(|node| node.missing_file.is_none());
+    let intact = facts.voters().filter(|(_, voter)| is_intact(voter) && !voter.is_unready).count();
+    let remedy = if !facts.is_joint && intact > facts.voters().count() / 2 {
+        "Move the files back. Otherwise run `quorate backup`, and restart the node with an empty data directory: a \
+         majority of the voters has the data on disk."
+    } else {
+        "Do not stop any node: memory may hold the only copy. Run `quorate backup` now. Then move the files back, or \
+         restore the cluster from that backup."
+    };
+    facts.checked().filter_map(move |(id, node)| {
+        let summary =
+            format!("Data files of node {id} were deleted or moved, and a restart would lose its data.");
+        let evidence = format!("Its data directory lacks {}", node.missing_file.as_ref()?);
+        Some(
+            Finding::new(Kind::DataFilesMissing, Severity::Critical, Some(id), summary)
+                .evidence(evidence)
+                .remedy(remedy),
+        )
+    })
 }
 
 /// One voter that is not in doubt, or the votes of all voters, would be enough for an election.

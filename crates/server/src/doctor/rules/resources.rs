@@ -33,6 +33,7 @@ pub(in crate::doctor) fn of_host(node: Option<u64>, facts: &NodeFacts) -> Vec<Fi
         disk_space(node, facts.disk),
         disk_filling(node, facts),
         process_memory(node, facts.memory),
+        apply_paused(node, facts),
         throttling(node, facts.trends.host),
         swapping(node, facts.trends.host),
         expiring_certificates(node, &facts.certificates),
@@ -94,6 +95,15 @@ fn disk_filling(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
             .evidence(format!("Without the log, {}", forecast_evidence(forecast, bytes)))
             .remedy("Find the files that grow on the volume and move them elsewhere, or grow the volume."),
     )
+}
+
+fn apply_paused(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
+    facts.is_apply_paused.then(|| {
+        let summary = format!("Writes on {} wait for memory.", subject(node));
+        Finding::new(Kind::ApplyPaused, Severity::Warning, node, summary)
+            .evidence("It is at its memory limit until a snapshot or an RDB file is written, or memory is compacted")
+            .remedy("Check the disks of `data-dir` and `rdb-file`. Lower `maxmemory`, or give the node more memory.")
+    })
 }
 
 fn throttling(node: Option<u64>, host: HostPressure) -> Option<Finding> {

@@ -158,3 +158,48 @@ fn a_remedy_does_not_advise_what_is_already_the_case() {
         assert_eq!(is_advised, [false, true], "{advice}");
     }
 }
+
+fn delete_files(facts: &mut Facts, ids: &[u64]) {
+    ids.iter().for_each(|id| node(facts, *id).missing_file = Some("identity".into()));
+}
+
+#[test]
+fn a_pause_missing_files_and_lost_writes() {
+    check(
+        3,
+        &[
+            (
+                |f| {
+                    member(f, 2).is_unready = true;
+                    node(f, 2).is_apply_paused = true;
+                },
+                "warning no-fault-tolerance, warning apply-paused 2",
+            ),
+            (|f| delete_files(f, &[2]), "critical data-files-missing 2"),
+            (
+                |f| {
+                    kill(f, 3);
+                    (1..=2).for_each(|id| node(f, id).lost_writes = [(3, 100)].into());
+                },
+                "critical lost-writes-found 3, warning no-fault-tolerance, warning node-unreachable 3",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_restart_is_advised_only_while_a_majority_has_its_files() {
+    let rows: [(u64, Change, bool); 4] = [
+        (3, |f| delete_files(f, &[1]), true),
+        (3, |f| delete_files(f, &[1, 2]), false),
+        (3, |f| (delete_files(f, &[1]), kill(f, 3)).0, false),
+        (1, |f| delete_files(f, &[1]), false),
+    ];
+    for (voters, change, is_advised) in rows {
+        let mut facts = cluster(voters);
+        change(&mut facts);
+        let report = diagnose(&facts);
+        assert_eq!(report.findings[0].remedy.contains("restart the node"), is_advised, "{report:?}");
+        assert_eq!(report.failures_tolerated, Some(0));
+    }
+}
