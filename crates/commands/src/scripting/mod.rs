@@ -33,6 +33,7 @@ use quorate_script::{Abort, Call, Flag, Flags, Host, Limits};
 
 use self::abort::Effect;
 use self::host::{ReadHost, WriteHost};
+use crate::state::scripts::CacheKind;
 use crate::{Args, Error, Read, State, Write};
 
 /// The limits below [`State::LONGER_SCRIPTS`]. They match older nodes, so that all abort a script at the same point.
@@ -113,7 +114,7 @@ pub(crate) fn eval(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let sha = quorate_script::sha1_hex(&args[1]);
     let script = match write.state.scripts.script(&sha) {
         Some(script) => script,
-        None => cache::compile_and_cache(write.state, &sha, &args[1])?,
+        None => cache::compile_and_cache(write.state, CacheKind::Evaluated, &sha, &args[1])?,
     };
     let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(write.state) };
     run_writing(write, call, None, script.flags, reply)

@@ -379,7 +379,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             // Not a fault: the log still has everything, or else only this process has.
             Err((error, has_lost_files)) if error.kind() == ErrorKind::DiskFull || has_lost_files => {
                 if error.kind() == ErrorKind::DiskFull {
-                    tracing::warn!(%error, "not enough disk space for a snapshot; delete data, free space in data-dir or grow its volume");
+                    tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir, grow its volume, or run quorate backup and delete data");
                 } else {
                     tracing::warn!(%error, "cannot write a snapshot, because files in data-dir were deleted or moved");
                 }
