@@ -6,14 +6,19 @@ use serde_json::Value;
 use crate::{call_line, call_ok, prepare_cluster};
 
 /// Runs the command, and returns its exit status and its report.
-fn doctor(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
+pub(crate) fn doctor(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
     let output =
         cluster.binary_command().args(["doctor", "--json"]).args(arguments).output().expect("it runs");
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
 }
 
 /// Waits for a finding, and returns it with the exit status. A busy machine may cause further findings.
-fn wait_finding(cluster: &Cluster, arguments: &[&str], id: &str, node: Option<u64>) -> (Option<i32>, Value) {
+pub(crate) fn wait_finding(
+    cluster: &Cluster,
+    arguments: &[&str],
+    id: &str,
+    node: Option<u64>,
+) -> (Option<i32>, Value) {
     until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
         let (status, report) = doctor(cluster, arguments);
         let is_wanted = |finding: &&Value| finding["id"] == id && finding["node"].as_u64() == node;
@@ -78,8 +83,9 @@ fn the_doctor_reports_what_clients_get_and_names_them() {
     let source = findings[1]["sources"][0].as_str();
     assert!(source.is_some_and(|source| source.starts_with("127.0.0.1 (billing): ")), "{findings:?}");
 
-    until("an application's own errors are no finding", STARTUP_TIMEOUT, || {
+    until("an application's own errors alongside successes are no finding", STARTUP_TIMEOUT, || {
         call_line(&mut client, "EVALSHA 0000000000000000000000000000000000000000 0");
+        call_line(&mut client, "GET key");
         let (_, report) = doctor(&cluster, &["--url", &url]);
         report["findings"].as_array()?.iter().all(|finding| finding["id"] != "requests-failing").then_some(())
     });

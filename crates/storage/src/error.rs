@@ -77,7 +77,8 @@ pub enum Error {
     /// The existing log was written by a different engine than the configured one.
     #[error(
         "the data directory has its log in {folder}/, written by another log engine; restore the previous \
-         log-engine setting, or start with an empty data directory"
+         log-engine setting. To switch engines, check with quorate doctor that the other nodes have a quorum, and \
+         then move the data directory away"
     )]
     OtherEngine {
         /// The directory of that log.
@@ -150,6 +151,13 @@ impl Error {
             Self::Corrupt { .. } => ErrorKind::Corrupt,
             Self::Io { .. } | Self::Poisoned { .. } | Self::Sled(_) => ErrorKind::Fault,
         }
+    }
+
+    /// Returns whether a file or directory that the operation needed does not exist.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_missing_file(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if crate::disk::is_missing(source))
     }
 
     pub(crate) fn io(action: &'static str, path: impl Into<String>, source: io::Error) -> Self {

@@ -4,6 +4,7 @@
 //! and sockets in `quorate-server`.
 
 pub(crate) mod acl_log;
+pub(crate) mod apply_pauses;
 pub(crate) mod audit;
 pub(crate) mod blocked;
 mod buffer_limits;
@@ -20,6 +21,7 @@ pub(crate) mod memory;
 pub(crate) mod migrate_locks;
 pub(crate) mod node_memory;
 pub(crate) mod notifications;
+pub(crate) mod outcomes;
 pub(crate) mod pause;
 pub(crate) mod permissions;
 pub(crate) mod presence;

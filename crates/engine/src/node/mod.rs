@@ -2,6 +2,7 @@
 //!
 //! This is the highest layer: it may use all others, and none uses it.
 
+mod access_reports;
 mod backend;
 pub mod backup;
 pub(crate) mod binding;
@@ -15,6 +16,7 @@ pub(crate) mod formats;
 mod handle;
 mod health;
 mod inner;
+mod last_copy;
 mod lifecycle;
 mod log_memory;
 mod memory_limit;

@@ -1,5 +1,5 @@
 //! Background tasks that supervise a node: critical tasks, leadership, peer reachability, clock skew, state divergence
-//! and removal. They also report key accesses and subscriptions, and on the leader propose node timeouts.
+//! and removal. They also report subscriptions, and on the leader propose node timeouts.
 //!
 //! A change is logged once, so a node that is down for a day costs each peer two log lines. A node that has diverged
 //! ([`crate::apply::divergence`]) or was removed stops serving before that is reported.
@@ -21,20 +21,13 @@ use crate::host::clock::APART_MAX;
 use crate::membership::rules;
 use crate::metrics::EventKind;
 use crate::node::removal::{self, RemovalReports};
-use crate::node::{Error, Inner, Node, Transition};
+use crate::node::{Error, Inner, Node, Transition, last_copy};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
 use quorate_machine::log::batch::{self, Origin};
 use quorate_machine::state::machine::Replicated;
-
-/// How often key accesses are written to the log.
-const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// How often each peer is pinged, to check that it is reachable and to sample its clock.
-pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// Used until the clocks of a quorum are known, because a leader needs them to start.
-const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stops the node when a critical task exits. The process keeps running, to report the cause.
 pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
@@ -68,6 +61,7 @@ pub(crate) async fn fail(inner: Arc<Inner>, error: Error) {
     if let Some(running) = inner.running.get() {
         running.shut_down_raft().await;
     }
+    last_copy::notify_peers_of_loss(&inner).await;
     inner.peers.transport().shutdown().await;
 }
 
@@ -97,17 +91,6 @@ pub(crate) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
             changed = leadership.changed() => if changed.is_err() { return },
         }
     }
-}
-
-/// Writes the keys that this node's reads have accessed to the log.
-pub(crate) async fn report_key_accesses(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
-    let reporting = async {
-        loop {
-            internal_requests::touch(&inner.context.key_accesses.next().await, &pipeline).await;
-            tokio::time::sleep(ACCESS_REPORT_INTERVAL).await;
-        }
-    };
-    inner.stop.run_until_cancelled(reporting).await;
 }
 
 /// Writes ended subscriptions to the log.
@@ -310,6 +293,7 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
     let requested = Instant::now();
     let Some(report) = inner.peers.peer_report(node, PING_INTERVAL).await else { return };
     inner.peers.note_readiness(node, &report.node);
+    inner.last_copy.record_report(node, &report.node);
     if let Some(running) = inner.running.get() {
         running.raft.record_snapshot_ticket(node, report.snapshot_ticket, requested);
     }

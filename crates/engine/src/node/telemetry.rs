@@ -72,6 +72,16 @@ impl Node {
         self.inner.context.clients.incidents.summary()
     }
 
+    /// Returns how the requests of this node's clients have ended.
+    pub fn outcomes(&self) -> crate::metrics::Outcomes {
+        self.inner.context.clients.outcomes.summary()
+    }
+
+    /// Returns the lowest memory limit of this node. The one in its metrics is the one that is closest to being reached.
+    pub fn memory_limit(&self) -> Option<u64> {
+        self.inner.context.memory.limit()
+    }
+
     /// Counts this node's connections by their host and name.
     pub fn connections_by_source(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
@@ -111,6 +121,8 @@ impl Inner {
             script_aborts: self.context.requests.script_aborts.load(Relaxed),
             blocked_clients,
             subscribers,
+            apply_paused: self.context.memory.pauses.is_paused(),
+            missing_file: self.last_copy.missing_file(),
             ..NodeMetrics::default()
         };
         telemetry.history.lock().copy_to(&mut metrics);
@@ -133,6 +145,7 @@ impl Inner {
         metrics.committed = raft.committed.map_or(0, |id| id.index);
         metrics.lease_reads_local = running.source.lease_reads.local.load(Relaxed);
         metrics.lease_reads_fallback = running.source.lease_reads.fallback.load(Relaxed);
+        metrics.lost_writes = self.last_copy.lost_writes(|node| members.nodes.contains_key(&node));
         metrics.voter = voters.contains(&me);
         metrics.voters = voters.len() as u64;
         metrics.voters_reachable = voters.iter().filter(is_reachable).count() as u64;
@@ -209,6 +222,7 @@ async fn slide_window(inner: &Inner) {
     loop {
         rounds.tick().await;
         inner.context.clients.incidents.advance();
+        inner.context.clients.outcomes.advance();
         inner.context.key_sampler.advance(std::mem::replace(&mut last, Instant::now()).elapsed());
         let sample = inner.latencies();
         let mut window = inner.telemetry.window.lock();

@@ -87,10 +87,20 @@ findings! {
         /// Incidents are counted in intervals of 5 s. Those of a single interval are over before anybody can react.
         const INTERVALS_MIN: usize = 2;
         const LASTING_INTERVALS_MIN: usize = 4;
+        const FAILURES_MIN: u64 = 5;
+        /// Nearly none succeeds if there are this many failures for each success.
+        const FAILURES_PER_SUCCESS_MIN: u64 = 20;
+        doc "critical":
+            "Clients keep trying, and nearly none succeeds: requests, logins or TLS handshakes fail in \
+             {LASTING_INTERVALS_MIN} of the last five intervals of 5 s, at least {FAILURES_MIN} times, and the \
+             whole cluster has {FAILURES_PER_SUCCESS_MIN} failures per success. One client counts with at most {} \
+             failures per interval and node.",
+            quorate_engine::metrics::Outcomes::CLIENT_WEIGHT_MAX;
         doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
-            "Requests keep getting `-OOM`, `-MISCONF`, `-CLUSTERDOWN` or `-BUSY` from a node that is ready: in \
-             {INTERVALS_MIN} of the last five intervals of 5 s, including one of the last two.";
-        alert QuorateRequestsFailing Critical [];
+            "Even if other requests succeed, a node that is ready keeps replying `-OOM`, `-MISCONF`, `-CLUSTERDOWN` \
+             or `-BUSY`, or holds requests in a long `CLIENT PAUSE`: in {INTERVALS_MIN} intervals, including one \
+             of the last two.";
+        alert QuorateRequestsFailing Critical ["{} * quorate:cluster_successes" = FAILURES_PER_SUCCESS_MIN];
     }
     ConnectionsRejected("connections-rejected", Cluster, Warning | Critical) {
         doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
@@ -202,6 +212,14 @@ findings! {
         doc "warning, for a day":
             "All voters crashed with `acknowledge = memory`, and acknowledged writes may be missing.";
         alert QuorateWriteLoss Warning [];
+    }
+    LostWritesFound("lost-writes-found", Cluster, Critical) {
+        doc "critical": "A member has stopped, because it has applied writes that the cluster has lost.";
+        alert QuorateLostWritesFound Critical [];
+    }
+    DataFilesMissing("data-files-missing", Cluster, Critical) {
+        doc "critical": "The identity, the log or the newest snapshot of a running node was deleted, moved or replaced.";
+        alert QuorateDataFilesMissing Critical [];
     }
     NoFaultTolerance("no-fault-tolerance", Cluster, Warning) {
         doc "warning": "One more failure would stop the cluster. A cluster with a single voter is exempt.";
@@ -328,6 +346,16 @@ findings! {
             "quorate:cluster_data:ratio >= {}" = DATA_CRITICAL_PERCENT as f64 / 100.0,
         ];
     }
+    ApplyPaused("apply-paused", Cluster, Warning) {
+        doc "warning": "A node at its memory limit has applied almost nothing for 2 s.";
+    }
+    NodeTooSmall("node-too-small", Cluster, Warning) {
+        /// Hosts of one size differ slightly in their memory.
+        const OVERSIZE_PERCENT_MAX: u64 = 5;
+        doc "warning":
+            "The [memory ceiling](capacity.md#memory-ceiling), and `maxmemory` if it is set, allow over \
+             {OVERSIZE_PERCENT_MAX}% more data than a node's own memory limit does.";
+    }
     ClockSkew("clock-skew", Cluster, Warning) {
         const CLOCK_SKEW_SECONDS_MAX: u64 = 1;
         doc "warning": "A voter's clock is more than {CLOCK_SKEW_SECONDS_MAX} s from cluster time.";
@@ -350,7 +378,7 @@ findings! {
     ArchiveFailing("archive-failing", Cluster, Warning) {
         doc "warning":
             "The leader's last upload to the [archive](backup.md#continuous-backup), or its last retention run, \
-             failed or panicked.";
+             failed or panicked. Or the leader sees another archive than its predecessor.";
         alert QuorateArchiveFailing Warning [];
     }
     ArchiveBehind("archive-behind", Cluster, Warning) {
@@ -363,6 +391,10 @@ findings! {
         const GAP_WARNING_MINUTES: i64 = 60;
         doc "warning for {GAP_WARNING_MINUTES} minutes, then info": "Entries were purged before they were archived.";
         alert QuorateArchiveGap Warning [") < {}" = GAP_WARNING_MINUTES * 60];
+    }
+    ArchiveAhead("archive-ahead", Cluster, Critical) {
+        doc "critical": "All nodes were rolled back, and the archive holds writes that the cluster lacks.";
+        alert QuorateArchiveAhead Critical [];
     }
     ArchiveRestoreBlocked("archive-restore-blocked", Cluster, Warning) {
         doc "warning":

@@ -6,7 +6,8 @@ use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::{Kind, LEARNER_MINUTES_MAX, VOTERS_MIN};
 
 /// Findings that explain why a node lags or is not ready.
-const CAUSES: [Kind; 6] = [
+const CAUSES: [Kind; 7] = [
+    Kind::ApplyPaused,
     Kind::LongCommand,
     Kind::OneWayLink,
     Kind::SlowFsync,
@@ -56,7 +57,8 @@ pub(super) fn outage(facts: &Facts) -> Option<Outage> {
 }
 
 pub(super) fn failures_tolerated(facts: &Facts) -> u64 {
-    let serving = facts.voters().filter(|(id, _)| is_replicating(facts, *id)).count();
+    let has_files = |voter: &Member| voter.facts.as_ref().is_none_or(|node| node.missing_file.is_none());
+    let serving = facts.voters().filter(|(id, voter)| is_replicating(facts, *id) && has_files(voter)).count();
     if facts.is_joint { 0 } else { serving.saturating_sub(majority(facts)) as u64 }
 }
 
@@ -126,7 +128,9 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
                 ))
                 .remedy(
                     "Start the unreachable voters, and check the network between the nodes. If they are running, \
-                     this node is partitioned from them: query one of them.",
+                     this node is partitioned from them: query one of them. If their disks are lost, no node can \
+                     replace them: stop the survivor with the longest log, save its data with `quorate recover \
+                     DATA-DIR FILE`, and start a new cluster with `quorate restore FILE --stage`.",
                 )
         }
         Outage::NoLeader => finding(Kind::NoLeader).evidence(reported).remedy(
@@ -146,6 +150,10 @@ fn no_fault_tolerance(facts: &Facts) -> Option<Finding> {
     }
     let failed: Vec<u64> =
         facts.voters().filter(|(id, _)| !is_replicating(facts, *id)).map(|(id, _)| id).collect();
+    if voters - failed.len() > majority(facts) {
+        // Missing files have a finding of their own.
+        return None;
+    }
     let remedy = if failed.is_empty() {
         "Add a third voter: start a node with `join`, then run `quorate cluster promote`.".to_owned()
     } else {
@@ -170,11 +178,19 @@ fn unreachable(facts: &Facts, id: u64, member: &Member) -> Finding {
     if !member.trouble.is_empty() {
         evidence = format!("{evidence} ({})", member.trouble);
     }
+    let mentions = |words: &[&str]| words.iter().any(|word| member.trouble.contains(word));
     Finding::new(Kind::NodeUnreachable, Severity::Warning, Some(id), format!("Node {id} is unreachable."))
         .evidence(evidence)
-        .remedy(if ["secret", "TLS", "certificate"].iter().any(|word| member.trouble.contains(word)) {
+        .remedy(if mentions(&["expired", "not valid yet"]) {
+            // TLS has one alert for a certificate that has expired and for one that is not valid yet.
+            "The node runs, but a certificate is not valid at the time of one host's clock. Compare `date` on both \
+             hosts, and correct the wrong clock. If both are right, replace the expired certificate."
+        } else if mentions(&["secret", "TLS", "certificate"]) {
             "The node runs, but the handshake fails. Give all nodes the same `secret-file` and `peer-tls`, and \
              certificates from a CA that they all trust."
+        } else if outage(facts) == Some(Outage::NoQuorum) {
+            "Start the node with its data, or check its host and the network path to its peer port. It cannot be \
+             replaced without a quorum: see the finding no-quorum."
         } else {
             "Start the node, or check its host and the network path to its peer port. If the host is lost, replace \
              the node."
