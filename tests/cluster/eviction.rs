@@ -55,6 +55,75 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
     assert!(info(&cluster, follower, "evicted_keys") as usize + keys(leader).len() > n);
 }
 
+fn idle_seconds(cluster: &Cluster, key: &str) -> i64 {
+    match cluster.client(0).call(&["OBJECT", "IDLETIME", key]) {
+        Ok(Value::Integer(idle)) => idle,
+        other => panic!("{key}: {other:?}"),
+    }
+}
+
+/// Creates a set that has been idle for this long.
+fn restore_set(cluster: &Cluster, keys: impl Iterator<Item = String>, idle_seconds: u32) {
+    let script = "redis.call('SADD', 'model', 'member') local payload = redis.call('DUMP', 'model')
+        for i = 2, #ARGV do redis.call('RESTORE', ARGV[i], 0, payload, 'IDLETIME', ARGV[1]) end
+        return redis.call('DEL', 'model')";
+    let args: Vec<String> =
+        ["EVAL", script, "0", &idle_seconds.to_string()].map(str::to_owned).into_iter().chain(keys).collect();
+    assert_eq!(cluster.client(0).call(&args).ok(), Some(Value::Integer(1)));
+}
+
+#[test]
+fn every_lookup_is_an_access_unless_it_only_inspects_the_key() {
+    let cluster = start_cluster(3, &[]);
+    let mut client = cluster.client(cluster.follower());
+    call_ok(&mut client, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    let (inspected, used) = (["typed", "untouched"], ["read", "no-op", "source", "script", "queued"]);
+    restore_set(&cluster, inspected.iter().chain(&used).map(|key| (*key).to_owned()), 1000);
+    let script = "redis.call('INCR', 'count') return redis.call('SCARD', 'script')";
+    for request in [
+        &["TYPE", "typed"][..],
+        &["CLIENT", "NO-TOUCH", "ON"],
+        &["SCARD", "untouched"],
+        &["CLIENT", "NO-TOUCH", "OFF"],
+        &["SISMEMBER", "read", "member"],
+        &["SADD", "no-op", "member"],
+        &["SUNIONSTORE", "result", "source"],
+        &["EVAL", script, "0"],
+        &["MULTI"],
+        &["INCR", "count"],
+        &["SCARD", "queued"],
+        &["EXEC"],
+    ] {
+        assert!(client.call(request).is_ok_and(|reply| reply.as_error().is_none()), "{request:?}");
+    }
+    for key in used {
+        until(key, STARTUP_TIMEOUT, || (idle_seconds(&cluster, key) < 1000).then_some(()));
+    }
+    assert!(inspected.iter().all(|key| idle_seconds(&cluster, key) >= 1000));
+}
+
+#[test]
+fn a_policy_that_is_set_later_knows_the_earlier_reads() {
+    let cluster = start_cluster(3, &[]);
+    let hot = || (0..50).map(|n| format!("hot:{n}"));
+    restore_set(&cluster, hot(), 2000);
+    restore_set(&cluster, (0..2000).map(|n| format!("cold:{n}")), 1000);
+    let mut client = cluster.client(cluster.leader());
+    let used = info(&cluster, cluster.leader(), "used_memory");
+    for key in hot() {
+        assert_eq!(client.call(&["SCARD", &key]).ok(), Some(Value::Integer(1)));
+    }
+    assert!(idle_seconds(&cluster, "hot:0") >= 2000, "reads are not logged without a policy");
+    let limit = BASE_BYTES + (used - BASE_BYTES) / 2;
+    call_ok(
+        &mut client,
+        &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", &limit.to_string()],
+    );
+    until("eviction", STARTUP_TIMEOUT, || (info(&cluster, 0, "used_memory") <= limit).then_some(()));
+    let exists: Vec<String> = ["EXISTS".to_owned()].into_iter().chain(hot()).collect();
+    assert_eq!(client.call(&exists).ok(), Some(Value::Integer(50)));
+}
+
 #[test]
 fn writes_are_rejected_on_every_node_without_an_eviction_policy() {
     let cluster = start_cluster(3, &[]);

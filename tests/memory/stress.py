@@ -90,6 +90,8 @@ def cache(load: Load, rounds: int):
         load.watcher.require(int(load.info("stats")["evicted_keys"]), "the cache has evicted nothing")
         used = int(load.info("memory")["used_memory"])
         load.watcher.require(used >= load.limit // 3, f"the cache keeps only {used // MIB} MiB")
+    with step(load, "cache: restarts of full nodes"):
+        restart(load)
     for _ in range(rounds):
         mix(load, configure)
     check_at_rest(load, "cache")
@@ -114,10 +116,23 @@ def store(load: Load, rounds: int):
         mix(load, make_room)
         with step(load, "store: writes until -OOM"):
             fill_until_rejected(load)
+        with step(load, "store: restarts of full nodes"):
+            restart(load)
         with step(load, "store: deletions, and writes again"):
             delete_most_keys(load)
             write_again(load)
     check_at_rest(load, "store")
+
+
+def restart(load: Load) -> None:
+    """Crashes one node, and then all. Each loads its snapshot and replays its log within the limit."""
+    for victims in ([load.random.choice(load.nodes)], load.nodes):
+        for node in victims:
+            load.watcher.crash(node)
+        for node in victims:
+            node.start()
+        for node in victims:
+            load.watcher.require(load.call("DBSIZE", node=node), f"node {node.number} has restarted without keys")
 
 
 def delete_most_keys(load: Load):

@@ -58,6 +58,18 @@ def all_types(load: Load):
         load.send(Batch(removals), numbers, may_reject=False)
 
 
+def growing_values(load: Load) -> None:
+    """Adds a few bytes to many strings and streams, which must not reserve room that is not accounted."""
+    size = load.random.randrange(1000, 3000)
+    names, numbers = load.new_keys(2 * size, load.volume)
+    entry = load.random.randbytes(size)
+    load.send(load.sets(names, size), numbers)
+    load.send(Batch(("XADD", f"{name}:stream", "*", "field", entry) for name in names), numbers)
+    growth = [[("APPEND", name, "0123456789"), ("XADD", f"{name}:stream", "*", "field", "more")] for name in names]
+    load.send(Batch(itertools.chain.from_iterable(growth)), numbers)
+    load.send(Batch(("EXPIRE", key, DAY) for name in names for key in (name, f"{name}:stream")), numbers)
+
+
 def mass_expiry(load: Load):
     """Many keys expire within a moment, while other keys take their place."""
     size = load.random.randrange(200, 2000)
@@ -98,4 +110,12 @@ def overwrites_during_snapshots(load: Load):
         load.send(batch, numbers[: 3 * load.volume // len(batch.template)])
 
 
-WORKLOADS = (shifting_sizes, all_types, mass_expiry, large_pipelines, scripts, overwrites_during_snapshots)
+WORKLOADS = (
+    shifting_sizes,
+    all_types,
+    growing_values,
+    mass_expiry,
+    large_pipelines,
+    scripts,
+    overwrites_during_snapshots,
+)

@@ -15,6 +15,7 @@ struct Node {
     seconds: i64,
     index: u64,
     events: Events,
+    feature_level: u32,
 }
 
 impl Node {
@@ -24,14 +25,14 @@ impl Node {
         let pairs: Vec<(&[u8], &[u8])> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
         state.settings.set(&pairs).expect("the test's settings are good");
         let wanted = EventClasses::parse(b"KEe").expect("a good string");
-        Node { state, seconds: 0, index: 0, events: Events::new(wanted) }
+        Node { state, seconds: 0, index: 0, events: Events::new(wanted), feature_level: u32::MAX }
     }
 
     /// Runs requests as one entry, a second after the one before.
     fn entry(&mut self, requests: &[String]) -> Evicted {
         self.seconds += 1;
         self.index += 1;
-        self.state.begin(Millis(START + self.seconds * 1000), u32::MAX);
+        self.state.begin(Millis(START + self.seconds * 1000), self.feature_level);
         let before = self.state.used_bytes();
         let mut rng = Rng::from_u64(self.index);
         for (i, request) in requests.iter().enumerate() {
@@ -159,8 +160,23 @@ fn hot_keys_survive() {
 }
 
 #[test]
-fn volatile_ttl_evicts_the_nearest_expiry_first() {
-    let mut node = node("volatile-ttl");
+fn volatile_ttl_spares_most_locks_among_many_pages() {
+    let mut node = Node::new("maxmemory-policy volatile-ttl");
+    node.entry(&(0..2000).map(|n| format!("SETEX page:{n} {} x", 100_000 + n)).collect::<Vec<_>>());
+    node.limit_data(node.bytes());
+    let survivors = (0..100).filter(|n| {
+        node.entry(&[format!("SETEX lock:{n} 30 x"), format!("SETEX more:{n} 200000 x")]);
+        let survives = node.has(&format!("lock:{n}"));
+        node.run(&format!("DEL lock:{n}"));
+        survives
+    });
+    assert!(survivors.count() >= 95);
+    assert!((1900..2000).all(|n| node.has(&format!("page:{n}"))), "the pages that expire last stay");
+}
+
+#[test]
+fn volatile_ttl_is_exact_for_older_nodes() {
+    let mut node = Node { feature_level: State::SAMPLED_TTL - 1, ..node("volatile-ttl") };
     for n in 0..1000 {
         node.run(&format!("SETEX key:{n} {} x", 100_000 - n * 10));
     }

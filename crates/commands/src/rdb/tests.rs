@@ -19,6 +19,18 @@ fn load_bytes(bytes: &[u8]) -> Result<Value, Error> {
     load(*kind, &mut Reader::new(rest), load_options(&Settings::default()))
 }
 
+#[test]
+fn chunks_add_up_to_the_payload() {
+    for (value, chunk_bytes) in
+        samples(&mut Rng::from_u64(3)).iter().flat_map(|value| [(value, 2), (value, 100)])
+    {
+        let (payload, chunks) =
+            (dump_with(value, FieldExpiries::Dropped), Vec::from_iter(dump_in_chunks(value, chunk_bytes)));
+        assert!(chunks.iter().all(|chunk| chunk.len() < chunk_bytes + 32), "{}", value.type_name());
+        assert_eq!((dump_len(value), chunks.concat()), (payload.len(), payload));
+    }
+}
+
 fn samples(rng: &mut Rng) -> Vec<Value> {
     let mut hash = HashValue::new();
     for n in 0..rng.index(40) + 1 {

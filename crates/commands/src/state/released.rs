@@ -112,5 +112,7 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
     let code = b"#!lua name=appended\nredis.register_function('h', function() return 1 end)";
     let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V4), code);
     state.scripts.add_library(library.expect("a good library"));
+    let script = Script { code: b"return 1"[..].into(), flags: None };
+    state.scripts.cache(CacheKind::Evaluated, &quorate_script::sha1_hex(&script.code), Arc::new(script));
     check(&state, "fixtures/v5/state-head.txt");
 }

@@ -210,3 +210,31 @@ impl Scripts {
         self.libraries = Arc::default();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cache(scripts: &mut Scripts, kind: CacheKind, name: &str) {
+        scripts.cache(kind, name, Arc::new(Script { code: name.as_bytes().into(), flags: None }));
+    }
+
+    #[test]
+    fn each_cache_evicts_only_its_own_scripts() {
+        let mut scripts = Scripts::default();
+        cache(&mut scripts, CacheKind::Loaded, "loaded");
+        cache(&mut scripts, CacheKind::Evaluated, "evaluated");
+        cache(&mut scripts, CacheKind::Evaluated, "loaded later");
+        scripts.keep_loaded("loaded later");
+        (0..SCRIPTS_MAX).for_each(|n| cache(&mut scripts, CacheKind::Evaluated, &format!("e{n}")));
+        let cached = |scripts: &Scripts| {
+            ["loaded", "loaded later", "evaluated", "e0"].map(|sha| scripts.script(sha).is_some())
+        };
+        assert_eq!(cached(&scripts), [true, true, false, true]);
+        (1..SCRIPTS_MAX).for_each(|n| cache(&mut scripts, CacheKind::Loaded, &format!("l{n}")));
+        assert_eq!(
+            (cached(&scripts), scripts.scripts_count()),
+            ([false, true, false, true], 2 * SCRIPTS_MAX)
+        );
+    }
+}

@@ -86,3 +86,35 @@ fn a_script_near_the_ceiling_ends_in_the_same_place_whatever_ran_before() {
     assert!(fresh.1.as_integer() > Some(10), "{fresh:?}");
     assert_eq!(run("for i = 1, 1500 do local s = string.rep('x', 1000) .. i end"), fresh);
 }
+
+#[test]
+fn a_script_takes_jobs_from_a_backlog_near_the_ceiling() {
+    for (fill, take) in [
+        ("RPUSH', 'jobs'", "LPOP', 'jobs'"),
+        ("XADD', 'jobs', '*', 'job'", "XTRIM', 'jobs', 'MAXLEN', 9999"),
+        ("RPUSH', 'jobs'", "RENAME', 'jobs', 'taken'"),
+    ] {
+        for level in [State::JOURNAL_BY_PART - 1, State::JOURNAL_BY_PART] {
+            let mut node = Node::new();
+            eval(
+                &mut node,
+                &format!(
+                    "local job = string.rep('j', 2000) for i = 1, 10000 do redis.call('{fill}, job) end"
+                ),
+            );
+            let used = node.state.used_bytes();
+            node.state.memory = MemoryCeiling::new(&[(used as u64 + 58 * MIB) / 7 * 8], used);
+            node.state.feature_level = level;
+            let reply = eval(
+                &mut node,
+                &format!("redis.call('{take}) return redis.call('ZADD', 'reserved', 1, 'job')"),
+            );
+            assert_eq!(
+                reply == b":1\r\n",
+                level == State::JOURNAL_BY_PART,
+                "{take}: {}",
+                reply.escape_ascii()
+            );
+        }
+    }
+}

@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! differential --redis ADDRESS [--node ADDRESS] [--seed N] [--round N] [--commands N] [--differences N] [--only NAME]
+//!              [--compare replies|eviction]
 //!
 //!   --redis        a Redis 7.0 or 8.2 or a Valkey 9.1; it is flushed
 //!   --node         a Quorate node, also flushed; by default, a bare state in this process
@@ -14,10 +15,12 @@
 //!   --commands     stop after this many commands                     default 50000
 //!   --differences  stop after this many differences                  default 5
 //!   --only         generate only commands with this name prefix
+//!   --compare      `eviction` compares accesses and survivors, and needs --node
 //! ```
 
 mod compare;
 mod detect;
+mod eviction;
 mod explained;
 mod inspect;
 mod sides;
@@ -41,6 +44,13 @@ const PIPELINE_REQUESTS: usize = 200;
 
 fn main() -> ExitCode {
     let options = Options::parse();
+    if options.compares_eviction {
+        let node = options.node.as_deref().expect("--compare eviction needs --node");
+        let differences =
+            eviction::compare(&options.redis, node, &detect::detect(&options.redis).1, options.seed);
+        println!("eviction: {differences} differences (seed {})", options.seed);
+        return if differences == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     let mut pair = Pair::connect(&options);
     // Keep the message of a panicking command short, so that it does not clutter the report.
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
@@ -95,6 +105,7 @@ struct Options {
     commands: usize,
     differences: usize,
     only: String,
+    compares_eviction: bool,
 }
 
 impl Options {
@@ -107,6 +118,7 @@ impl Options {
             commands: 50_000,
             differences: 5,
             only: String::new(),
+            compares_eviction: false,
         };
         let mut words = std::env::args().skip(1);
         while let Some(name) = words.next() {
@@ -121,6 +133,9 @@ impl Options {
                 "--commands" => options.commands = number() as usize,
                 "--differences" => options.differences = number() as usize,
                 "--only" => options.only = value,
+                "--compare" if value == "eviction" || value == "replies" => {
+                    options.compares_eviction = value == "eviction"
+                }
                 _ => panic!("{name} is not an option"),
             }
         }

@@ -170,7 +170,7 @@ impl Connection {
         self.run(&[&request]).remove(0)
     }
 
-    fn run(&mut self, requests: &[&Request]) -> Vec<Answer> {
+    pub(crate) fn run(&mut self, requests: &[&Request]) -> Vec<Answer> {
         self.send(requests);
         requests.iter().map(|_| self.receive()).collect()
     }

@@ -43,7 +43,7 @@ impl Known {
 
     /// Returns whether the server has the command. Hash field expiry depends on timing, so it is left to the golden
     /// scripts, which also run against real servers.
-    pub(crate) fn has_command(&self, command: &Command) -> bool {
+    pub fn has_command(&self, command: &Command) -> bool {
         let is_about_fields = command.group == Group::Hash && command.level > 0;
         self.0
             .as_ref()
