@@ -94,7 +94,8 @@ def run(cause):
 def run_case(servers, name, index):
     """Returns whether the case has passed."""
     cause = CAUSES[name](servers.directory / f"{name}.files")
-    cause.cluster = start_cluster(servers, name, index, *cause.flags)
+    # With the default election timeout, a busy machine causes `slow-link`.
+    cause.cluster = start_cluster(servers, name, index, "--election=3s", *cause.flags)
     try:
         print(f"ok {name}: {run(cause)}")
     except (Failed, *UNAVAILABLE) as error:
