@@ -343,6 +343,23 @@ tests:
           - { labels: '{alertname="QuorateDiskFull",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
       - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
 
+  - name: the last copy of writes
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_data_files_missing{job="q",instance="a1"}', values: 0x3 1x3 0x9 }
+      - { series: 'quorate_members_with_lost_writes{job="q",instance="a1"}', values: 0x7 1x3 0x5 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 45s, exp_samples: [] }
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="QuorateDataFilesMissing",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="QuorateLostWritesFound",severity="critical",cluster_id="a"}', value: 1 }]
+      - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
+
   - name: the memory of a node
     interval: 15s
     input_series:
@@ -541,6 +558,20 @@ tests:
         eval_time: 69m
         exp_samples: [{ labels: '{alertname="QuorateArchiveGap",severity="warning",cluster_id="a"}', value: 1 }]
       - { expr: *firing, eval_time: 71m, exp_samples: [] }
+
+  - name: a rollback hides the blocked restore, and fires until the operator has decided
+    interval: 1m
+    input_series:
+      - *a1
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x15 }
+      - { series: 'quorate_archive_ahead{job="q",instance="a1"}', values: 0x1 1x8 0x4 }
+      - { series: 'quorate_archive_restore_blocked{job="q",instance="a1"}', values: 0x1 1x8 0x4 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="QuorateArchiveAhead",severity="critical",cluster_id="a"}', value: 1 }]
+      - { expr: *firing, eval_time: 13m, exp_samples: [] }
 
   - name: a blocked automatic restore fires after five minutes, until it is fixed
     interval: 1m

@@ -21,13 +21,18 @@ use crate::host::clock::APART_MAX;
 use crate::membership::rules;
 use crate::metrics::EventKind;
 use crate::node::removal::{self, RemovalReports};
-use crate::node::{Error, Inner, Node, Transition};
+use crate::node::{Error, Inner, Node, Transition, last_copy};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::LIVENESS_TIMEOUT;
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
 use quorate_machine::log::batch::{self, Origin};
 use quorate_machine::state::machine::Replicated;
+
+/// How often each peer is pinged, to check that it is reachable and to sample its clock.
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// Used until the clocks of a quorum are known, because a leader needs them to start.
+const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stops the node when a critical task exits. The process keeps running, to report the cause.
 pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
@@ -61,6 +66,7 @@ pub(crate) async fn fail(inner: Arc<Inner>, error: Error) {
     if let Some(running) = inner.running.get() {
         running.shut_down_raft().await;
     }
+    last_copy::notify_peers_of_loss(&inner).await;
     inner.peers.transport().shutdown().await;
 }
 
@@ -292,6 +298,7 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
     let requested = Instant::now();
     let Some(report) = inner.peers.peer_report(node, PING_INTERVAL).await else { return };
     inner.peers.note_readiness(node, &report.node);
+    inner.last_copy.record_report(node, &report.node);
     if let Some(running) = inner.running.get() {
         running.raft.record_snapshot_ticket(node, report.snapshot_ticket, requested);
     }

@@ -213,6 +213,14 @@ findings! {
             "All voters crashed with `acknowledge = memory`, and acknowledged writes may be missing.";
         alert QuorateWriteLoss Warning [];
     }
+    LostWritesFound("lost-writes-found", Cluster, Critical) {
+        doc "critical": "A member has stopped, because it has applied writes that the cluster has lost.";
+        alert QuorateLostWritesFound Critical [];
+    }
+    DataFilesMissing("data-files-missing", Cluster, Critical) {
+        doc "critical": "The identity, the log or the newest snapshot of a running node was deleted, moved or replaced.";
+        alert QuorateDataFilesMissing Critical [];
+    }
     NoFaultTolerance("no-fault-tolerance", Cluster, Warning) {
         doc "warning": "One more failure would stop the cluster. A cluster with a single voter is exempt.";
         alert QuorateNoFaultTolerance Warning [];
@@ -338,6 +346,9 @@ findings! {
             "quorate:cluster_data:ratio >= {}" = DATA_CRITICAL_PERCENT as f64 / 100.0,
         ];
     }
+    ApplyPaused("apply-paused", Cluster, Warning) {
+        doc "warning": "A node at its memory limit has applied almost nothing for 2 s.";
+    }
     NodeTooSmall("node-too-small", Cluster, Warning) {
         /// Hosts of one size differ slightly in their memory.
         const OVERSIZE_PERCENT_MAX: u64 = 5;
@@ -367,7 +378,7 @@ findings! {
     ArchiveFailing("archive-failing", Cluster, Warning) {
         doc "warning":
             "The leader's last upload to the [archive](backup.md#continuous-backup), or its last retention run, \
-             failed or panicked.";
+             failed or panicked. Or the leader sees another archive than its predecessor.";
         alert QuorateArchiveFailing Warning [];
     }
     ArchiveBehind("archive-behind", Cluster, Warning) {
@@ -380,6 +391,10 @@ findings! {
         const GAP_WARNING_MINUTES: i64 = 60;
         doc "warning for {GAP_WARNING_MINUTES} minutes, then info": "Entries were purged before they were archived.";
         alert QuorateArchiveGap Warning [") < {}" = GAP_WARNING_MINUTES * 60];
+    }
+    ArchiveAhead("archive-ahead", Cluster, Critical) {
+        doc "critical": "All nodes were rolled back, and the archive holds writes that the cluster lacks.";
+        alert QuorateArchiveAhead Critical [];
     }
     ArchiveRestoreBlocked("archive-restore-blocked", Cluster, Warning) {
         doc "warning":

@@ -330,12 +330,22 @@ groups:
           summary: Cluster {{ $labels.cluster_id }} has lost log entries before they were archived.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-gap
 
+      - alert: QuorateArchiveAhead
+        expr: |
+          max by (job, cluster_id) (
+            (quorate_archive_ahead and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
+          ) == 1
+        labels: { severity: critical, finding: archive-ahead }
+        annotations:
+          summary: Cluster {{ $labels.cluster_id }} was rolled back, and only its archive has the lost writes.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-ahead
+
       - alert: QuorateArchiveRestoreBlocked
         expr: |
           max by (job, cluster_id) (
             (quorate_archive_restore_blocked and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
           ) == 1
-          unless on (job, cluster_id) ALERTS{alertname="QuorateArchiveFailing"}
+          unless on (job, cluster_id) ALERTS{alertname=~"QuorateArchive(Failing|Ahead)"}
         for: 5m
         labels: { severity: warning, finding: archive-restore-blocked }
         annotations:
@@ -351,6 +361,23 @@ groups:
         annotations:
           summary: All voters of cluster {{ $labels.cluster_id }} crashed, and acknowledged writes may be missing.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#write-loss
+
+      - alert: QuorateLostWritesFound
+        expr: |
+          max by (job, cluster_id) (
+            (quorate_members_with_lost_writes > 0) * on (job, instance) group_left (cluster_id) quorate:node:info
+          )
+        labels: { severity: critical, finding: lost-writes-found }
+        annotations:
+          summary: Cluster {{ $labels.cluster_id }} has lost writes, and a stopped node may have the only copy.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#lost-writes-found
+
+      - alert: QuorateDataFilesMissing
+        expr: (quorate_data_files_missing == 1) * on (job, instance) group_left (cluster_id, node_id) quorate:node:info
+        labels: { severity: critical, finding: data-files-missing }
+        annotations:
+          summary: Data files of node {{ $labels.node_id }} ({{ $labels.instance }}) were deleted. Do not stop it.
+          runbook_url: file:///usr/share/doc/quorate/runbook.md#data-files-missing
 
       - alert: QuorateNodeLagging
         expr: |

@@ -14,6 +14,8 @@ const CACHE_MEMORY_PERCENTS: (u64, u64) = (table::CACHE_WARNING_PERCENT, table::
 const DATA_PERCENTS: (u64, u64) = (table::DATA_WARNING_PERCENT, table::DATA_CRITICAL_PERCENT);
 /// `used_memory`, which `maxmemory` limits, is the size of the data plus this.
 pub(in crate::doctor) const USED_MEMORY_BASE_BYTES: u64 = 1 << 20;
+/// Cluster time needs 16 hours to lose this lead.
+const SLEW_MS_MAX: i64 = 3_600_000;
 const DAY_SECONDS: i64 = 86_400;
 const CERTIFICATE_WARNING_SECONDS: i64 = table::CERTIFICATE_WARNING_DAYS * DAY_SECONDS;
 const CERTIFICATE_CRITICAL_SECONDS: i64 = table::CERTIFICATE_CRITICAL_DAYS * DAY_SECONDS;
@@ -35,6 +37,7 @@ pub(in crate::doctor) fn of_host(node: Option<u64>, facts: &NodeFacts) -> Vec<Fi
         disk_space(node, facts.disk),
         disk_filling(node, facts),
         process_memory(node, facts.memory),
+        apply_paused(node, facts),
         throttling(node, facts.trends.host),
         swapping(node, facts.trends.host),
         expiring_certificates(node, &facts.certificates),
@@ -94,6 +97,15 @@ fn disk_filling(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
             .evidence(format!("Without the log, {}", forecast_evidence(forecast, bytes)))
             .remedy("Find the files outside `data-dir` that grow on the volume and move them elsewhere, or grow the volume."),
     )
+}
+
+fn apply_paused(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
+    facts.is_apply_paused.then(|| {
+        let summary = format!("Writes on {} wait for memory.", subject(node));
+        Finding::new(Kind::ApplyPaused, Severity::Warning, node, summary)
+            .evidence("It is at its memory limit until a snapshot or an RDB file is written, or memory is compacted")
+            .remedy("Check the disks of `data-dir` and `rdb-file`. Lower `maxmemory`, or give the node more memory.")
+    })
 }
 
 fn throttling(node: Option<u64>, host: HostPressure) -> Option<Finding> {
@@ -240,7 +252,10 @@ fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Opt
     Some(
         Finding::new(Kind::CertificateExpiring, severity, node, summary)
             .evidence(join(expiring().map(describe), ". "))
-            .remedy("Replace the certificate and key files. A running node reloads them without a restart."),
+            .remedy(
+                "Run `quorate init --renew` and the commands that it prints, or replace the certificate and key \
+                 files. A running node reloads them without a restart.",
+            ),
     )
 }
 
@@ -258,6 +273,19 @@ fn clock_skew(facts: &Facts) -> Vec<Finding> {
             ahead_ms.unsigned_abs() as f64 / 1e3
         )
     };
+    if !clocks.is_empty() && clocks.iter().all(|(_, ahead_ms)| *ahead_ms < -SLEW_MS_MAX) {
+        let finding = Finding::new(
+            Kind::ClockSkew,
+            Severity::Warning,
+            None,
+            "Cluster time is far ahead of all clocks.",
+        );
+        return vec![finding.evidence(join(clocks.iter().map(describe), ". ")).remedy(
+            "Check NTP on all hosts. If their clocks are right, cluster time corrects itself by only one minute every \
+             16 minutes. To reset it, stop the clients, run `quorate backup FILE`, and restore that with `quorate \
+             restore FILE --stage --reset-time`.",
+        )];
+    }
     if skewed.len() > 1 && skewed.len() == clocks.len() {
         let finding =
             Finding::new(Kind::ClockSkew, Severity::Warning, None, "All clocks differ from cluster time.");
