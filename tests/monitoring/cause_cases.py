@@ -66,8 +66,10 @@ class Cause:
         """Runs a command of the remedy as an operator does: on the faulty node, with a new connection."""
         if words[0] == "quorate":
             run_quorate(*words[1:], "--url", self.cluster[2].url)
-        else:
+        elif words[0].isupper():
             call(self.cluster[2].port, *words)
+        else:
+            shell(" ".join(words))
 
     def inject(self):
         self.client = self.connect()
@@ -546,15 +548,13 @@ class ManyShortScripts(Cause):
 class NoFileDescriptors(Cause):
     """No rule knows this cause: the open file limit of the running node is lowered to below what it has open."""
 
-    finding, keeps_readiness = "connections-rejected", False
+    finding, keeps_readiness, fix = "connections-rejected", False, "prlimit"
 
     def inject(self):
         self.limit = resource.prlimit(self.cluster[2].pid, resource.RLIMIT_NOFILE)
         resource.prlimit(self.cluster[2].pid, resource.RLIMIT_NOFILE, (3, self.limit[1]))
+        self.placeholders = (("PID", str(self.cluster[2].pid)), ("--nofile=N", f"--nofile={self.limit[0]}"))
         self.cleanup.enter_context(socket.create_connection(("127.0.0.1", self.cluster[2].port)))
-
-    def repair(self):
-        resource.prlimit(self.cluster[2].pid, resource.RLIMIT_NOFILE, self.limit)
 
 
 CAUSES = {

@@ -6,7 +6,7 @@ import subprocess
 from harness import QUORATE, Failed
 
 # Quoted words such as `maxmemory` or `XACK` name a setting or a command of the application.
-COMMAND = re.compile(r"`((?:quorate|[A-Z]+) [^`]+)`")
+COMMAND = re.compile(r"`((?:quorate|prlimit|[A-Z]+) [^`]+)`")
 
 
 def commands(remedy: str, placeholders: dict[str, str]) -> list[list[str]]:

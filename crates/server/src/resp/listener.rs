@@ -298,11 +298,14 @@ async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Shared<B>) {
     }
 }
 
+/// The cause of connections that the node cannot accept on any port.
+pub(crate) const SYSTEM_LIMIT: &str = "a limit of the operating system";
+
 /// Backs off unless the client aborted: other errors mean a resource shortage, which an immediate retry would worsen.
 async fn back_off(context: &ServerContext, error: &io::Error) {
     if error.kind() != io::ErrorKind::ConnectionAborted {
         tracing::warn!(%error, "cannot accept a client connection");
-        context.note_connection_limit("a limit of the operating system");
+        context.note_connection_limit(SYSTEM_LIMIT);
         tokio::time::sleep(ACCEPT_BACKOFF).await;
     }
 }

@@ -29,7 +29,7 @@ pub(crate) mod unix;
 
 pub use self::connection::AUTH_TIMEOUT;
 pub use self::input::READ_AHEAD_BYTES_MAX;
-pub(crate) use self::listener::{Listener, ListenerOptions, TOO_MANY};
+pub(crate) use self::listener::{Listener, ListenerOptions, SYSTEM_LIMIT, TOO_MANY};
 pub use self::meter::OUTPUT_BYTES_MAX;
 pub use self::stream::serve_stream;
 pub use self::tls::TLS_ONLY;

@@ -113,6 +113,12 @@ fn connections_rejected(facts: &Facts) -> Option<Finding> {
     let crowded =
         facts.checked().find(|(id, node)| rejected.nodes.contains(id) && node.connections.is_some());
     let remedy = match crowded {
+        // The admin port accepts no connection either.
+        _ if rejected.commonest_cause() == crate::resp::SYSTEM_LIMIT => {
+            "The node's log has the error. If it is out of file descriptors, raise its limit with `prlimit --pid \
+             PID --nofile=N`, and for later starts with `LimitNOFILE`."
+                .to_owned()
+        }
         Some((_, node)) => leak_remedy(node),
         None => format!(
             "Raise the limit that the evidence names, or {CLOSE_IDLE}. The console lists the clients."
