@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-pub use self::authority::{Authority, Identity, NODE_CERTIFICATE_DAYS};
+pub use self::authority::{Authority, Identity, NODE_CERTIFICATE_DAYS, with_reissued};
 pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
 pub use self::error::{Error, explain, is_rejection};
 pub use self::files::{Files, Validity, alternative_names, read_text};

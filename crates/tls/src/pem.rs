@@ -4,6 +4,8 @@
 //! byte-order mark, indentation, a quote, a literal `\n`, or the previous `END` when a newline is missing.
 //! Invariants: a section is returned or reported, unless it is commented out; no input causes a panic.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::pem::PemObject;
 
 const BEGIN: &str = "-----BEGIN ";
@@ -36,6 +38,13 @@ pub(crate) fn sections(bytes: &[u8]) -> Option<Vec<Section>> {
         found.push(Section { label: label.to_owned(), body: body.split_whitespace().collect() });
     }
     Some(found)
+}
+
+/// Encodes a certificate.
+pub(crate) fn certificate(der: &[u8]) -> String {
+    // These bytes fill a line of 64 characters.
+    let lines: Vec<String> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
+    Section { label: String::new(), body: lines.join("\n") }.text("CERTIFICATE")
 }
 
 impl Section {

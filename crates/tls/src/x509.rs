@@ -9,20 +9,25 @@ use std::net::IpAddr;
 
 use x509_parser::asn1_rs::{Any, FromBer, FromDer};
 use x509_parser::certificate::{Validity, X509Certificate};
-use x509_parser::extensions::GeneralName;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 pub(crate) const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
+pub(crate) const BIT_STRING: u8 = 0x03;
 const VERSION: u8 = 0xa0;
 
 /// A certificate whose fields have been located.
 pub(crate) struct Certificate<'a> {
-    der: &'a [u8],
+    pub(crate) der: &'a [u8],
     pub(crate) is_version_1: bool,
+    /// The signed fields before `issuer`.
+    head: &'a [u8],
+    /// The contents of `issuer` and `subject`.
+    pub(crate) issuer: &'a [u8],
+    pub(crate) subject: &'a [u8],
     /// The fields from `validity` on.
     validity: &'a [u8],
     /// All of `subjectPublicKeyInfo`.
@@ -35,10 +40,27 @@ impl<'a> Certificate<'a> {
         let version = element(fields, VERSION);
         let (_serial, rest) = element(version.map_or(fields, |(_, rest)| rest), INTEGER)?;
         let (_signature, rest) = element(rest, SEQUENCE)?;
-        let (_issuer, validity) = element(rest, SEQUENCE)?;
-        let (_subject, rest) = element(element(validity, SEQUENCE)?.1, SEQUENCE)?;
+        let head = fields.strip_suffix(rest)?;
+        let (issuer, validity) = element(rest, SEQUENCE)?;
+        let (subject, rest) = element(element(validity, SEQUENCE)?.1, SEQUENCE)?;
         let public_key_info = rest.strip_suffix(element(rest, SEQUENCE)?.1)?;
-        Some(Self { der, is_version_1: version.is_none(), validity, public_key_info })
+        Some(Self { der, is_version_1: version.is_none(), head, issuer, subject, validity, public_key_info })
+    }
+
+    /// Returns the signed part with the contents of another `issuer`, and the signature's algorithm identifier.
+    pub(crate) fn with_issuer(&self, issuer: &[u8]) -> Option<(Vec<u8>, &'a [u8])> {
+        let (_signed, rest) = element(element(self.der, SEQUENCE)?.0, SEQUENCE)?;
+        let algorithm = rest.strip_suffix(element(rest, SEQUENCE)?.1)?;
+        Some((encode(SEQUENCE, &[self.head, &encode(SEQUENCE, &[issuer]), self.validity]), algorithm))
+    }
+
+    /// Returns `subjectKeyIdentifier`.
+    pub(crate) fn key_identifier(&self) -> Option<Vec<u8>> {
+        let (_, certificate) = X509Certificate::from_der(self.der).ok()?;
+        certificate.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0.to_vec()),
+            _ => None,
+        })
     }
 
     /// Returns `notAfter` in seconds since the Unix epoch.
@@ -90,6 +112,17 @@ impl<'a> Certificate<'a> {
 pub(crate) fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (rest, element) = bytes.starts_with(&[tag]).then(|| Any::from_ber(bytes))?.ok()?;
     Some((element.data, rest))
+}
+
+/// Encodes an element in DER, from the parts of its contents.
+pub(crate) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let contents = parts.concat();
+    let length: Vec<u8> = contents.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+    let head = match u8::try_from(contents.len()) {
+        Ok(short) if short < 0x80 => vec![tag, short],
+        _ => [&[tag, 0x80 | length.len().to_le_bytes()[0]][..], &length].concat(),
+    };
+    [head, contents].concat()
 }
 
 #[cfg(test)]
