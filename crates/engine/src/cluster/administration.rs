@@ -246,7 +246,7 @@ impl Cluster {
         if present {
             return Ok((id, unchanged("the node is already a member", vec![id.0])));
         }
-        let info = NodeInfo { number: rules::number_of(id), ..info(&addresses) };
+        let info = rules::admitted(&members, id, info(&addresses));
         self.raft.add_learner(id, info).await.map_err(failed)?;
         // The next change must see the new member. The watch fails only if consensus has stopped.
         let _ended = self.raft.members_watch().wait_for(|now| now.nodes.contains_key(&id)).await.is_err();

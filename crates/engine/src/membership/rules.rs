@@ -15,6 +15,10 @@ pub(crate) const NUMBER_MAX: u32 = 999;
 /// A learner that lacks no more entries than this has caught up.
 pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
 
+/// A member has this label for each peer address of a host that it has replaced, directly or not, newest first.
+const REPLACES: &str = "replaces";
+const REPLACED_HOSTS_MAX: usize = 8;
+
 /// The leader's knowledge of the members, beyond the membership itself.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaderView {
@@ -207,6 +211,7 @@ pub(crate) fn replace(
 ///
 /// A member with the same number and peer address keeps its id, unless `disk_lost`. The number of a live node is never
 /// given out again, whichever address the newcomer advertises: that would be a second host with a copy of its settings.
+/// A replaced host gets its number back only from an operator, who adds it.
 pub(crate) fn admit(
     members: &Members,
     view: &LeaderView,
@@ -231,6 +236,16 @@ pub(crate) fn admit(
         }
         None => free_number(members, view)?,
     };
+    let successor =
+        members.nodes.iter().find(|(_, info)| info.number == number && replaced(info).any(|old| old == peer));
+    if let Some((id, info)) = successor.filter(|_| disk_lost && listed.is_none()) {
+        let detail = format!(
+            "the host at {peer} was replaced by node {} at {}; stop it, or give it an unused number. To give it \
+             that node's place, stop that node, and run `quorate cluster add --peer {peer} --number {number}`",
+            id.0, info.peer
+        );
+        return Err(reject(RefusalKind::Invalid, detail));
+    }
     let other = members.nodes.iter().find(|(id, info)| info.number == number && view.alive(**id));
     if let Some((id, info)) = other {
         let detail = format!(
@@ -241,6 +256,21 @@ pub(crate) fn admit(
         return Err(reject(RefusalKind::Invalid, detail));
     }
     Ok((next_id(members, view, number), false))
+}
+
+fn replaced(info: &NodeInfo) -> impl Iterator<Item = &str> {
+    info.labels.iter().filter(|(name, _)| name == REPLACES).map(|(_, address)| address.as_str())
+}
+
+/// Completes the info of a node that is admitted under `id`, with its number and the hosts that it replaces.
+pub(crate) fn admitted(members: &Members, id: NodeId, info: NodeInfo) -> NodeInfo {
+    let number = number_of(id);
+    let former = members.nodes.values().rev().filter(|former| former.number == number);
+    let addresses = former.flat_map(|former| [former.peer.as_str()].into_iter().chain(replaced(former)));
+    let mut seen = BTreeSet::from([info.peer.as_str()]);
+    let others = addresses.filter(|address| seen.insert(*address)).take(REPLACED_HOSTS_MAX);
+    let labels = others.map(|address| (REPLACES.to_owned(), address.to_owned())).collect();
+    NodeInfo { number, labels, ..info }
 }
 
 fn next_id(members: &Members, view: &LeaderView, number: u32) -> NodeId {
@@ -422,5 +452,29 @@ pub(super) mod tests {
         assert_eq!(admit(&members, &view, Some(4), "new:1", false), Ok((NodeId(2004), false)));
         assert_eq!(kind(admit(&members, &view, Some(2), "new:1", false)), RefusalKind::Invalid);
         assert_eq!(kind(admit(&members, &view, Some(1000), "new:1", false)), RefusalKind::Invalid);
+    }
+
+    #[test]
+    fn a_replaced_host_gets_its_number_back_only_from_an_operator() {
+        let down = view(&[(1, 0), (2, 0)]);
+        let enter = |members: &mut Members, peer: &str, joins: bool| {
+            let (id, _) = admit(members, &down, Some(3), peer, joins)?;
+            let info = admitted(members, id, NodeInfo { peer: peer.into(), ..NodeInfo::default() });
+            members.nodes.insert(id, info);
+            Ok::<_, Refusal>(id)
+        };
+        let mut members = members(&[1, 2, 3], &[]);
+        enter(&mut members, "d:1", true).unwrap();
+        assert!(enter(&mut members.clone(), "host3:1", true).is_ok(), "it is a member until the swap");
+        // The replacement loses its disk, and is then replaced itself.
+        for peer in ["d:1", "e:1"] {
+            let new = enter(&mut members, peer, true).unwrap();
+            members.nodes.retain(|id, info| *id == new || info.number != 3);
+            assert_eq!(kind(enter(&mut members, "host3:1", true)), RefusalKind::Invalid);
+        }
+        assert_eq!(kind(enter(&mut members, "d:1", true)), RefusalKind::Invalid);
+        assert_eq!(admit(&members, &down, None, "d:1", true), Ok((NodeId(4), false)));
+        enter(&mut members, "d:1", false).unwrap();
+        enter(&mut members, "d:1", true).unwrap();
     }
 }
