@@ -70,6 +70,10 @@ pub(super) struct NodeFacts {
     pub(super) open_ports: Vec<String>,
     /// The node numbers in its setting `peers`.
     pub(super) listed: BTreeSet<u32>,
+    /// Its setting `peers`. Version 0.4.0 sends only `listed`.
+    pub(super) peers: BTreeMap<u32, String>,
+    /// For how many seconds it has seen the same members.
+    pub(super) members_seconds: u64,
     /// For how many seconds it has seen each learner as one, by node id.
     pub(super) learners: BTreeMap<u64, u64>,
     /// The number in its `voters-file`, or 0.

@@ -49,6 +49,8 @@ pub(crate) struct Observer {
 struct State {
     /// When each learner was first seen as one.
     learners: BTreeMap<u64, Instant>,
+    /// The other members, and when they were first seen together.
+    members: Option<(BTreeSet<u64>, Instant)>,
     /// The calls of each unsupported command, and when that number last changed.
     unsupported: BTreeMap<String, (u64, Instant)>,
     /// Since when each peer has been reachable at every observation.
@@ -142,6 +144,8 @@ impl Observer {
             settings: facts::compared_settings(&self.options),
             open_ports: open_ports.unwrap_or_default(),
             listed: self.options.peers.keys().copied().collect(),
+            peers: self.options.peers.clone(),
+            members_seconds: state.members.as_ref().map_or(0, |(_, since)| since.elapsed().as_secs()),
             learners: state.learners.iter().map(|(id, since)| (*id, since.elapsed().as_secs())).collect(),
             voters_wanted: metrics.voters_wanted,
             voters_obstacle: metrics.voters_obstacle.clone(),
@@ -266,6 +270,9 @@ impl State {
         let learners: BTreeSet<u64> = members.filter(|(_, is_voter)| !is_voter).map(|(id, _)| id).collect();
         self.learners =
             learners.into_iter().map(|id| (id, *self.learners.get(&id).unwrap_or(&now))).collect();
+
+        let others: BTreeSet<u64> = metrics.peers.keys().copied().collect();
+        self.members = self.members.take().filter(|(known, _)| *known == others).or(Some((others, now)));
 
         let reached = metrics.peers.iter().filter(|(_, peer)| peer.reachable);
         self.reached = reached.map(|(id, _)| (*id, *self.reached.get(id).unwrap_or(&now))).collect();

@@ -379,6 +379,12 @@ findings! {
         doc "info": "Only {} differs.", tests::compared_settings(false);
         alert QuorateSettingsDiffer Warning [];
     }
+    PeersOutdated("peers-outdated", Cluster, Info | Warning) {
+        const PEERS_OUTDATED_MINUTES_MAX: u64 = 60;
+        doc "info; warning {PEERS_OUTDATED_MINUTES_MAX} minutes after the last change of members, if it lists a host \
+             that is not a member":
+            "A node's `peers` differs from the members.";
+    }
     DeclaredFileNotApplied("declared-file-not-applied", Cluster, Warning) {
         doc "warning":
             "A declared file is invalid, is rejected by the cluster, or has differed from that of most voters for \

@@ -5,12 +5,17 @@ use std::collections::BTreeMap;
 use super::text::{join, nodes, subject};
 use crate::doctor::facts::{COMPARED_SETTINGS, Facts, NodeFacts};
 use crate::doctor::report::{Finding, Severity};
-use crate::doctor::table::Kind;
+use crate::doctor::table::{Kind, PEERS_OUTDATED_MINUTES_MAX};
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let open_ports = facts.checked().map(|(id, node)| open_port(Some(id), &node.open_ports));
     let files = facts.checked().map(|(id, node)| declared_files(id, node));
-    let cluster = [mixed_versions(facts), different_settings(facts), unsupported_commands(facts)];
+    let cluster = [
+        mixed_versions(facts),
+        different_settings(facts),
+        outdated_peers(facts),
+        unsupported_commands(facts),
+    ];
     open_ports.chain(files).chain(cluster).flatten().collect()
 }
 
@@ -84,6 +89,47 @@ fn different_settings(facts: &Facts) -> Option<Finding> {
         .evidence(join(values, ". "))
         .remedy("Unless that is intended, use the same values on all nodes, and restart them one at a time."),
     )
+}
+
+/// A restore forms its cluster from `peers`, and waits for every host in that list.
+fn outdated_peers(facts: &Facts) -> Option<Finding> {
+    // A member may list itself under another address than it advertises.
+    let is_member = |number: u32, address: &String| {
+        facts.members.values().filter(|member| member.number == number).any(|member| {
+            member.address == *address
+                || member.facts.as_ref().is_some_and(|own| own.peers.get(&number) == Some(address))
+        })
+    };
+    let mut differences: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+    let mut blocks_restore = false;
+    // With `voters-file`, the list also has the hosts to which the cluster may grow.
+    for (id, node) in facts.checked().filter(|(_, node)| !node.peers.is_empty() && node.voters_wanted == 0) {
+        for (number, address) in node.peers.iter().filter(|(number, address)| !is_member(**number, address)) {
+            blocks_restore = true;
+            differences
+                .entry(format!("lists {number}={address}, which is not a member"))
+                .or_default()
+                .push(id);
+        }
+        for (_, voter) in facts.voters().filter(|(_, voter)| !node.peers.contains_key(&voter.number)) {
+            differences
+                .entry(format!("lacks the voter {}={}", voter.number, voter.address))
+                .or_default()
+                .push(id);
+        }
+    }
+    // A node forgets the age when it restarts, so the longest observation counts.
+    let seconds = facts.checked().map(|(_, node)| node.members_seconds).max().unwrap_or(0);
+    let is_forgotten = blocks_restore && seconds >= PEERS_OUTDATED_MINUTES_MAX * 60;
+    let severity = if is_forgotten { Severity::Warning } else { Severity::Info };
+    let evidence = differences.iter().map(|(what, ids)| format!("On {}, it {what}", nodes(ids)));
+    (!differences.is_empty()).then(|| {
+        let summary = "The setting `peers` is outdated, so a restore would not form this cluster again.";
+        Finding::new(Kind::PeersOutdated, severity, None, summary).evidence(join(evidence, ". ")).remedy(
+            "On one of those nodes after the other, install the current bundle with `quorate install --replace \
+             --start`, or correct `peers` and restart.",
+        )
+    })
 }
 
 fn unsupported_commands(facts: &Facts) -> Option<Finding> {

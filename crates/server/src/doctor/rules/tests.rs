@@ -24,6 +24,7 @@ fn millis(mean: u64, median: u64) -> Latency {
 fn cluster(voters: u64) -> Facts {
     let member = |id: u64| Member {
         number: id as u32,
+        address: format!("{id}:1"),
         is_voter: true,
         is_reachable: true,
         version: Some(("1.0.0".into(), 5)),
@@ -98,6 +99,12 @@ fn expire(facts: &mut Facts, seconds_left: i64) {
 
 fn set(facts: &mut Facts, name: &str, value: &str) {
     node(facts, 2).settings.insert(name.into(), value.into());
+}
+
+/// Gives node 2 the setting `peers`, with the host of each number.
+fn list(facts: &mut Facts, hosts: &[u32], seconds: u64) {
+    node(facts, 2).peers = (1..).zip(hosts.iter().map(|host| format!("{host}:1"))).collect();
+    node(facts, 1).members_seconds = seconds;
 }
 
 /// Each expected finding is its severity, its id and any node.
@@ -415,6 +422,12 @@ fn configuration() {
             (|f| member(f, 2).facts = None, ""),
             (|f| set(f, "election", "1s"), "warning settings-differ"),
             (|f| set(f, "read-mode", "lease"), "info settings-differ"),
+            (|f| list(f, &[1, 2, 3], 3600), ""),
+            (|f| list(f, &[1, 7, 3], 3600), ""),
+            (|f| list(f, &[1, 2, 7], 60), "info peers-outdated"),
+            (|f| list(f, &[1, 2, 7], 3600), "warning peers-outdated"),
+            (|f| list(f, &[1, 2, 3, 4], 3600), "warning peers-outdated"),
+            (|f| list(f, &[1, 2], 3600), "info peers-outdated"),
             (|f| node(f, 2).open_ports = vec!["resp-bind a:1".into()], "warning open-port 2"),
             (|f| node(f, 2).unsupported = [("JSON.SET".into(), 2)].into(), "info unsupported-commands"),
         ],
