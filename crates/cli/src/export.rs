@@ -53,20 +53,37 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 }
 
 fn export(args: &ExportArgs, screen: &mut Screen) -> Result<(), Failure> {
-    let source = source(args)?;
-    match (&args.file, &args.to) {
-        (Some(file), _) => to_file(&source, file, screen),
-        (None, Some(to)) => {
-            to_server(&ServerExportOptions { source, target: target(to, args)?, flush: args.flush }, screen)
+    let (source, password_file) = source(args)?;
+    let address = source.name();
+    let failure = |error: Error| match (&error, &password_file) {
+        (Error::Rejected { who, text, .. }, Some(file))
+            if text.starts_with("WRONGPASS") && *who == address =>
+        {
+            let Failure { code, reason, .. } = failure(error);
+            let why = anyhow::anyhow!(
+                "{reason} The password in {} is outdated; pass the current one with --password-file",
+                file.display()
+            );
+            Failure::new(code, why)
         }
+        _ => failure(error),
+    };
+    match (&args.file, &args.to) {
+        (Some(file), _) => to_file(&source, file, screen).map_err(failure),
+        (None, Some(to)) => to_server(
+            &ServerExportOptions { source, target: target(to, args)?, flush: args.flush },
+            screen,
+            failure,
+        ),
         (None, None) => Err(usage("nothing to export to: give a file, or --to ADDRESS")),
     }
 }
 
-/// Returns the address of `--from` or of the local node, with its password and TLS settings.
-fn source(args: &ExportArgs) -> Result<Address, Failure> {
+/// Returns the address of `--from` or of the local node, with its password and TLS settings. Also returns the
+/// password's file, if the node's configuration has named it.
+fn source(args: &ExportArgs) -> Result<(Address, Option<PathBuf>), Failure> {
     if let Some(from) = &args.from {
-        return with_flags(Address::parse(from).map_err(failure)?, &args.password, &args.tls);
+        return Ok((with_flags(Address::parse(from).map_err(failure)?, &args.password, &args.tls)?, None));
     }
     let local = LocalNode::find().and_then(|node| Some((node.resp_port(args.tls.tls)?, node)));
     let (port, node) = local.ok_or_else(|| {
@@ -81,7 +98,8 @@ fn source(args: &ExportArgs) -> Result<Address, Failure> {
         tls_client: None,
     };
     let address = with_flags(address, &args.password, &args.tls.or_trusting(node.ca_file()))?;
-    Ok(Address { password: address.password.or_else(|| node.password()), ..address })
+    let (password, file) = node.password().filter(|_| address.password.is_none()).unzip();
+    Ok((Address { password: address.password.or(password), ..address }, file.map(Path::to_owned)))
 }
 
 /// Returns the address of `--to`. It never gets the cluster's password, and uses TLS only if its URL says so.
@@ -96,15 +114,19 @@ fn target(text: &str, args: &ExportArgs) -> Result<Address, Failure> {
     Ok(target)
 }
 
-fn to_file(source: &Address, file: &Path, screen: &mut Screen) -> Result<(), Failure> {
-    let exported = quorate_migrate::export(source, file, screen).map_err(failure)?;
+fn to_file(source: &Address, file: &Path, screen: &mut Screen) -> Result<(), Error> {
+    let exported = quorate_migrate::export(source, file, screen)?;
     screen.advise(AOF_ADVICE);
     let (text, event) = summary(exported.keys, exported.functions, exported.bytes, screen);
     screen.done(&text, &event);
     Ok(())
 }
 
-fn to_server(options: &ServerExportOptions, screen: &mut Screen) -> Result<(), Failure> {
+fn to_server(
+    options: &ServerExportOptions,
+    screen: &mut Screen,
+    failure: impl Fn(Error) -> Failure,
+) -> Result<(), Failure> {
     screen.handle_signals()?;
     let exported = export_to_server(options, screen).map_err(|error| match error {
         Error::Interrupted => {

@@ -57,10 +57,13 @@ impl LocalNode {
         ports.into_iter().flatten().any(|port| is_listening(port.address))
     }
 
-    /// Returns the password that the configuration gives to the user `default`.
-    pub(crate) fn password(&self) -> Option<String> {
+    /// Returns the password that the configuration gives to the user `default`, and its file.
+    pub(crate) fn password(&self) -> Option<(String, &Path)> {
         let files = [&self.options.default_password_file, &self.options.requirepass_file];
-        files.into_iter().flatten().find_map(|file| quorate_server::password("password", file).ok())
+        files
+            .into_iter()
+            .flatten()
+            .find_map(|file| Some((quorate_server::password("password", file).ok()?, file.as_path())))
     }
 
     /// Returns the CA file that probably has the issuer of the node's own certificate.

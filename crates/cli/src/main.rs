@@ -72,8 +72,8 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create the secrets and certificates of a cluster, and one bundle for each host. Also adds or replaces hosts, and
-    /// renews certificates.
+    /// Create the secrets and certificates of a cluster, and one bundle for each host. Also changes hosts and settings, and
+    /// rotates credentials.
     Init(Box<setup::init::InitArgs>),
     /// Install a bundle from `quorate init` on this host, check the host, and optionally start the service.
     Install(setup::install::InstallArgs),

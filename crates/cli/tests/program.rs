@@ -6,6 +6,8 @@ mod failures;
 mod local_node;
 #[path = "program/setup.rs"]
 mod setup;
+#[path = "program/setup_changes.rs"]
+mod setup_changes;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

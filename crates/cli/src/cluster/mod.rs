@@ -2,6 +2,7 @@
 //!
 //! Each subcommand calls the API, and retries if asked to wait. The cluster enforces the safety rules.
 
+mod names;
 mod slow;
 mod table;
 mod watch;
@@ -18,6 +19,7 @@ use quorate_server::admin::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer}
 use serde::Serialize;
 use serde_json::json;
 
+use self::names::NodeName;
 use crate::credentials::CredentialArgs;
 use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
@@ -74,10 +76,10 @@ enum Action {
     Remove(ChangeArgs),
     /// Replace a node with a learner, in one membership change.
     Replace {
-        /// The id of the node to remove.
-        old: u64,
-        /// The id of the learner that replaces it.
-        new: u64,
+        /// The id or the host of the node to remove.
+        old: NodeName,
+        /// The id or the host of the learner that replaces it.
+        new: NodeName,
         #[command(flatten)]
         how: ChangeOptions,
     },
@@ -131,9 +133,9 @@ struct AddArgs {
 
 #[derive(Debug, Args)]
 struct ChangeArgs {
-    /// The node ids, as shown by `quorate cluster status`.
+    /// The node ids, as shown by `quorate cluster status`, or the hosts of their peer addresses.
     #[arg(required = true, value_name = "ID")]
-    nodes: Vec<u64>,
+    nodes: Vec<NodeName>,
     #[command(flatten)]
     how: ChangeOptions,
 }
@@ -181,6 +183,8 @@ enum ClusterError {
     Call(CallError),
     /// The status was printed, and shows no leader or no quorum.
     NoQuorum,
+    /// A host names no node, or several.
+    Host(Failure),
 }
 
 impl From<CallError> for ClusterError {
@@ -193,6 +197,7 @@ impl From<ClusterError> for Failure {
     fn from(failure: ClusterError) -> Self {
         match failure {
             ClusterError::Call(error) => error.into(),
+            ClusterError::Host(failure) => failure,
             ClusterError::NoQuorum => {
                 let reason = anyhow::anyhow!("the cluster has no leader or no quorum");
                 Self { reported: true, ..Self::new(Code::Unavailable, reason) }
@@ -228,16 +233,22 @@ fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), Clust
     let done = match action {
         Action::Status { .. } | Action::Slow { .. } => unreachable!("`run` handles the queries"),
         Action::Add(add) => return self::add(client, add, json),
-        Action::Promote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/voters", nodes, how)?,
-        Action::Demote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/learners", nodes, how)?,
+        Action::Promote(ChangeArgs { nodes, how }) => {
+            post_nodes(client, "/v1/voters", &names::ids(client, nodes)?, how)?
+        }
+        Action::Demote(ChangeArgs { nodes, how }) => {
+            post_nodes(client, "/v1/learners", &names::ids(client, nodes)?, how)?
+        }
         Action::Remove(ChangeArgs { nodes, how }) => {
+            let nodes = &names::ids(client, nodes)?;
             let ids: Vec<String> = nodes.iter().map(u64::to_string).collect();
             let path = format!("/v1/nodes?nodes={}&force={}", ids.join(","), how.force);
             call::<()>(client, "DELETE", &path, None, nodes, how)?
         }
         Action::Replace { old, new, how } => {
-            let body = Replacement { new: *new, force: how.force };
-            call(client, "POST", &format!("/v1/nodes/{old}/replace"), Some(&body), &[*new], how)?
+            let (old, new) = (old.id(client)?, new.id(client)?);
+            let body = Replacement { new, force: how.force };
+            call(client, "POST", &format!("/v1/nodes/{old}/replace"), Some(&body), &[new], how)?
         }
         Action::Transfer { to } => {
             call(client, "POST", "/v1/leader/transfer", Some(&Transfer { to: *to }), &[], &none)?

@@ -133,7 +133,7 @@ fn octal_digits(file: &str, name: &str) -> Option<String> {
     (number.radix() == 8).then(|| number.as_str().to_owned())
 }
 
-fn toml_text(value: &toml::Value) -> Option<String> {
+pub(crate) fn toml_text(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
         toml::Value::Integer(number) => Some(number.to_string()),

@@ -22,7 +22,7 @@ use quorate_server::ServeOptions;
 use quorate_settings::{Bounds, Unit};
 
 pub(crate) use self::flags::ServeArgs;
-pub(crate) use self::load::{Loaded, load, parse_file};
+pub(crate) use self::load::{Loaded, load, parse_file, toml_text};
 pub(crate) use self::log_filter::effective as effective_log_filter;
 pub(crate) use self::table::SETTINGS;
 

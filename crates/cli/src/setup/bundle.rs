@@ -1,4 +1,6 @@
 //! A bundle: everything that one host needs, as one JSON document. A truncated one does not parse.
+//!
+//! Version 0.4.0 writes neither `history` nor `members`, and ignores both.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,6 +9,7 @@ use std::path::Path;
 use quorate_server::ServeOptions;
 use serde::{Deserialize, Serialize};
 
+use super::history::{History, Items, digest};
 use super::site::Profile;
 use super::{ADMIN_TOKEN, CA_CERTIFICATE, PASSWORD, SECRET};
 use crate::exit::Failure;
@@ -27,6 +30,12 @@ pub(super) const FILE_SETTINGS: [(&str, &str); 6] = [
     ("tls-key-file", KEY),
 ];
 
+/// The files that are the same on all hosts.
+pub(super) const SHARED_FILES: [&str; 4] = [SECRET, ADMIN_TOKEN, PASSWORD, CA_CERTIFICATE];
+/// The ports that Redis or Sentinel may hold.
+pub(super) const SPARE_PORT_SETTINGS: [&str; 4] =
+    ["resp-bind", "tls-port", "sentinel-bind", "sentinel-tls-port"];
+
 /// It holds secrets, so it has no `Debug`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Bundle {
@@ -40,8 +49,21 @@ pub(super) struct Bundle {
     pub(super) admin_token: String,
     pub(super) password: String,
     pub(super) ca_certificate: String,
+    /// Empty, like the key, if the directory was rebuilt without it. The host then keeps its own.
     pub(super) certificate: String,
     pub(super) key: String,
+    #[serde(default)]
+    pub(super) history: History,
+    /// Only in the output of `quorate install --print-bundle`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) members: Vec<Member>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Member {
+    pub(super) host: String,
+    pub(super) number: u32,
+    pub(super) is_voter: bool,
 }
 
 impl Bundle {
@@ -84,6 +106,29 @@ impl Bundle {
         [(SECRET, &self.secret), (ADMIN_TOKEN, &self.admin_token), (PASSWORD, &self.password)]
     }
 
+    /// Returns all files that it has, except the configuration.
+    pub(super) fn files(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = self.secrets().into_iter().chain(self.certificates());
+        all.filter(|(name, _)| SHARED_FILES.contains(name) || !self.certificate.is_empty())
+    }
+
+    /// Returns its settings and files. The certificate stands for the key too.
+    pub(super) fn items(&self) -> Items {
+        let files = self.files().filter(|(name, _)| *name != KEY);
+        self.settings
+            .clone()
+            .into_iter()
+            .chain(files.map(|(name, text)| (name.to_owned(), digest(text))))
+            .collect()
+    }
+
+    /// Returns its history. In a bundle of version 0.4.0, that starts with the bundle itself.
+    pub(super) fn whole_history(&self) -> History {
+        let mut history = self.history.clone();
+        history.advance(&self.items());
+        history
+    }
+
     /// Returns the configuration file for an installation in `dir`, and its validated settings.
     pub(super) fn config(&self, dir: &Path) -> Result<(String, ServeOptions), Failure> {
         let files = FILE_SETTINGS.map(|(name, file)| (name, dir.join(file).display().to_string()));
@@ -103,8 +148,7 @@ impl Bundle {
 
     /// Moves the client port to `port` on loopback, and disables the other ports that Redis or Sentinel may hold.
     pub(super) fn use_spare_port(&mut self, port: u16) {
-        self.settings
-            .retain(|name, _| !["tls-port", "sentinel-bind", "sentinel-tls-port"].contains(&name.as_str()));
+        self.settings.retain(|name, _| !SPARE_PORT_SETTINGS.contains(&name.as_str()));
         self.settings.insert("resp-bind".into(), format!("127.0.0.1:{port}"));
     }
 }

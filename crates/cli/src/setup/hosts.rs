@@ -29,16 +29,22 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
     Err("expected a DNS name or an IP address, without a user or a port".into())
 }
 
+/// Parses `OLD=NEW`.
+pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
+    let (old, new) = text.split_once('=').ok_or("expected two hosts, separated by =")?;
+    Ok((parse(old.trim())?, parse(new.trim())?))
+}
+
 /// Checks the hosts of a cluster. If `must_resolve`, a name without an address is an error.
 pub(super) fn resolve(
     hosts: &[String],
+    voters: usize,
     must_resolve: bool,
 ) -> Result<BTreeMap<String, BTreeSet<IpAddr>>, Failure> {
-    if hosts.len().is_multiple_of(2) || hosts.len() > HOSTS_MAX {
+    if voters.is_multiple_of(2) || voters > HOSTS_MAX {
         return Err(usage(format!(
-            "{} hosts: expected an odd number up to {HOSTS_MAX}, usually 3 or 5; an even number tolerates no more \
-             failures than one host fewer",
-            hosts.len()
+            "{voters} voters: expected an odd number up to {HOSTS_MAX}, usually 3 or 5; an even number tolerates no more \
+             failures than one host fewer"
         )));
     }
     let mut found = BTreeMap::<String, BTreeSet<IpAddr>>::new();

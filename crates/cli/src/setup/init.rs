@@ -10,26 +10,32 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_server::Secret;
 use quorate_settings::HostPort;
-use quorate_tls::{Authority, Files, Identity, NODE_CERTIFICATE_DAYS};
+use quorate_tls::{Authority, Files, Identity};
 
 use super::bundle::{self, Bundle, FILE_SETTINGS};
-use super::site::{self, Profile, Site};
-use super::{ADMIN_TOKEN, CA_CERTIFICATE, PASSWORD, SECRET, hosts, read_optional, write_private};
+use super::rotation::{self, Credential, NEXT_CA_CERTIFICATE};
+use super::site::{self, OWN_SETTINGS, Profile, Site};
+use super::steps::{self, Written};
+use super::{
+    ADMIN_TOKEN, CA_CERTIFICATE, PASSWORD, SECRET, capture, hosts, install, read_optional, write_private,
+};
 use crate::exit::Failure;
 use crate::password::read_password_file;
 use crate::{output, usage};
 
-const CA_KEY: &str = "ca.key";
+pub(super) const CA_KEY: &str = "ca.key";
+/// The arguments that change hosts or certificates.
+const CHANGES: [&str; 5] = ["add", "replace", "remove", "rename", "renew"];
 
 /// Arguments of `quorate init`.
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
     /// The hosts of a new cluster, by the names or IP addresses under which they reach each other. Usually 3 or 5.
-    #[arg(value_name = "HOST", value_parser = hosts::parse, conflicts_with_all = ["add", "replace", "renew"])]
+    #[arg(value_name = "HOST", value_parser = hosts::parse, conflicts_with_all = CHANGES)]
     hosts: Vec<String>,
     /// The directory for the secrets, the CA's key and the bundles. Keep it: later changes need it.
     #[arg(long, value_name = "DIR", default_value = "quorate-cluster")]
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     /// The application whose ports and names the cluster takes [default: redis].
     #[arg(long, value_enum, requires = "hosts")]
     profile: Option<Profile>,
@@ -48,17 +54,35 @@ pub(crate) struct InitArgs {
     /// Make new certificates valid for this name too, such as that of a load balancer. Can be repeated.
     #[arg(long, value_name = "NAME", value_parser = hosts::parse)]
     name: Vec<String>,
-    /// Add hosts to the cluster in the directory, two at a time.
+    /// Add hosts to the cluster in the directory. Two at a time become voters, and may be learners already. A single
+    /// one becomes a learner.
     #[arg(long, value_name = "HOST", num_args = 1.., value_parser = hosts::parse)]
-    add: Vec<String>,
-    /// Give the place of a dead host to a new one with another name.
-    #[arg(long, value_name = "OLD=NEW", value_parser = pair)]
-    replace: Option<(String, String)>,
+    pub(super) add: Vec<String>,
+    /// Give the place of a dead host to a new one with another name, or that of a running host to a learner.
+    #[arg(long, value_name = "OLD=NEW", value_parser = hosts::parse_pair)]
+    pub(super) replace: Option<(String, String)>,
+    /// Remove hosts. The number of voters must stay odd.
+    #[arg(long, value_name = "HOST", num_args = 1.., value_parser = hosts::parse, conflicts_with_all = ["add", "replace"])]
+    pub(super) remove: Vec<String>,
+    /// Give a host another name or address. It keeps its data.
+    #[arg(long, value_name = "OLD=NEW", value_parser = hosts::parse_pair, conflicts_with_all = ["add", "replace", "remove"])]
+    pub(super) rename: Option<(String, String)>,
     /// Issue new certificates for all hosts.
     #[arg(long)]
-    renew: bool,
-    /// Issue the certificates from this CA instead of a new one. A PEM file.
-    #[arg(long, value_name = "FILE", requires_all = ["hosts", "ca_key"])]
+    pub(super) renew: bool,
+    /// Begin a rotation: add a new value beside the old one. A new CA is created, unless --ca-cert or --certificates
+    /// gives one.
+    #[arg(long, value_name = "CREDENTIAL", num_args = 1.., conflicts_with_all = CHANGES, conflicts_with = "hosts")]
+    pub(super) rotate: Vec<Credential>,
+    /// End a rotation: remove the old value.
+    #[arg(long, value_name = "CREDENTIAL", num_args = 1.., conflicts_with_all = CHANGES, conflicts_with_all = ["hosts", "rotate"])]
+    pub(super) retire: Vec<Credential>,
+    /// Take the credentials from the output of `quorate install --print-bundle`, or - for standard input. Rebuilds a
+    /// lost directory.
+    #[arg(long, value_name = "FILE", conflicts_with_all = CHANGES, conflicts_with_all = ["hosts", "rotate", "retire", "set"])]
+    from: Option<PathBuf>,
+    /// Issue the certificates from this CA instead of a new one. A PEM file, with the chain of an issuing CA.
+    #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_cert: Option<PathBuf>,
     /// The unencrypted key of that CA. It is not copied, so pass it again for later changes.
     #[arg(long, value_name = "FILE")]
@@ -77,10 +101,11 @@ fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 /// The files that a run will write, in a temporary directory until all of them are valid.
-struct Changes<'a> {
+pub(super) struct Changes<'a> {
     dir: &'a Path,
     staging: tempfile::TempDir,
     names: Vec<String>,
+    removed: Vec<String>,
 }
 
 impl Changes<'_> {
@@ -89,11 +114,32 @@ impl Changes<'_> {
         if self.names.iter().any(|staged| staged == name) { self.staging.path() } else { self.dir }.join(name)
     }
 
-    fn read(&self, name: &str) -> Result<Option<String>, Failure> {
+    pub(super) fn read(&self, name: &str) -> Result<Option<String>, Failure> {
         Ok(read_optional(&self.path(name))?)
     }
 
-    fn write(&mut self, name: &str, text: &str) -> Result<(), Failure> {
+    /// Returns a host's bundle, unless it is missing or corrupt.
+    pub(super) fn bundle(&self, host: &str) -> Result<Option<Bundle>, Failure> {
+        let name = bundle_name(host);
+        Ok(self.read(&name)?.and_then(|text| Bundle::parse(text.as_bytes(), &name).ok()))
+    }
+
+    /// Writes a temporary file, and returns its path.
+    pub(super) fn scratch(&self, name: &str, text: &str) -> Result<PathBuf, Failure> {
+        let path = self.staging.path().join(format!("given-{name}"));
+        write_private(&path, text, None)?;
+        Ok(path)
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        self.removed.push(name.to_owned());
+    }
+
+    pub(super) fn existing(&mut self, name: &str) -> Result<String, Failure> {
+        self.keep(name, false, || Ok(String::new()))
+    }
+
+    pub(super) fn write(&mut self, name: &str, text: &str) -> Result<(), Failure> {
         if self.read(name)?.as_deref() != Some(text) {
             write_private(&self.staging.path().join(name), text, None)?;
             self.names.push(name.to_owned());
@@ -124,26 +170,45 @@ impl Changes<'_> {
         for name in &self.names {
             write_private(&self.dir.join(name), &self.read(name)?.unwrap_or_default(), None)?;
         }
+        for path in self.removed.iter().map(|name| self.dir.join(name)).filter(|path| path.exists()) {
+            fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
+        }
         Ok(())
     }
 }
 
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
-    let before = read_site(&args.dir)?;
-    let hosts = changed_hosts(args, before.as_ref())?;
-    let addresses = hosts::resolve(&hosts, !args.no_resolve)?;
-    let site = changed_site(args, before.as_ref(), hosts, &addresses)?;
+    let existing = read_site(&args.dir)?;
+    let captured = args.from.as_deref().map(|path| install::read_bundle(Some(path))).transpose()?;
+    captured.iter().try_for_each(|captured| capture::check(captured, existing.as_ref()))?;
+    let rebuilt = captured.as_ref().filter(|_| existing.is_none());
+    let before = existing.or(rebuilt.map(capture::site).transpose()?);
+    let site = changed_hosts(args, before.as_ref())?;
+    let addresses = hosts::resolve(&site.hosts, site.voters().count(), !args.no_resolve)?;
+    let mut site = changed_site(args, before.as_ref(), site, &addresses)?;
     let staging = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let mut changes = Changes { dir: &args.dir, staging, names: Vec::new() };
-    write_bundles(args, &site, before.is_none(), &addresses, &mut changes)?;
+    let mut changes = Changes { dir: &args.dir, staging, names: Vec::new(), removed: Vec::new() };
+    if let Some(captured) = rebuilt {
+        let own = hosts::certified_names(&captured.host, &addresses[&captured.host], &site.names);
+        site.names.extend(capture::shared_names(captured, &own, &changes)?);
+    }
+    captured.iter().try_for_each(|captured| capture::adopt(captured, &mut changes))?;
+    let written = write_bundles(args, &site, before.as_ref(), captured.as_ref(), &addresses, &mut changes)?;
     // Written last, so that an interrupted first run can be repeated.
     changes.write(site::FILE, &toml::to_string(&site).context("cannot describe the cluster")?)?;
-    changes.commit()?;
-    if let Some((old, _)) = &args.replace {
-        // That host must not return.
-        let _missing = fs::remove_file(args.dir.join(bundle_name(&hosts::parse(old).map_err(usage)?)));
+    for former in before.iter().flat_map(|before| &before.hosts).filter(|host| !site.hosts.contains(host)) {
+        changes.remove(&bundle_name(former));
     }
-    output::text(&next_steps(args, &site, before.as_ref(), !changes.names.is_empty()));
+    changes.commit()?;
+    let has_changed = !changes.names.is_empty() || !args.rotate.is_empty();
+    output::text(&match &before {
+        _ if rebuilt.is_some() => steps::after_rebuild(args, &site),
+        Some(before) if has_changed => steps::after_change(args, &site, before, &written),
+        Some(_) if captured.is_some() => {
+            format!("{} is up to date. Nothing was changed.\n", args.dir.display())
+        }
+        _ => first_steps(args, &site, before.as_ref()),
+    });
     Ok(())
 }
 
@@ -158,14 +223,22 @@ fn read_site(dir: &Path) -> Result<Option<Site>, Failure> {
         .map(|host| hosts::parse(host))
         .collect::<Result<_, _>>()
         .map_err(|why| invalid(&why))?;
+    if !site.numbers.is_empty() && site.hosts.iter().any(|host| !site.numbers.contains_key(host)) {
+        return Err(invalid("expected an entry in numbers for each host"));
+    }
     Ok(Some(site))
 }
 
-fn changed_hosts(args: &InitArgs, before: Option<&Site>) -> Result<Vec<String>, Failure> {
+/// Returns the cluster with the hosts that it will have.
+fn changed_hosts(args: &InitArgs, before: Option<&Site>) -> Result<Site, Failure> {
     let dir = args.dir.display();
-    let Some(Site { hosts, .. }) = before else {
-        return Some(args.hosts.clone()).filter(|hosts| !hosts.is_empty()).ok_or_else(|| {
-            usage(format!("{dir} holds no cluster; name the hosts of a new one, or its directory with --dir"))
+    let Some(before @ Site { hosts, .. }) = before else {
+        let site = Site { hosts: args.hosts.clone(), ..Site::default() };
+        return Some(site).filter(|site| !site.hosts.is_empty()).ok_or_else(|| {
+            usage(format!(
+                "{dir} holds no cluster; name the hosts of a new one, or its directory with --dir, or rebuild a lost \
+                 one with --from"
+            ))
         });
     };
     let has = |what: &str| {
@@ -174,41 +247,62 @@ fn changed_hosts(args: &InitArgs, before: Option<&Site>) -> Result<Vec<String>, 
     if !args.hosts.is_empty() && args.hosts != *hosts {
         return Err(has(": use --add or --replace to change them, or another --dir for another cluster"));
     }
-    let mut changed = hosts.clone();
-    if let Some((old, new)) = &args.replace {
-        let (old, new) = (hosts::parse(old).map_err(usage)?, hosts::parse(new).map_err(usage)?);
-        if old == new {
+    let pair = args.replace.as_ref().or(args.rename.as_ref());
+    if let Some(host) =
+        pair.map(|(old, _)| old).into_iter().chain(&args.remove).find(|host| !hosts.contains(host))
+    {
+        return Err(has(&format!(", but not {host}")));
+    }
+    let mut site = before.clone();
+    match pair {
+        Some((old, new)) if old == new => {
             return Err(usage(format!(
                 "a new host with the same name needs no change: install {} on it",
-                bundle_name(&old)
+                bundle_name(old)
             )));
         }
-        *changed.iter_mut().find(|host| **host == old).ok_or_else(|| has(&format!(", but not {old}")))? = new;
+        Some((old, new)) if args.replace.is_some() && site.is_voter(old) && site.learners.contains(new) => {
+            site.learners.remove(new);
+            site.remove(old);
+        }
+        Some((_, new)) if hosts.contains(new) => return Err(has(&format!(", which include {new}"))),
+        Some((old, new)) => {
+            site.retired.extend(args.replace.is_some().then(|| (old.clone(), before.number(old))));
+            site.rename(old, new);
+        }
+        None => args.remove.iter().for_each(|host| site.remove(host)),
     }
-    if let Some(host) = args.add.iter().find(|host| hosts.contains(host)) {
-        return Err(has(&format!(", which include {host}")));
+    let adds_voters = args.add.len() > 1;
+    for host in &args.add {
+        if adds_voters && site.learners.remove(host) {
+            continue;
+        }
+        if hosts.contains(host) {
+            return Err(has(&format!(", which include {host}")));
+        }
+        site.add(host);
+        site.learners.extend((!adds_voters).then(|| host.clone()));
     }
-    changed.extend(args.add.iter().cloned());
-    Ok(changed)
+    Ok(site)
 }
 
 fn changed_site(
     args: &InitArgs,
     before: Option<&Site>,
-    hosts: Vec<String>,
+    with_hosts: Site,
     addresses: &BTreeMap<String, BTreeSet<IpAddr>>,
 ) -> Result<Site, Failure> {
     let has_ipv6 = addresses.values().flatten().any(|ip| ip.is_ipv6() && !ip.is_loopback());
     let profile = args.profile.unwrap_or_default();
     let mut site = match before {
-        Some(before) if args.hosts.is_empty() => Site { hosts, ..before.clone() },
+        Some(_) if args.hosts.is_empty() => with_hosts,
         _ => {
             let settings = Site::first_settings(profile, args.port, args.sentinel_name.as_deref(), has_ipv6);
-            Site { hosts, profile, names: Vec::new(), settings }
+            Site { profile, names: Vec::new(), settings, ..with_hosts }
         }
     };
     for (name, value) in &args.set {
-        if ["node", "peers"].contains(&name.as_str()) || FILE_SETTINGS.iter().any(|(own, _)| own == name) {
+        if OWN_SETTINGS.contains(&name.as_str()) || FILE_SETTINGS.iter().any(|(own, _)| own == name) {
             return Err(usage(format!("--set {name}: each bundle has its own value for this setting")));
         }
         match value.as_str() {
@@ -227,11 +321,11 @@ fn changed_site(
     Ok(site)
 }
 
-fn bundle_name(host: &str) -> String {
+pub(super) fn bundle_name(host: &str) -> String {
     format!("{host}.bundle")
 }
 
-fn random_secret() -> Result<String, Failure> {
+pub(super) fn random_secret() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| anyhow!("the system provides no random numbers: {error}"))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).chain(["\n".to_owned()]).collect())
@@ -240,10 +334,13 @@ fn random_secret() -> Result<String, Failure> {
 fn write_bundles(
     args: &InitArgs,
     site: &Site,
-    is_new: bool,
+    before: Option<&Site>,
+    captured: Option<&Bundle>,
     addresses: &BTreeMap<String, BTreeSet<IpAddr>>,
     changes: &mut Changes<'_>,
-) -> Result<(), Failure> {
+) -> Result<Written, Failure> {
+    let is_new = before.is_none();
+    let ca_certificate = rotate(args, is_new, changes)?;
     let secret = changes.keep(SECRET, is_new, random_secret)?;
     let admin_token = changes.keep(ADMIN_TOKEN, is_new, random_secret)?;
     let given =
@@ -261,43 +358,92 @@ fn write_bundles(
             changes.path(PASSWORD).display()
         )));
     }
-    let ca_certificate = ca_certificate(args, is_new, changes)?;
-    for (position, host) in site.hosts.iter().enumerate() {
-        let name = bundle_name(host);
-        let earlier = changes.read(&name)?.filter(|_| !args.renew && !is_new);
-        let Identity { certificate, key } =
-            match earlier.and_then(|text| Bundle::parse(text.as_bytes(), &name).ok()) {
-                Some(Bundle { certificate, key, .. }) => Identity { certificate, key },
-                None => new_identity(
-                    args,
-                    host,
-                    hosts::certified_names(host, &addresses[host], &site.names),
-                    changes,
-                )?,
-            };
-        let bundle = Bundle {
+    let mut earlier = BTreeMap::new();
+    for host in before.iter().flat_map(|before| &before.hosts) {
+        earlier.extend(changes.bundle(host)?.map(|bundle| (host, bundle)));
+    }
+    let mut written = Written::default();
+    for host in &site.hosts {
+        let own = earlier.get(host);
+        let old_name = args.rename.as_ref().filter(|(_, new)| new == host).map(|(old, _)| old);
+        let Identity { certificate, key } = match kept_identity(args, host, own, captured, changes)? {
+            Some(kept) => kept,
+            None => {
+                // Until they restart, the other nodes know a renamed host by its old name.
+                let further = Vec::from_iter(site.names.iter().chain(old_name).cloned());
+                let names = hosts::certified_names(host, &addresses[host], &further);
+                new_identity(args, host, names, changes, &mut written.days)?
+            }
+        };
+        let related =
+            own.or(old_name.and_then(|old| earlier.get(old))).or(earlier.values().next()).or(captured);
+        let history = related.map(Bundle::whole_history).unwrap_or_default();
+        let mut bundle = Bundle {
             version: bundle::VERSION,
             host: host.clone(),
             profile: site.profile,
-            settings: site.settings_of(position),
+            settings: site.settings_of(host),
             secret: secret.clone(),
             admin_token: admin_token.clone(),
             password: password.clone(),
             ca_certificate: ca_certificate.clone(),
             certificate,
             key,
+            history,
+            members: Vec::new(),
         };
+        bundle.history.advance(&bundle.items());
         bundle.config(Path::new("/"))?;
-        changes.write(&name, &bundle.to_json())?;
+        // A repetition of the first command changes no file, not even one of version 0.4.0.
+        if args.hosts.is_empty() || own.is_none_or(|own| own.items() != bundle.items()) {
+            changes.write(&bundle_name(host), &bundle.to_json())?;
+        }
+        written.bundles.insert(host.clone(), (own.cloned(), bundle));
     }
-    Ok(())
+    Ok(written)
 }
 
-fn read_required(path: &Path) -> Result<String, Failure> {
+/// Returns the certificate that a host's bundle keeps, which is empty if the host has one that the directory lacks.
+fn kept_identity(
+    args: &InitArgs,
+    host: &str,
+    earlier: Option<&Bundle>,
+    captured: Option<&Bundle>,
+    changes: &Changes<'_>,
+) -> Result<Option<Identity>, Failure> {
+    let identity =
+        |bundle: &Bundle| Identity { certificate: bundle.certificate.clone(), key: bundle.key.clone() };
+    let is_accepted = |bundle: &&Bundle| {
+        let files = changes
+            .scratch("node.crt", &bundle.certificate)
+            .ok()
+            .zip(changes.scratch("node.key", &bundle.key).ok());
+        let ca = Some(changes.path(CA_CERTIFICATE));
+        files.is_some_and(|(cert, key)| Files { cert, key, ca }.check_as_peer(host).is_ok())
+    };
+    if let Some(captured) = captured {
+        let accepted = earlier
+            .into_iter()
+            .chain([captured].into_iter().filter(|own| own.host == host))
+            .find(is_accepted);
+        return Ok(Some(
+            accepted.map_or(Identity { certificate: String::new(), key: String::new() }, identity),
+        ));
+    }
+    if args.retire.contains(&Credential::Ca) && earlier.filter(is_accepted).is_none() {
+        return Err(usage(format!(
+            "{host} has no certificate from the new CA yet; run `quorate init --renew`, and install the certificates"
+        )));
+    }
+    Ok(earlier.filter(|_| !args.renew).map(identity))
+}
+
+pub(super) fn read_required(path: &Path) -> Result<String, Failure> {
     read_optional(path)?.ok_or_else(|| usage(format!("{} does not exist", path.display())))
 }
 
-fn ca_certificate(args: &InitArgs, is_new: bool, changes: &mut Changes<'_>) -> Result<String, Failure> {
+/// Begins and ends rotations, and returns the certificates of the trusted CAs.
+fn rotate(args: &InitArgs, is_new: bool, changes: &mut Changes<'_>) -> Result<String, Failure> {
     let given = args.ca_cert.clone().or(args.certificates.as_ref().map(|dir| dir.join(CA_CERTIFICATE)));
     let given = given.as_deref().map(read_required).transpose()?;
     // Some tools keep a CA's key and its certificate in one file.
@@ -306,19 +452,33 @@ fn ca_certificate(args: &InitArgs, is_new: bool, changes: &mut Changes<'_>) -> R
             "the CA's certificate file also holds a private key, which must not reach the hosts; remove the key from it",
         ));
     }
+    for credential in &args.rotate {
+        rotation::begin(*credential, given.as_deref(), changes)?;
+    }
+    for credential in &args.retire {
+        rotation::finish(*credential, changes)?;
+    }
     if is_new && given.is_none() && changes.read(CA_KEY)?.is_none() && changes.read(CA_CERTIFICATE)?.is_none()
     {
-        // The random part keeps the CAs of two clusters apart in one trust store.
-        let created = Authority::create(&format!("Quorate CA {}", &random_secret()?[..8])).map_err(usage)?;
-        changes.write(CA_KEY, &created.key)?;
-        changes.write(CA_CERTIFICATE, &created.certificate)?;
+        let certificate = rotation::create_ca(changes)?;
+        changes.write(CA_CERTIFICATE, &certificate)?;
     }
     let kept = changes.keep(CA_CERTIFICATE, given.is_some(), || Ok(given.clone().unwrap_or_default()))?;
-    if given.is_some_and(|given| given != kept) {
-        let path = changes.path(CA_CERTIFICATE);
-        return Err(usage(format!("{} holds another CA; nothing was changed", path.display())));
+    if let Some(given) = given.filter(|given| !kept.contains(given)) {
+        let given = changes.scratch(CA_CERTIFICATE, &given)?;
+        let reissued = |name: &str| quorate_tls::with_reissued(&changes.path(name), &given);
+        let next = reissued(NEXT_CA_CERTIFICATE).ok().flatten();
+        let trusted = reissued(CA_CERTIFICATE).map_err(usage)?.ok_or_else(|| {
+            let path = changes.path(CA_CERTIFICATE);
+            usage(format!(
+                "{} holds another CA; to replace it, add --rotate ca; nothing was changed",
+                path.display()
+            ))
+        })?;
+        changes.write(CA_CERTIFICATE, &trusted)?;
+        next.iter().try_for_each(|next| changes.write(NEXT_CA_CERTIFICATE, next))?;
     }
-    Ok(kept)
+    changes.existing(CA_CERTIFICATE)
 }
 
 /// Issues or reads a host's certificate, and checks that the other nodes will accept it.
@@ -327,6 +487,7 @@ fn new_identity(
     host: &str,
     names: Vec<String>,
     changes: &Changes<'_>,
+    days: &mut Option<u32>,
 ) -> Result<Identity, Failure> {
     let rejected = |error: quorate_tls::Error| usage(crate::exit::in_one_line(&error.into()));
     let dir = args.certificates.as_deref().unwrap_or(changes.staging.path());
@@ -335,12 +496,14 @@ fn new_identity(
         let ca_key = args.ca_key.clone().unwrap_or_else(|| changes.path(CA_KEY));
         if args.ca_key.is_none() && !ca_key.exists() {
             return Err(usage(format!(
-                "{host} needs a certificate, but {} does not exist; pass --ca-key or --certificates",
+                "{host} needs a certificate, but {} does not exist; pass --ca-key or --certificates, or replace the \
+                 CA with --rotate ca",
                 ca_key.display()
             )));
         }
         let authority = Authority::load(&changes.path(CA_CERTIFICATE), &ca_key).map_err(rejected)?;
         let issued = authority.issue(host, names).map_err(rejected)?;
+        *days = Some(authority.days());
         write_private(&cert, &issued.certificate, None)?;
         write_private(&key, &issued.key, None)?;
     }
@@ -350,83 +513,37 @@ fn new_identity(
 }
 
 /// Returns a path as a word of a shell command.
-fn quoted(path: &Path) -> String {
+pub(super) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = text.chars().all(|char| char.is_alphanumeric() || "/._-:".contains(char));
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-fn next_steps(args: &InitArgs, site: &Site, before: Option<&Site>, has_changed: bool) -> String {
+fn first_steps(args: &InitArgs, site: &Site, before: Option<&Site>) -> String {
     let (dir, file) = (args.dir.display(), |name: &str| quoted(&args.dir.join(name)));
-    let install = |hosts: &[&String], flags: &str| -> String {
-        hosts
-            .iter()
-            .map(|host| format!("  ssh root@{host} quorate install {flags} < {}\n", file(&bundle_name(host))))
-            .collect()
-    };
-    let is_known = |host: &&String| before.is_some_and(|before| before.hosts.contains(host));
-    let (known, new): (Vec<&String>, Vec<&String>) = site.hosts.iter().partition(is_known);
-    let doctor = |host: &String| format!("  ssh root@{host} quorate doctor\n");
-    let Some(before) = before.filter(|_| has_changed) else {
-        let first = &site.hosts[0];
-        let mut text = match before {
-            None => format!(
-                "Wrote the secrets and the bundles to {dir}. Keep this directory, and keep it private.\n"
-            ),
-            Some(_) => format!("{dir} already holds this cluster. Nothing was changed.\n"),
-        };
-        text += &format!(
-            "\nInstall the package on each host. Then run:\n\n{}{}",
-            install(&[known, new].concat(), "--start"),
-            doctor(first)
-        );
-        text += "\nClients connect to any host:\n\n";
-        for (scheme, setting, note) in [
-            ("redis", "resp-bind", String::new()),
-            ("rediss", "tls-port", format!("    with the CA in {}", file(CA_CERTIFICATE))),
-        ] {
-            if let Some(port) = site.port(setting) {
-                text += &format!(
-                    "  {scheme}://:$(cat {})@{}{note}\n",
-                    file(PASSWORD),
-                    HostPort { host: first, port }
-                );
-            }
+    let first = &site.hosts[0];
+    let mut text = match before {
+        None => {
+            format!("Wrote the secrets and the bundles to {dir}. Keep this directory, and keep it private.\n")
         }
-        return text;
+        Some(_) => format!("{dir} already holds this cluster. Nothing was changed.\n"),
     };
-    let mut text = format!("Updated the bundles in {dir}.\n");
-    if let Some((old, _)) = &args.replace {
-        text += &format!("\nMake sure that {old} stays off.\n");
-    }
-    if let Some(first) = new.first() {
-        text += &format!(
-            "\nInstall the package on {}. Then run:\n\n{}",
-            if new.len() == 1 { first } else { "each new host" },
-            install(&new, "--start")
-        );
-        let added: Vec<String> =
-            (before.hosts.len() + 1..=site.hosts.len()).map(|number| number.to_string()).collect();
-        if !added.is_empty() {
-            text += &format!("  ssh root@{first} quorate cluster promote {} --wait 10m\n", added.join(" "));
+    text += &format!(
+        "\nInstall the package on each host. Then run:\n\n{}  ssh root@{first} quorate doctor\n",
+        steps::install(args, &Vec::from_iter(&site.hosts), "--start")
+    );
+    text += "\nClients connect to any host:\n\n";
+    for (scheme, setting, note) in [
+        ("redis", "resp-bind", String::new()),
+        ("rediss", "tls-port", format!("    with the CA in {}", file(CA_CERTIFICATE))),
+    ] {
+        if let Some(port) = site.port(setting) {
+            text += &format!(
+                "  {scheme}://:$(cat {})@{}{note}\n",
+                file(PASSWORD),
+                HostPort { host: first, port }
+            );
         }
-        text += &doctor(first);
-    }
-    if site.settings != before.settings {
-        text += &format!(
-            "\nTo apply the settings, restart one node after the other:\n\n{}",
-            install(&known, "--replace --start")
-        );
-    } else if args.renew {
-        let validity = if args.certificates.is_some() {
-            String::new()
-        } else {
-            format!(", which are valid for {NODE_CERTIFICATE_DAYS} days")
-        };
-        text += &format!(
-            "\nInstall the new certificates{validity}. The nodes need no restart:\n\n{}",
-            install(&known, "--certificates")
-        );
     }
     text
 }

@@ -1,5 +1,6 @@
 //! `quorate install`: installs a bundle on its host, checks the host, and starts the service on request.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{IsTerminal, Read};
 use std::os::unix::fs::{DirBuilderExt, chown};
@@ -9,15 +10,17 @@ use std::process::Command;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_server::doctor::{Report, Severity, Status};
-use quorate_server::{Secret, ServeOptions};
 use quorate_tls::Files;
 
-use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY};
+use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
+use super::history::History;
+use super::installed::{Installed, RECORD, Record};
+use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
 use super::site::Profile;
-use super::{CA_CERTIFICATE, SECRET, read_optional, service, write_private};
+use super::{ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, read_optional, refused, service, write_private};
 use crate::account::{Account, SERVICE_USER};
-use crate::exit::{Code, Failure, in_one_line};
-use crate::local_node::PACKAGED_CONFIG;
+use crate::exit::{Failure, in_one_line};
+use crate::local_node::{LocalNode, PACKAGED_CONFIG};
 use crate::settings::parse_file;
 use crate::{doctor, output, usage};
 
@@ -32,9 +35,16 @@ pub(crate) struct InstallArgs {
     /// until this node is ready.
     #[arg(long)]
     start: bool,
-    /// Replace an existing configuration. Each replaced file is kept as NAME.old.
+    /// Change an existing installation. Settings and files that were changed only on this host stay. Each replaced file
+    /// is kept as NAME.old.
     #[arg(long)]
     replace: bool,
+    /// Take the bundle's value of this setting or file, although it was changed on this host. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    overwrite: Vec<String>,
+    /// Install nothing, and print this host's current credentials and its cluster's hosts, for `quorate init --from`.
+    #[arg(long, conflicts_with_all = ["bundle", "start", "replace", "overwrite", "certificates", "spare_port"])]
+    print_bundle: bool,
     /// Install only the bundle's certificates. A running node loads them within ten seconds.
     #[arg(long, conflicts_with_all = ["start", "replace", "spare_port"])]
     certificates: bool,
@@ -54,6 +64,14 @@ pub(crate) struct InstallArgs {
 }
 
 pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
+    let dir = std::path::absolute(&args.dir).context("invalid --dir")?;
+    if args.print_bundle {
+        if std::io::stdout().is_terminal() {
+            return Err(usage(format!("a bundle holds secrets; redirect it, as in {UPDATE_DIRECTORY}")));
+        }
+        output::bytes(capture::from_host(&Installed::read(&dir)?)?.to_json().as_bytes());
+        return Ok(());
+    }
     let mut bundle = read_bundle(args.bundle.as_deref())?;
     if !args.any_host && !quorate_server::is_this_host(&bundle.host) {
         return Err(refused(format!(
@@ -62,7 +80,6 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             bundle.host
         )));
     }
-    let dir = std::path::absolute(&args.dir).context("invalid --dir")?;
     let config = dir.join(CONFIG);
     let is_packaged = config == Path::new(PACKAGED_CONFIG);
     if args.start && !is_packaged {
@@ -78,32 +95,48 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     if let Some(port) = args.spare_port {
         bundle.use_spare_port(port);
     }
-    let (text, options) = bundle.config(&dir)?;
-    let staged = stage(&bundle)?;
-    let installed = read_optional(&config)?.filter(|text| is_configured(text));
-    let is_same_cluster = installed.as_deref().is_some_and(|text| has_secret_of(text, staged.path()));
-
-    if args.certificates {
-        return install_certificates(&bundle, &dir, group, installed.filter(|_| is_same_cluster).as_deref());
-    }
-    if !is_same_cluster
-        && quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false)
-        && installed.is_some()
-    {
-        return Err(refused(format!(
-            "{} holds the data of a cluster with another secret; stop its node and move that directory away first",
-            options.data_dir.display()
-        )));
-    }
+    let host = Installed::read(&dir)?;
+    let merged = merge(args, &host, &bundle)?;
+    let options = parse_file(CONFIG, &merged.config).map_err(usage)?;
     // The configuration comes last, so that an interrupted run can be repeated.
-    let files = [&bundle.secrets()[..], &bundle.certificates(), &[(CONFIG, &text)]].concat();
-    let changes = changes(&dir, &files)?;
+    let files = merged.files.iter().map(|(name, text)| (*name, text.as_str()));
+    let changes = changes(&dir, &Vec::from_iter(files.chain([(CONFIG, merged.config.as_str())])))?;
+    let has_changed = |name: &str| changes.iter().any(|change| change.name == name);
+    if [CA_CERTIFICATE, CERTIFICATE, KEY].into_iter().any(has_changed) {
+        check_certificate(&bundle, &merged)?;
+    }
+    // The environment may complete a configuration that is invalid by itself.
+    if has_changed(CONFIG) && host.options().is_none_or(|old| old.check().is_ok()) {
+        options
+            .check()
+            .map_err(|error| usage(format!("with this host's own settings: {error}; nothing was changed")))?;
+    }
+    let record = format!("{:#}\n", serde_json::json!(Record { history: merged.record.clone() }));
+    let write = |kept: &[&str]| -> Result<(), Failure> {
+        apply(&dir, &changes, kept, group)?;
+        apply(&dir, &self::changes(&dir, &[(RECORD, &record)])?, &[], group)
+    };
+    let is_running = !args.start
+        && host.config.is_some()
+        && LocalNode::load(&config).is_some_and(|node| node.is_running());
+    if args.certificates {
+        write(&[CA_CERTIFICATE])?;
+        output::line(match changes.is_empty() {
+            true => "These certificates are already installed. No file was changed.",
+            false => "Installed the certificates. A running node loads them within ten seconds.",
+        });
+        report_kept(&merged.kept);
+        if is_running && !changes.is_empty() {
+            service::load_credentials(is_packaged, false);
+        }
+        return Ok(());
+    }
     let replaced = changes
         .iter()
-        .filter(|change| change.old.is_some() && (change.name != CONFIG || installed.is_some()));
+        .filter(|change| change.old.is_some() && (change.name != CONFIG || host.config.is_some()));
     let replaced: Vec<&str> = replaced.map(|change| change.name).collect();
     if !replaced.is_empty() && !args.replace {
-        let is_renewal = is_same_cluster && replaced.iter().all(|name| [CERTIFICATE, KEY].contains(name));
+        let is_renewal = replaced.iter().all(|name| [CERTIFICATE, KEY].contains(name));
         let remedy = if is_renewal {
             "--certificates to install the new certificates"
         } else {
@@ -117,13 +150,19 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     }
     create_dir(&dir, 0o750, None, group)?;
     create_dir(&options.data_dir, 0o700, account.as_ref().map(|account| account.uid), group)?;
-    apply(&dir, &changes, &replaced, group)?;
+    write(&replaced)?;
     output::line(&match changes.is_empty() {
         true => format!("This bundle is already installed in {}. No file was changed.", dir.display()),
         false => {
             format!("Installed node {} ({}) in {}.", options.node.unwrap_or(0), bundle.host, dir.display())
         }
     });
+    report_kept(&merged.kept);
+    if is_running && !changes.is_empty() && !has_changed(CONFIG) {
+        service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
+        output::line("The running node needs no restart.");
+        return Ok(());
+    }
     check_host(&config, account.as_ref())?;
     if args.start {
         if bundle.profile == Profile::Hsts && args.spare_port.is_none() {
@@ -142,11 +181,56 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     }
 }
 
-fn refused(why: String) -> Failure {
-    Failure::new(Code::Refused, anyhow!("{why}; nothing was changed"))
+/// Returns the files that the host will have. Those of another cluster, or without a bundle, are all replaced.
+fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged, Failure> {
+    let (_, options) = bundle.config(&host.dir)?;
+    let staged = stage(bundle.files())?;
+    let staged = staged.path();
+    let is_same_cluster = host.is_of_cluster(bundle, staged);
+    let has_data = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
+    let uses_own_certificate =
+        host.options().and_then(|own| own.tls_cert_file) == Some(host.dir.join(CERTIFICATE));
+    if !is_same_cluster && host.config.is_some() && has_data {
+        return Err(refused(format!(
+            "{} holds the data of a cluster with another secret than this bundle has ever had. If {} was rotated, \
+             run {UPDATE_DIRECTORY}. A bundle of another cluster needs a host without data",
+            options.data_dir.display(),
+            host.dir.join(SECRET).display()
+        )));
+    }
+    if args.certificates && !(is_same_cluster && uses_own_certificate) {
+        return Err(refused(format!(
+            "{} holds no installation of this bundle's cluster",
+            host.dir.display()
+        )));
+    }
+    let (overwrite, only_certificates) = (&args.overwrite[..], args.certificates);
+    if is_same_cluster && host.is_from_a_bundle() {
+        return Merge { host, bundle, staged, overwrite, only_certificates }.run();
+    }
+    // A new host has no file that would reveal a rotation which the directory has missed.
+    let is_checked = !overwrite.iter().any(|name| name == ADMIN_TOKEN);
+    if let Some(peer) = is_checked.then(|| service::peer_that_rejects_token(&options, staged)).flatten() {
+        return Err(refused(format!(
+            "{peer} rejects the bundle's admin-token, which may be revoked; run {UPDATE_DIRECTORY}, or add \
+             --overwrite admin-token"
+        )));
+    }
+    let blank =
+        Installed { dir: host.dir.clone(), config: None, files: BTreeMap::new(), record: History::default() };
+    Merge { host: &blank, bundle, staged, overwrite, only_certificates }.run()
 }
 
-fn read_bundle(path: Option<&Path>) -> Result<Bundle, Failure> {
+fn report_kept(kept: &[String]) {
+    if !kept.is_empty() {
+        output::line(&format!("Kept this host's own values of: {}.", kept.join(", ")));
+    }
+    if kept.iter().any(|name| SHARED_FILES.contains(&name.as_str())) {
+        output::line(&format!("New hosts would get outdated credentials. Run {UPDATE_DIRECTORY}."));
+    }
+}
+
+pub(super) fn read_bundle(path: Option<&Path>) -> Result<Bundle, Failure> {
     let (source, name): (Box<dyn Read>, String) = match path.filter(|path| *path != Path::new("-")) {
         Some(path) => {
             let file = File::open(path)
@@ -166,35 +250,35 @@ fn read_bundle(path: Option<&Path>) -> Result<Bundle, Failure> {
     Bundle::parse(&bytes, &name)
 }
 
-/// Writes the bundle's files to a temporary directory, and checks that its certificate is usable.
-fn stage(bundle: &Bundle) -> Result<tempfile::TempDir, Failure> {
+/// Writes files to a temporary directory.
+fn stage<'a>(files: impl Iterator<Item = (&'static str, &'a str)>) -> Result<tempfile::TempDir, Failure> {
     let staged = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let path = |name: &str| staged.path().join(name);
-    for (name, text) in bundle.secrets().into_iter().chain(bundle.certificates()) {
-        write_private(&path(name), text, None)?;
+    for (name, text) in files {
+        write_private(&staged.path().join(name), text, None)?;
     }
-    let files = Files { cert: path(CERTIFICATE), key: path(KEY), ca: Some(path(CA_CERTIFICATE)) };
-    files.check_as_peer(&bundle.host).map_err(|error| {
-        let why = in_one_line(&error.into()).replace(&path("").display().to_string(), "");
-        usage(format!(
-            "the bundle's {why}; check this host's clock, or run `quorate init --renew`; nothing was changed"
-        ))
-    })?;
     Ok(staged)
 }
 
-/// The file that the packages install sets nothing.
-fn is_configured(config: &str) -> bool {
-    parse_file(CONFIG, config).ok() != Some(ServeOptions::default())
-}
-
-/// Returns whether a configuration has the peer secret of the bundle in `staged`.
-fn has_secret_of(config: &str, staged: &Path) -> bool {
-    let read = |path: &Path| Secret::read("secret-file", path).ok();
-    let installed = parse_file(CONFIG, config).ok().and_then(|options| read(&options.secret_file?));
-    installed
-        .zip(read(&staged.join(SECRET)))
-        .is_some_and(|(one, other)| one.matches(other.expose().as_bytes()))
+/// Checks that the certificate which the host will have is usable with the CA which it will have.
+fn check_certificate(bundle: &Bundle, merged: &Merged) -> Result<(), Failure> {
+    if !merged.files.contains_key(CERTIFICATE) {
+        return Err(usage("the bundle has no certificate; run `quorate init --renew`; nothing was changed"));
+    }
+    let staged = stage(merged.files.iter().map(|(name, text)| (*name, text.as_str())))?;
+    let path = |name: &str| staged.path().join(name);
+    let files = Files { cert: path(CERTIFICATE), key: path(KEY), ca: Some(path(CA_CERTIFICATE)) };
+    files.check_as_peer(&bundle.host).map_err(|error| {
+        let why = in_one_line(&error.into()).replace(&path("").display().to_string(), "");
+        match merged.kept.iter().find(|name| [CA_CERTIFICATE, CERTIFICATE].contains(&name.as_str())) {
+            Some(kept) => refused(format!(
+                "{kept} was changed on this host, and does not match the bundle: {why}; run {UPDATE_DIRECTORY}, or \
+                 add --overwrite {kept}"
+            )),
+            None => usage(format!(
+                "the bundle's {why}; check this host's clock, or run `quorate init --renew`; nothing was changed"
+            )),
+        }
+    })
 }
 
 /// A file that is missing or differs.
@@ -238,26 +322,6 @@ fn create_dir(dir: &Path, mode: u32, owner: Option<u32>, group: Option<u32>) -> 
     if !dir.exists() {
         create().with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    Ok(())
-}
-
-/// `installed` is the host's configuration, if it belongs to the bundle's cluster.
-fn install_certificates(
-    bundle: &Bundle,
-    dir: &Path,
-    group: Option<u32>,
-    installed: Option<&str>,
-) -> Result<(), Failure> {
-    let options = installed.and_then(|text| parse_file(CONFIG, text).ok());
-    if options.and_then(|options| options.tls_cert_file) != Some(dir.join(CERTIFICATE)) {
-        return Err(refused(format!("{} holds no installation of this bundle's cluster", dir.display())));
-    }
-    let changes = changes(dir, &bundle.certificates())?;
-    apply(dir, &changes, &[CA_CERTIFICATE], group)?;
-    output::line(match changes.is_empty() {
-        true => "These certificates are already installed. No file was changed.",
-        false => "Installed the certificates. A running node loads them within ten seconds.",
-    });
     Ok(())
 }
 

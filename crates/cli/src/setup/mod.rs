@@ -2,30 +2,44 @@
 //!
 //! ```text
 //! init ──► the operator's directory ──► HOST.bundle ──ssh──► install ──► /etc/quorate, the host check, systemd
+//!   ▲                                                                          │
+//!   └──────────────────────── init --from ◄──ssh── install --print-bundle ◄────┘
 //! ```
 //!
-//! Invariants: both commands validate everything before they change a file. `init` never replaces a secret, and the CA's
-//! key never enters a bundle.
+//! Invariants: both commands validate everything before they change a file. `init` replaces a secret only on request,
+//! `install` never undoes a change that was made on the host (`merge`), and the CA's key never enters a bundle.
 
 mod bundle;
+mod capture;
+mod history;
 mod hosts;
 pub(crate) mod init;
 pub(crate) mod install;
+mod installed;
+mod merge;
+mod rotation;
 mod service;
 mod site;
+mod steps;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
+
+use crate::exit::{Code, Failure};
 
 /// The names of the files, in the operator's directory and on the hosts.
 const SECRET: &str = "secret";
 const ADMIN_TOKEN: &str = "admin-token";
 const PASSWORD: &str = "password";
 const CA_CERTIFICATE: &str = "ca.crt";
+
+fn refused(why: String) -> Failure {
+    Failure::new(Code::Refused, anyhow!("{why}; nothing was changed"))
+}
 
 /// Replaces a file atomically and durably. It is private to its owner, and readable for `group` if there is one.
 fn write_private(path: &Path, text: &str, group: Option<u32>) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Starts the packages' systemd service.
+//! Starts the packages' systemd service, and talks to running nodes.
 
 use std::fs;
 use std::net::ToSocketAddrs;
@@ -7,11 +7,16 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, anyhow};
-use quorate_server::ServeOptions;
+use quorate_server::admin::ProblemKind;
+use quorate_server::{Binds, Secret, ServeOptions};
+use quorate_settings::HostPort;
 
 use super::bundle::FILE_SETTINGS;
+use super::{ADMIN_TOKEN, CA_CERTIFICATE};
+use crate::credentials::Credentials;
 use crate::endpoint::Endpoint;
 use crate::exit::{Code, Failure};
+use crate::http::{AdminClient, CallError};
 use crate::local_node::LocalNode;
 use crate::tls::TlsArgs;
 use crate::{output, url};
@@ -22,6 +27,12 @@ const HSTS_DROP_IN: &str = "/etc/systemd/system/quorate.service.d/hsts.conf";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A node reads its secret and its token every two seconds.
+const SECRET_RELOAD_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn has_the_name_of_hsts_redis() -> bool {
+    Path::new(HSTS_DROP_IN).exists()
+}
 
 /// Makes `asperaredisd` an alias of the service, because the scripts of HSTS use that name.
 pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
@@ -66,10 +77,52 @@ pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure
     Ok(())
 }
 
-fn wait_until_ready(config: &Path) -> Result<(), Failure> {
+/// Lets a running node load its new credentials, so that the next step of a rotation may follow at once.
+pub(super) fn load_credentials(is_packaged: bool, has_new_secrets: bool) {
+    if is_packaged {
+        // Without the signal, the node finds the certificates within ten seconds.
+        let _no_systemd = systemctl(&["reload", UNIT]);
+    }
+    if has_new_secrets {
+        std::thread::sleep(SECRET_RELOAD_TIMEOUT);
+    }
+}
+
+/// Returns another node that rejects the admin token in `staged`. Only a node with a certificate from the CA there gets
+/// to see the token.
+pub(super) fn peer_that_rejects_token(options: &ServeOptions, staged: &Path) -> Option<String> {
+    let port = Binds::parse(&options.admin_bind).ok()?.all().next().filter(|_| options.admin_tls)?.port;
+    let token = Secret::read("admin-token-file", &staged.join(ADMIN_TOKEN)).ok()?;
+    let tls = TlsArgs::default().or_trusting(Some(&staged.join(CA_CERTIFICATE))).http().ok()?;
+    let others =
+        options.peers.iter().filter(|(number, _)| Some(**number) != options.node).map(|(_, peer)| peer);
+    for HostPort { host, .. } in others.chain(&options.join).filter_map(|peer| HostPort::parse(peer).ok()) {
+        let endpoint = Endpoint {
+            urls: vec![format!("https://{}", HostPort { host, port })],
+            credentials: Some(Credentials::Token(token.clone())),
+            tls: Some(tls.clone()),
+            ..Endpoint::default()
+        };
+        match endpoint.client(REQUEST_TIMEOUT).get_text("/v1/node") {
+            Err(CallError::Problem(problem)) if problem.kind == ProblemKind::Unauthorized => {
+                return Some(host.to_owned());
+            }
+            Ok(_) => return None,
+            Err(_) => {}
+        }
+    }
+    None
+}
+
+/// Returns a client of the node with this configuration, if it has an admin port.
+pub(super) fn admin_client(config: &Path) -> Result<Option<AdminClient>, Failure> {
     let node = LocalNode::load(config).context("cannot read the installed configuration")?;
-    let Some(port) = node.admin_port() else { return Ok(()) };
-    let client = Endpoint::of(&node, &port, None, &TlsArgs::default())?.client(REQUEST_TIMEOUT);
+    let Some(port) = node.admin_port() else { return Ok(None) };
+    Ok(Some(Endpoint::of(&node, &port, None, &TlsArgs::default())?.client(REQUEST_TIMEOUT)))
+}
+
+fn wait_until_ready(config: &Path) -> Result<(), Failure> {
+    let Some(client) = admin_client(config)? else { return Ok(()) };
     let deadline = Instant::now() + READY_TIMEOUT;
     while let Err(error) = client.get_text("/readyz") {
         if Instant::now() >= deadline {

@@ -1,12 +1,14 @@
 //! The description of a cluster in the operator's directory, from which the settings of each host follow.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 use quorate_settings::HostPort;
 use serde::{Deserialize, Serialize};
 
 pub(super) const FILE: &str = "cluster.toml";
+/// The settings that follow from the list of hosts.
+pub(super) const OWN_SETTINGS: [&str; 3] = ["node", "peers", "join"];
 const PEER_PORT: u16 = 16379;
 const ADMIN_PORT: u16 = 8379;
 
@@ -21,16 +23,24 @@ pub(crate) enum Profile {
     Hsts,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Site {
-    /// The first is node 1.
+    /// Voters and learners. The first is node 1, unless there are `numbers`.
     pub(super) hosts: Vec<String>,
     pub(super) profile: Profile,
     /// Further names that all certificates are valid for.
     pub(super) names: Vec<String>,
     /// The node settings that all hosts share.
     pub(super) settings: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) learners: BTreeSet<String>,
+    /// The number of each host, once it no longer follows from the position.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) numbers: BTreeMap<String, u32>,
+    /// Former hosts. Their numbers are not given to added hosts, because they may still boot.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) retired: BTreeMap<String, u32>,
 }
 
 impl Site {
@@ -69,16 +79,66 @@ impl Site {
         settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// Returns the settings of the host at this position.
-    pub(super) fn settings_of(&self, position: usize) -> BTreeMap<String, String> {
-        let port = self.port("peer-bind").unwrap_or(PEER_PORT);
-        let peers: Vec<_> = (1..)
-            .zip(&self.hosts)
-            .map(|(number, host)| format!("{number}={}", HostPort { host, port }))
-            .collect();
+    pub(super) fn number(&self, host: &str) -> u32 {
+        let position = || (1..).zip(&self.hosts).find(|(_, known)| *known == host).map(|(number, _)| number);
+        self.numbers.get(host).copied().or_else(position).unwrap_or(0)
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = &String> {
+        self.hosts.iter().filter(|host| !self.learners.contains(*host))
+    }
+
+    pub(super) fn is_voter(&self, host: &str) -> bool {
+        self.voters().any(|voter| voter == host)
+    }
+
+    /// Adds a host under an unused number.
+    pub(super) fn add(&mut self, host: &str) {
+        let used = self.hosts.iter().map(|known| self.number(known)).chain(self.retired.values().copied());
+        let number = used.max().unwrap_or(0) + 1;
+        self.hosts.push(host.to_owned());
+        if !self.numbers.is_empty() {
+            self.numbers.insert(host.to_owned(), number);
+        }
+    }
+
+    pub(super) fn remove(&mut self, host: &str) {
+        self.numbers = self.hosts.iter().map(|known| (known.clone(), self.number(known))).collect();
+        self.retired.extend(self.numbers.remove_entry(host));
+        self.hosts.retain(|known| known != host);
+        self.learners.remove(host);
+    }
+
+    /// Gives a host's number and role to another name.
+    pub(super) fn rename(&mut self, old: &str, new: &str) {
+        for host in self.hosts.iter_mut().filter(|host| *host == old) {
+            new.clone_into(host);
+        }
+        if let Some(number) = self.numbers.remove(old) {
+            self.numbers.insert(new.to_owned(), number);
+        }
+        if self.learners.remove(old) {
+            self.learners.insert(new.to_owned());
+        }
+    }
+
+    /// Returns the settings of a host. A learner is not in `peers`, because a restore makes voters of that list.
+    pub(super) fn settings_of(&self, host: &str) -> BTreeMap<String, String> {
+        let address = |host: &String| HostPort { host, port: self.peer_port() }.to_string();
         let mut settings = self.settings.clone();
-        settings.extend([("node".into(), (position + 1).to_string()), ("peers".into(), peers.join(","))]);
+        settings.insert("node".into(), self.number(host).to_string());
+        if self.learners.contains(host) {
+            let voters = Vec::from_iter(self.voters().map(address)).join(",");
+            settings.extend([("join".into(), voters), ("announce-host".into(), host.to_owned())]);
+        } else {
+            let peers = self.voters().map(|voter| format!("{}={}", self.number(voter), address(voter)));
+            settings.insert("peers".into(), Vec::from_iter(peers).join(","));
+        }
         settings
+    }
+
+    pub(super) fn peer_port(&self) -> u16 {
+        self.port("peer-bind").unwrap_or(PEER_PORT)
     }
 
     /// Returns the first port of a setting.

@@ -25,14 +25,14 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[track_caller]
-fn succeeds(line: &str) -> String {
+pub(crate) fn succeeds(line: &str) -> String {
     let ran = run_quorate(line);
     assert_eq!(ran.code, 0, "{line}: {}{}", ran.out, ran.err);
     ran.out
 }
 
 #[track_caller]
-fn changes_nothing(dir: &Path, line: &str, code: i32, message: &str) {
+pub(crate) fn changes_nothing(dir: &Path, line: &str, code: i32, message: &str) {
     let before = files(dir);
     let ran = run_quorate(line);
     assert!(
@@ -45,7 +45,7 @@ fn changes_nothing(dir: &Path, line: &str, code: i32, message: &str) {
     assert!(files(dir) == before, "{line} has changed a file");
 }
 
-fn bundle(dir: &Path, host: &str) -> Value {
+pub(crate) fn bundle(dir: &Path, host: &str) -> Value {
     serde_json::from_slice(&fs::read(dir.join(format!("{host}.bundle"))).unwrap()).unwrap()
 }
 
@@ -70,7 +70,8 @@ fn a_mistake_or_a_repetition_changes_nothing() {
     for (more, message) in [
         ("192.0.2.201", "use --add or --replace"),
         (&format!("{HOSTS} --profile hsts"), "with other options"),
-        ("--add 192.0.2.204", "expected an odd number"),
+        ("--add 192.0.2.204 192.0.2.205 192.0.2.206", "expected an odd number"),
+        ("--remove 192.0.2.203", "expected an odd number"),
         ("--add 192.0.2.204 192.0.2.203", "which include 192.0.2.203"),
         ("--replace 192.0.2.209=192.0.2.204", "but not 192.0.2.209"),
     ] {
@@ -175,6 +176,11 @@ fn an_installed_node_serves_admin_commands_without_flags() {
     }
     let with_other_token = admin(&format!("cluster status --token-file {}", at("other/admin-token")));
     assert_eq!(with_other_token.status.code(), Some(3), "a flag takes precedence");
+    fs::write(at("etc/password"), "an-outdated-password").unwrap();
+    let said = String::from_utf8(admin(&format!("export {}", at("dump.rdb"))).stderr).unwrap();
+    assert!(said.contains(&format!("{} is outdated", at("etc/password"))), "{said}");
+    assert!(admin(&format!("cluster promote {host}")).status.success());
+    assert_eq!(admin("cluster remove b.example").status.code(), Some(3));
     drop(node);
 
     changes_nothing(dir, &(install(&other) + " --replace"), 3, "a cluster with another secret");

@@ -1,0 +1,167 @@
+//! The commands that apply a change of the operator's directory to a running cluster.
+
+use std::collections::BTreeMap;
+
+use quorate_settings::HostPort;
+
+use super::bundle::Bundle;
+use super::init::{CA_KEY, InitArgs, bundle_name, quoted};
+use super::rotation::{Credential, NEXT_CA_CERTIFICATE};
+use super::site::Site;
+use super::{ADMIN_TOKEN, CA_CERTIFICATE};
+
+/// What a run has written. It holds secrets, so it has no `Debug`.
+#[derive(Default)]
+pub(super) struct Written {
+    /// By host: its earlier bundle, if it had one, and its new one.
+    pub(super) bundles: BTreeMap<String, (Option<Bundle>, Bundle)>,
+    /// The validity of the certificates that it has issued.
+    pub(super) days: Option<u32>,
+}
+
+impl Written {
+    fn has_changed(&self, host: &str, differ: impl Fn(&Bundle, &Bundle) -> bool) -> bool {
+        self.bundles.get(host).is_some_and(|(old, new)| old.as_ref().is_none_or(|old| differ(old, new)))
+    }
+}
+
+pub(super) fn install(args: &InitArgs, hosts: &[&String], flags: &str) -> String {
+    let line = |host: &&String| {
+        format!("  ssh root@{host} quorate install {flags} < {}\n", quoted(&args.dir.join(bundle_name(host))))
+    };
+    hosts.iter().map(line).collect()
+}
+
+pub(super) fn after_rebuild(args: &InitArgs, site: &Site) -> String {
+    let mut text = format!("Rebuilt {} for the hosts {}.\n", args.dir.display(), site.hosts.join(", "));
+    if !site.names.is_empty() {
+        text += &format!("New certificates will also be valid for {}.\n", site.names.join(", "));
+    }
+    if !args.dir.join(CA_KEY).exists() {
+        text += "No host has the CA's key. To issue certificates, pass --ca-key, or replace the CA with --rotate ca.\n";
+    }
+    text
+}
+
+pub(super) fn after_change(args: &InitArgs, site: &Site, before: &Site, written: &Written) -> String {
+    let mut text = format!("Updated the bundles in {}.\n", args.dir.display());
+    let renamed = args.rename.as_ref().map(|(_, new)| new);
+    let is_known = |host: &&String| before.hosts.contains(host) || Some(*host) == renamed;
+    let (mut known, new): (Vec<&String>, Vec<&String>) = site.hosts.iter().partition(is_known);
+    text += &change_members(args, site, before, &new);
+
+    // The others reach a renamed host under its new name only once it has its new certificate.
+    known.sort_by_key(|host| Some(*host) != renamed);
+    let (restarted, running): (Vec<&String>, Vec<&String>) = known
+        .iter()
+        .copied()
+        .partition(|host| Some(*host) == renamed || site.settings_of(host) != before.settings_of(host));
+    if !restarted.is_empty() {
+        let what = if site.settings == before.settings { "update `peers`" } else { "apply the settings" };
+        let commands = install(args, &restarted, "--replace --start");
+        text += &format!("\nTo {what}, restart one node after the other:\n\n{commands}");
+    }
+    let rotated = [&args.rotate[..], &args.retire].concat();
+    let has_new_secrets = |host: &&String| {
+        rotated.iter().any(|credential| *credential != Credential::Ca)
+            || written.has_changed(host, |old, new| old.secrets() != new.secrets())
+    };
+    let (with_secrets, mut others): (Vec<&String>, Vec<&String>) =
+        running.into_iter().partition(has_new_secrets);
+    if !with_secrets.is_empty() {
+        let commands = install(args, &with_secrets, "--replace");
+        text += &format!("\nInstall the credentials. The nodes need no restart:\n\n{commands}");
+    }
+    others.retain(|host| {
+        args.renew
+            || !rotated.is_empty()
+            || written.has_changed(host, |old, new| old.certificates() != new.certificates())
+    });
+    if !others.is_empty() {
+        let days = written.days.filter(|_| args.renew);
+        let validity = days.map_or(String::new(), |days| format!(", which are valid for {days} days"));
+        let commands = install(args, &others, "--certificates");
+        text +=
+            &format!("\nInstall the new certificates{validity}. The nodes need no restart:\n\n{commands}");
+    }
+    text + &continue_rotation(args)
+}
+
+fn change_members(args: &InitArgs, site: &Site, before: &Site, new: &[&String]) -> String {
+    let mut text = String::new();
+    let stop = |host: &String| format!("  ssh root@{host} systemctl disable --now quorate\n");
+    let voter = site.voters().find(|host| before.is_voter(host)).unwrap_or(&site.hosts[0]);
+    match &args.replace {
+        Some((old, learner)) if before.learners.contains(learner) => {
+            let swap = format!("  ssh root@{learner} quorate cluster replace {old} {learner} --wait 10m\n");
+            text += &format!("\nGive the vote to {learner}, and stop {old}:\n\n{swap}{}", stop(old));
+        }
+        Some((old, host)) => {
+            text += &format!("\nMake sure that {old} stays off.\n");
+            if let Some(number) = before.retired.get(host).filter(|number| **number == site.number(host)) {
+                let peer = HostPort { host, port: site.peer_port() };
+                text += &format!(
+                    "\n{host} was replaced earlier. Empty its data directory, and admit it again:\n\n  \
+                     ssh root@{voter} quorate cluster add --peer {peer} --number {number}\n"
+                );
+            }
+        }
+        None => {}
+    }
+    if let Some(first) = new.first() {
+        let place = if new.len() == 1 { first } else { "each new host" };
+        text += &format!("\nInstall the package on {place}. Then run:\n\n{}", install(args, new, "--start"));
+    }
+    let promoted: Vec<&String> = args.add.iter().filter(|host| site.is_voter(host)).collect();
+    if let Some(first) = promoted.first() {
+        // Version 0.4.0 takes only ids. A node that has never had another id has its number.
+        let name = |host: &&String| match site.numbers.is_empty() && new.contains(host) {
+            true => site.number(host).to_string(),
+            false => (*host).clone(),
+        };
+        text += if new.is_empty() { "\nPromote the learners:\n\n" } else { "" };
+        let names = Vec::from_iter(promoted.iter().map(name)).join(" ");
+        text += &format!("  ssh root@{first} quorate cluster promote {names} --wait 10m\n");
+    }
+    if let Some(first) = new.first() {
+        text += &format!("  ssh root@{first} quorate doctor\n");
+    }
+    if let ([learner], []) = (&args.add[..], &promoted[..]) {
+        text +=
+            &format!("\n{learner} is a learner. To give it a voter's place, pass --replace OLD={learner}.\n");
+    }
+    if !args.remove.is_empty() {
+        let remove =
+            format!("  ssh root@{voter} quorate cluster remove {} --wait 10m\n", args.remove.join(" "));
+        text += &format!(
+            "\nRemove and stop the nodes:\n\n{remove}{}",
+            String::from_iter(args.remove.iter().map(stop))
+        );
+    }
+    text
+}
+
+fn continue_rotation(args: &InitArgs) -> String {
+    let file = |name: &str| quoted(&args.dir.join(name));
+    let mut text = String::new();
+    for credential in &args.rotate {
+        text += &match credential {
+            Credential::Secret => "\nThen repeat this command with --retire secret.\n".to_owned(),
+            Credential::AdminToken => format!(
+                "\nThen give all clients the last line of {}, and repeat this command with --retire admin-token.\n",
+                file(ADMIN_TOKEN)
+            ),
+            Credential::Ca => format!(
+                "\nThen make all TLS clients trust {}, which has both CAs, and repeat this command with --renew.\n",
+                file(CA_CERTIFICATE)
+            ),
+        };
+    }
+    if args.renew && args.dir.join(NEXT_CA_CERTIFICATE).exists() {
+        text += "\nThen repeat this command with --retire ca.\n";
+    }
+    if !args.retire.is_empty() {
+        text += "\nOpen connections stay. After a leak, restart one node after the other.\n";
+    }
+    text
+}

@@ -1,0 +1,248 @@
+//! Later changes with `quorate init` and `quorate install`, on files alone. `tests/docs/procedures` runs them on hosts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_testkit::process::free_ports;
+use serde_json::Value;
+
+use crate::setup::{bundle, changes_nothing, succeeds};
+
+const TOKEN: &str = "a-token-that-was-set-by-hand\n";
+
+/// An operator's directory `site` for three hosts, and the directory `etc` of the first host.
+struct Site {
+    root: tempfile::TempDir,
+    host: String,
+}
+
+impl Site {
+    fn installed() -> Site {
+        let ports = free_ports(4);
+        let site = Site { root: tempfile::tempdir().unwrap(), host: ports[0].ip().to_string() };
+        let binds = ["resp-bind", "tls-port", "peer-bind", "admin-bind"].into_iter().zip(ports);
+        let binds: String = binds.map(|(name, address)| format!(" --set {name}={address}")).collect();
+        let data = site.path("data");
+        site.init(&format!("{} 127.0.0.202 127.0.0.203{binds} --set data-dir={}", site.host, data.display()));
+        site.install("");
+        site
+    }
+
+    /// Removes all that version 0.4.0 does not write.
+    fn as_of_0_4_0(self) -> Site {
+        fs::remove_file(self.path("etc/installed.json")).unwrap();
+        self.forget_history();
+        self
+    }
+
+    fn forget_history(&self) {
+        for host in [&self.host, "127.0.0.202", "127.0.0.203"] {
+            let mut old = self.bundle(host);
+            old.as_object_mut().unwrap().remove("history").unwrap();
+            self.write(&format!("site/{host}.bundle"), &old.to_string());
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    fn configure(&self, lines: &str) {
+        self.write("etc/quorate.toml", &(self.read("etc/quorate.toml") + lines));
+    }
+
+    fn bundle(&self, host: &str) -> Value {
+        bundle(&self.path("site"), host)
+    }
+
+    fn init_line(&self, more: &str) -> String {
+        format!("init --dir {} {more}", self.path("site").display())
+    }
+
+    fn init(&self, more: &str) -> String {
+        succeeds(&self.init_line(more))
+    }
+
+    fn install_line(&self, bundle: &Path, more: &str) -> String {
+        let user = if rustix::process::geteuid().is_root() { "--run-as root" } else { "" };
+        format!("install --dir {} {user} {} {more}", self.path("etc").display(), bundle.display())
+    }
+
+    fn own_bundle(&self) -> PathBuf {
+        self.path(&format!("site/{}.bundle", self.host))
+    }
+
+    fn install(&self, more: &str) -> String {
+        succeeds(&self.install_line(&self.own_bundle(), more))
+    }
+
+    #[track_caller]
+    fn rejects_install(&self, more: &str, message: &str) {
+        changes_nothing(self.root.path(), &self.install_line(&self.own_bundle(), more), 3, message);
+    }
+
+    fn update_directory(&self) -> String {
+        self.write(
+            "printed",
+            &succeeds(&format!("install --print-bundle --dir {}", self.path("etc").display())),
+        );
+        self.init(&format!("--from {}", self.path("printed").display()))
+    }
+}
+
+fn of_both_versions() -> [Site; 2] {
+    [Site::installed(), Site::installed().as_of_0_4_0()]
+}
+
+#[test]
+fn a_bundle_keeps_what_only_the_host_has_changed() {
+    for site in of_both_versions() {
+        site.write("etc/admin-token", TOKEN);
+        site.write("etc/secret", TOKEN);
+        site.configure("# Slow disks.\nelection = \"2s\"\n");
+        site.init("--set read-mode=lease --set tls-auth-clients= --renew");
+        let said = site.install("--replace");
+        assert!(said.contains("own values of: admin-token, election, secret."), "{said}");
+        let config = site.read("etc/quorate.toml");
+        assert!(config.contains("# Slow disks.\nelection = \"2s\"\nread-mode = \"lease\"\n"), "{config}");
+        assert!(!config.contains("tls-auth-clients"), "{config}");
+        assert_eq!([site.read("etc/admin-token"), site.read("etc/secret")], [TOKEN; 2]);
+        assert_eq!(site.bundle(&site.host)["key"], site.read("etc/node.key"));
+        changes_nothing(site.root.path(), &site.install_line(&site.own_bundle(), ""), 0, "already installed");
+    }
+}
+
+#[test]
+fn a_change_on_both_sides_stops_the_installation() {
+    for site in of_both_versions() {
+        site.configure("election = \"2s\"\n");
+        site.write("etc/admin-token", TOKEN);
+        site.init("--set election=3s --rotate admin-token");
+        site.rejects_install("--replace", "admin-token, election (host: 2s, bundle: 3s)");
+        site.update_directory();
+        site.init("--rotate admin-token");
+        site.install("--replace --overwrite election");
+        assert!(site.read("etc/quorate.toml").contains("election = \"3s\""));
+        assert!(site.read("etc/admin-token").starts_with(TOKEN));
+        assert_eq!(site.read("etc/admin-token").lines().count(), 2);
+    }
+}
+
+#[test]
+fn a_bundle_of_0_4_0_changes_settings_but_no_credential_on_a_host_of_0_4_0() {
+    let site = Site::installed();
+    site.init("--set hold-max=20s");
+    let site = site.as_of_0_4_0();
+    site.configure("hold-max = \"15s\"\nelection = \"2s\"\n");
+    let first = site.read("etc/admin-token");
+    site.write("etc/admin-token", TOKEN);
+    site.rejects_install("--replace", "on this host: admin-token.");
+    site.write("etc/admin-token", &first);
+    site.install("--replace");
+    assert!(site.read("etc/quorate.toml").ends_with("hold-max = \"20s\"\nelection = \"2s\"\n"));
+}
+
+#[test]
+fn a_spare_port_is_no_change_of_the_host() {
+    for has_record in [true, false] {
+        let site = Site::installed();
+        let config = site.read("etc/quorate.toml");
+        site.install(&format!("--replace --spare-port {}", free_ports(1)[0].port()));
+        assert!(!site.read("etc/quorate.toml").contains("tls-port"));
+        if !has_record {
+            fs::remove_file(site.path("etc/installed.json")).unwrap();
+        }
+        site.install("--replace");
+        assert_eq!(site.read("etc/quorate.toml").parse::<toml::Table>(), config.parse());
+    }
+}
+
+#[test]
+fn rotated_credentials_do_not_return_with_an_old_bundle() {
+    for site in of_both_versions() {
+        let names = ["secret", "admin-token", "ca.crt"];
+        let first = names.map(|name| site.read(&format!("etc/{name}")));
+        fs::copy(site.own_bundle(), site.path("old.bundle")).unwrap();
+        changes_nothing(
+            site.root.path(),
+            &site.init_line("--retire secret"),
+            2,
+            "no rotation of secret has begun",
+        );
+        let rotate = site.init_line("--rotate secret admin-token ca");
+        succeeds(&rotate);
+        changes_nothing(site.root.path(), &rotate, 0, "--retire secret");
+        changes_nothing(
+            site.root.path(),
+            &site.init_line("--retire ca"),
+            2,
+            "no certificate from the new CA",
+        );
+        for step in ["--renew", "--retire secret admin-token ca"] {
+            site.install("--replace");
+            assert!(
+                names.iter().zip(&first).all(|(name, old)| site.read(&format!("etc/{name}")).contains(old))
+            );
+            site.init(step);
+        }
+        site.install("--replace");
+        assert!(names.iter().zip(&first).all(|(name, old)| !site.read(&format!("etc/{name}")).contains(old)));
+        let old = site.install_line(&site.path("old.bundle"), "--replace");
+        changes_nothing(site.root.path(), &old, 3, "would bring back a retired");
+    }
+}
+
+#[test]
+fn a_lost_directory_is_rebuilt_from_a_host() {
+    for site in of_both_versions() {
+        site.init("--name lb.example --renew");
+        site.install("--certificates");
+        let before = site.bundle("127.0.0.203");
+        site.configure("leader-priority = 2\n");
+        site.write("etc/admin-token", TOKEN);
+        fs::remove_dir_all(site.path("site")).unwrap();
+        assert!(site.update_directory().contains("also be valid for lb.example."));
+        let after = site.bundle("127.0.0.203");
+        assert_eq!((&after["settings"], &after["secret"]), (&before["settings"], &before["secret"]));
+        assert_eq!((&after["admin_token"], &after["certificate"]), (&TOKEN.into(), &"".into()));
+        changes_nothing(site.root.path(), &site.init_line("--renew"), 2, "--rotate ca");
+        for step in ["--rotate ca", "--renew", "--retire ca"] {
+            site.init(step);
+            site.install("--certificates");
+        }
+        assert_ne!(before["ca_certificate"], site.read("etc/ca.crt"));
+    }
+}
+
+#[test]
+fn hosts_keep_their_numbers_and_no_number_is_added_twice() {
+    let site = Site::installed();
+    let settings = |last: u8| site.bundle(&format!("127.0.0.{last}"))["settings"].clone();
+    let voters = || {
+        let peers = site.bundle(&site.host)["settings"]["peers"].as_str().unwrap().to_owned();
+        let short = |peer: &str| peer.rsplit_once(':').unwrap().0.replace("127.0.0.", "");
+        peers.split(',').skip(1).map(short).collect::<Vec<_>>().join(" ")
+    };
+    assert!(!site.init("--add 127.0.0.204").contains("promote"));
+    assert!(voters() == "2=202 3=203" && settings(204)["join"].is_string() && settings(204)["node"] == "4");
+    assert!(
+        site.init("--replace 127.0.0.202=127.0.0.204").contains("cluster replace 127.0.0.202 127.0.0.204")
+    );
+    assert!(voters() == "3=203 4=204" && settings(204)["join"].is_null());
+    assert!(site.init("--add 127.0.0.205 127.0.0.206").contains("promote 127.0.0.205 127.0.0.206"));
+    assert!(site.init("--remove 127.0.0.203 127.0.0.206").contains("cluster remove 127.0.0.203 127.0.0.206"));
+    site.init("--rename 127.0.0.205=127.0.0.207");
+    site.init("--add 127.0.0.208");
+    site.init("--add 127.0.0.208 127.0.0.202");
+    assert_eq!(voters(), "4=204 5=207 7=208 8=202");
+    assert!(!site.init("--replace 127.0.0.204=127.0.0.209").contains("cluster add"));
+    assert!(site.init("--replace 127.0.0.209=127.0.0.204").contains("cluster add --peer 127.0.0.204:"));
+}
