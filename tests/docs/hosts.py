@@ -30,6 +30,8 @@ NAMES = {
     "f": "f.example f",
 }
 ADDRESSES = {name: f"10.9.0.{number}" for number, name in enumerate(NAMES, 1)}
+# Each host has a second name, which ends in this.
+RENAMED = "-new"
 ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
@@ -177,6 +179,7 @@ class Site:
         for stand_in in STAND_INS.iterdir():
             shutil.copy(stand_in, root / "usr/local/bin" / stand_in.name)
         names = [f"{ADDRESSES[name]} {names}\n" for name, names in NAMES.items()]
+        names += [f"{ADDRESSES[name]} {name}{RENAMED}.example\n" for name in NAMES]
         (root / "etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(names))
         (root / "etc/suite-hosts").write_text(str(self.folder.resolve()))
         run("umount", "--recursive", "--lazy", root)
@@ -185,6 +188,9 @@ class Site:
         if name not in self.hosts:
             self.hosts[name] = Host(name, self.folder / "template/upper", self.folder / name)
         return self.hosts[name]
+
+    def discard(self, name: str) -> None:
+        self.hosts.pop(name).switch_off(self.logs)
 
     def clear(self):
         for host in self.hosts.values():

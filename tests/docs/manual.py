@@ -229,8 +229,6 @@ def scaling(reader: Reader, cluster: Cluster):
     join("d")
     join("e")
     run(reader, [promote])
-    join("f")
-    as_written(reader, cluster)
 
 
 # In the order in which they run: pages that discard the cluster come last.

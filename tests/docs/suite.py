@@ -8,6 +8,7 @@ import time
 import bundles
 import manual
 import pages
+import procedures
 import stories
 from hosts import Failed, Site
 
@@ -20,6 +21,9 @@ def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--package", type=pathlib.Path, required=True)
     parser.add_argument("--work", type=pathlib.Path, required=True)
+    parser.add_argument("--seed", type=int, action="append", default=[])
+    parser.add_argument("--steps", type=int, default=12)
+    parser.add_argument("--set-up-by", type=pathlib.Path)
     parser.add_argument("pages", nargs="*", metavar="PAGE")
     args = parser.parse_args()
     paths = [*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")]
@@ -35,8 +39,13 @@ def main() -> int:
     if stale := left_out.stale():
         raise pages.Wrong("not-run.toml names what the documentation does not have:\n  " + "\n  ".join(stale))
 
-    bundles.adopt_later_tasks(found, manual.DEPLOY)
     site = Site(args.package, args.work)
+    if args.seed:
+        results = [procedures.run(site, found, seed, args.steps, args.set_up_by) for seed in args.seed]
+        return 0 if all(results) else 1
+    for page, section in procedures.OWN_SECTIONS:
+        found[page] = [block for block in found[page] if block.section != section]
+    bundles.adopt_later_tasks(found, manual.DEPLOY)
     cluster = manual.Cluster(site, [block for block in found[manual.DEPLOY] if block.section == "Manual set-up"])
     passed = failed = 0
     for page in [*(page for page in found if page not in manual.STORIES), *manual.STORIES]:
