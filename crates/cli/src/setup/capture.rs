@@ -7,8 +7,9 @@ use quorate_server::ServeOptions;
 use quorate_settings::HostPort;
 
 use super::bundle::{self, Bundle, CERTIFICATE, CONFIG, FILE_SETTINGS, KEY, Member, SHARED_FILES};
+use super::changes::Changes;
 use super::history::digest;
-use super::init::{Changes, bundle_name, read_required};
+use super::init::{bundle_name, read_required};
 use super::installed::Installed;
 use super::merge::is_file;
 use super::rotation::NEXT_CA_CERTIFICATE;
@@ -48,7 +49,7 @@ pub(super) fn from_host(host: &Installed) -> Result<Bundle, Failure> {
         settings,
         secret: file(SECRET)?,
         admin_token: file(ADMIN_TOKEN)?,
-        password: file(PASSWORD)?,
+        password: host.files.get(PASSWORD).cloned().unwrap_or_default(),
         ca_certificate: file(CA_CERTIFICATE)?,
         certificate: file(CERTIFICATE)?,
         key: file(KEY)?,
@@ -90,6 +91,7 @@ pub(super) fn site(captured: &Bundle) -> Result<Site, Failure> {
     Ok(Site {
         hosts,
         profile: captured.profile,
+        no_password: captured.password.is_empty(),
         settings,
         numbers: members.iter().map(|member| (member.host.clone(), member.number)).collect(),
         learners: members

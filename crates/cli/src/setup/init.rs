@@ -1,9 +1,7 @@
 //! `quorate init`: writes the secrets of a cluster and one bundle per host into the operator's directory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder};
 use std::net::IpAddr;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
@@ -13,6 +11,7 @@ use quorate_settings::HostPort;
 use quorate_tls::{Authority, Files, Identity};
 
 use super::bundle::{self, Bundle, FILE_SETTINGS};
+use super::changes::Changes;
 use super::rotation::{self, Credential, NEXT_CA_CERTIFICATE};
 use super::site::{self, OWN_SETTINGS, Profile, Site};
 use super::steps::{self, Written};
@@ -39,7 +38,7 @@ pub(crate) struct InitArgs {
     /// The application whose ports and names the cluster takes [default: redis].
     #[arg(long, value_enum, requires = "hosts")]
     profile: Option<Profile>,
-    /// The client port. The TLS port is the next one [default: that of the profile].
+    /// The client port. The TLS port is the next one; the profile hsts keeps 31415 and 31416 beside 31414 [default: that of the profile].
     #[arg(long, requires = "hosts", value_parser = clap::value_parser!(u16).range(1..65_535))]
     port: Option<u16>,
     /// Open the Sentinel port, for clients that ask for this master name.
@@ -48,6 +47,9 @@ pub(crate) struct InitArgs {
     /// Use the password in this file, such as that of the Redis that is replaced [default: a random one].
     #[arg(long, value_name = "FILE", requires = "hosts")]
     password_file: Option<PathBuf>,
+    /// Require no password, like the Redis that is replaced. Clients on other hosts also need --set protected-mode=no.
+    #[arg(long, requires = "hosts", conflicts_with = "password_file")]
+    no_password: bool,
     /// Give all nodes this setting, such as archive=/backup. An empty value removes it. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
@@ -100,83 +102,6 @@ fn pair(text: &str) -> Result<(String, String), String> {
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// The files that a run will write, in a temporary directory until all of them are valid.
-pub(super) struct Changes<'a> {
-    dir: &'a Path,
-    staging: tempfile::TempDir,
-    names: Vec<String>,
-    removed: Vec<String>,
-}
-
-impl Changes<'_> {
-    /// Returns where a file is: among the changes, or else in the operator's directory.
-    fn path(&self, name: &str) -> PathBuf {
-        if self.names.iter().any(|staged| staged == name) { self.staging.path() } else { self.dir }.join(name)
-    }
-
-    pub(super) fn read(&self, name: &str) -> Result<Option<String>, Failure> {
-        Ok(read_optional(&self.path(name))?)
-    }
-
-    /// Returns a host's bundle, unless it is missing or corrupt.
-    pub(super) fn bundle(&self, host: &str) -> Result<Option<Bundle>, Failure> {
-        let name = bundle_name(host);
-        Ok(self.read(&name)?.and_then(|text| Bundle::parse(text.as_bytes(), &name).ok()))
-    }
-
-    /// Writes a temporary file, and returns its path.
-    pub(super) fn scratch(&self, name: &str, text: &str) -> Result<PathBuf, Failure> {
-        let path = self.staging.path().join(format!("given-{name}"));
-        write_private(&path, text, None)?;
-        Ok(path)
-    }
-
-    pub(super) fn remove(&mut self, name: &str) {
-        self.removed.push(name.to_owned());
-    }
-
-    pub(super) fn existing(&mut self, name: &str) -> Result<String, Failure> {
-        self.keep(name, false, || Ok(String::new()))
-    }
-
-    pub(super) fn write(&mut self, name: &str, text: &str) -> Result<(), Failure> {
-        if self.read(name)?.as_deref() != Some(text) {
-            write_private(&self.staging.path().join(name), text, None)?;
-            self.names.push(name.to_owned());
-        }
-        Ok(())
-    }
-
-    /// Returns the text of a file that exists. A missing one is created for a new cluster only.
-    fn keep(
-        &mut self,
-        name: &str,
-        is_new: bool,
-        text: impl FnOnce() -> Result<String, Failure>,
-    ) -> Result<String, Failure> {
-        match self.read(name)? {
-            Some(existing) => Ok(existing),
-            None if is_new => text().and_then(|text| self.write(name, &text).map(|()| text)),
-            None => Err(usage(format!(
-                "{} is missing; copy it from /etc/quorate on one of the hosts",
-                self.path(name).display()
-            ))),
-        }
-    }
-
-    fn commit(&self) -> Result<(), Failure> {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(self.dir);
-        created.with_context(|| format!("cannot create {}", self.dir.display()))?;
-        for name in &self.names {
-            write_private(&self.dir.join(name), &self.read(name)?.unwrap_or_default(), None)?;
-        }
-        for path in self.removed.iter().map(|name| self.dir.join(name)).filter(|path| path.exists()) {
-            fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
-        }
-        Ok(())
-    }
-}
-
 pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     let existing = read_site(&args.dir)?;
     let captured = args.from.as_deref().map(|path| install::read_bundle(Some(path))).transpose()?;
@@ -186,8 +111,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     let site = changed_hosts(args, before.as_ref())?;
     let addresses = hosts::resolve(&site.hosts, site.voters().count(), !args.no_resolve)?;
     let mut site = changed_site(args, before.as_ref(), site, &addresses)?;
-    let staging = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let mut changes = Changes { dir: &args.dir, staging, names: Vec::new(), removed: Vec::new() };
+    let mut changes = Changes::new(&args.dir)?;
     if let Some(captured) = rebuilt {
         let own = hosts::certified_names(&captured.host, &addresses[&captured.host], &site.names);
         site.names.extend(capture::shared_names(captured, &own, &changes)?);
@@ -200,7 +124,7 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
         changes.remove(&bundle_name(former));
     }
     changes.commit()?;
-    let has_changed = !changes.names.is_empty() || !args.rotate.is_empty();
+    let has_changed = !changes.is_empty() || !args.rotate.is_empty();
     output::text(&match &before {
         _ if rebuilt.is_some() => steps::after_rebuild(args, &site),
         Some(before) if has_changed => steps::after_change(args, &site, before, &written),
@@ -298,9 +222,15 @@ fn changed_site(
         Some(_) if args.hosts.is_empty() => with_hosts,
         _ => {
             let settings = Site::first_settings(profile, args.port, args.sentinel_name.as_deref(), has_ipv6);
-            Site { profile, names: Vec::new(), settings, ..with_hosts }
+            Site { profile, no_password: args.no_password, names: Vec::new(), settings, ..with_hosts }
         }
     };
+    // The command that wrote such a site can be repeated.
+    if let Some(before) = before.filter(|before| args.port == Some(31414) && before.has_tls_on_hsts_port()) {
+        let ports =
+            before.settings.iter().filter(|(name, _)| ["resp-bind", "tls-port"].contains(&name.as_str()));
+        site.settings.extend(ports.map(|(name, value)| (name.clone(), value.clone())));
+    }
     for (name, value) in &args.set {
         if OWN_SETTINGS.contains(&name.as_str()) || FILE_SETTINGS.iter().any(|(own, _)| own == name) {
             return Err(usage(format!("--set {name}: each bundle has its own value for this setting")));
@@ -343,21 +273,10 @@ fn write_bundles(
     let ca_certificate = rotate(args, is_new, changes)?;
     let secret = changes.keep(SECRET, is_new, random_secret)?;
     let admin_token = changes.keep(ADMIN_TOKEN, is_new, random_secret)?;
-    let given =
-        args.password_file.as_deref().map(|file| read_password_file("password-file", file)).transpose()?;
-    let password = changes.keep(PASSWORD, is_new, || {
-        given.as_ref().map_or_else(random_secret, |given| Ok(format!("{given}\n")))
-    })?;
+    let password = if site.no_password { String::new() } else { password(args, is_new, changes)? };
     // The operator may have placed these files there.
     Secret::read("secret-file", &changes.path(SECRET)).map_err(usage)?;
     Secret::read("admin-token-file", &changes.path(ADMIN_TOKEN)).map_err(usage)?;
-    let kept = read_password_file("requirepass-file", &changes.path(PASSWORD))?;
-    if given.is_some_and(|given| given != kept) {
-        return Err(usage(format!(
-            "{} holds another password; nothing was changed",
-            changes.path(PASSWORD).display()
-        )));
-    }
     let mut earlier = BTreeMap::new();
     for host in before.iter().flat_map(|before| &before.hosts) {
         earlier.extend(changes.bundle(host)?.map(|bundle| (host, bundle)));
@@ -401,6 +320,22 @@ fn write_bundles(
         written.bundles.insert(host.clone(), (own.cloned(), bundle));
     }
     Ok(written)
+}
+
+fn password(args: &InitArgs, is_new: bool, changes: &mut Changes<'_>) -> Result<String, Failure> {
+    let given =
+        args.password_file.as_deref().map(|file| read_password_file("password-file", file)).transpose()?;
+    let password = changes.keep(PASSWORD, is_new, || {
+        given.as_ref().map_or_else(random_secret, |given| Ok(format!("{given}\n")))
+    })?;
+    let kept = read_password_file("requirepass-file", &changes.path(PASSWORD))?;
+    if given.is_some_and(|given| given != kept) {
+        return Err(usage(format!(
+            "{} holds another password; nothing was changed",
+            changes.path(PASSWORD).display()
+        )));
+    }
+    Ok(password)
 }
 
 /// Returns the certificate that a host's bundle keeps, which is empty if the host has one that the directory lacks.
@@ -538,11 +473,8 @@ fn first_steps(args: &InitArgs, site: &Site, before: Option<&Site>) -> String {
         ("rediss", "tls-port", format!("    with the CA in {}", file(CA_CERTIFICATE))),
     ] {
         if let Some(port) = site.port(setting) {
-            text += &format!(
-                "  {scheme}://:$(cat {})@{}{note}\n",
-                file(PASSWORD),
-                HostPort { host: first, port }
-            );
+            let login = if site.no_password { String::new() } else { format!(":$(cat {})@", file(PASSWORD)) };
+            text += &format!("  {scheme}://{login}{}{note}\n", HostPort { host: first, port });
         }
     }
     text

@@ -43,9 +43,8 @@ impl Merge<'_> {
         let (files, record) = (host.files.clone(), host.record.clone());
         let mut merged = Merged { config, files, record, kept: Vec::new() };
         let (mut present, mut wanted) = (host.settings()?, bundle.items());
-        wanted.extend(
-            FILE_SETTINGS.map(|(name, file)| (name.into(), host.dir.join(file).display().to_string())),
-        );
+        wanted
+            .extend(bundle.file_settings(&host.dir).into_iter().map(|(name, path)| (name.to_owned(), path)));
         if host.config.is_none() {
             present.extend(wanted.clone().into_iter().filter(|(name, _)| !is_file(name)));
         }
@@ -90,12 +89,9 @@ impl Merge<'_> {
     }
 
     fn covers(&self, name: &str, wanted: &Items) -> bool {
-        match name {
-            // A rebuilt directory does not have the certificates of the other hosts.
-            CERTIFICATE => wanted.contains_key(name),
-            CA_CERTIFICATE => true,
-            _ => !self.only_certificates,
-        }
+        // A rebuilt directory lacks the certificates of the other hosts, and a cluster may have no password.
+        let is_omitted = is_file(name) && !wanted.contains_key(name);
+        !is_omitted && (!self.only_certificates || [CA_CERTIFICATE, CERTIFICATE].contains(&name))
     }
 
     fn who_changed(&self, name: &str, present: &Items, new: Option<&str>) -> Result<Changed, Failure> {

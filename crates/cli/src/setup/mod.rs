@@ -11,6 +11,7 @@
 
 mod bundle;
 mod capture;
+mod changes;
 mod history;
 mod hosts;
 pub(crate) mod init;

@@ -4,7 +4,8 @@
 use clap::ValueEnum;
 use quorate_tls::Authority;
 
-use super::init::{CA_KEY, Changes, random_secret};
+use super::changes::Changes;
+use super::init::{CA_KEY, random_secret};
 use super::{ADMIN_TOKEN, CA_CERTIFICATE, SECRET};
 use crate::exit::Failure;
 use crate::usage;

@@ -37,6 +37,7 @@ pub(in crate::doctor) fn of_host(node: Option<u64>, facts: &NodeFacts) -> Vec<Fi
         disk_space(node, facts.disk),
         disk_filling(node, facts),
         process_memory(node, facts.memory),
+        apply_paused(node, facts),
         throttling(node, facts.trends.host),
         swapping(node, facts.trends.host),
         expiring_certificates(node, &facts.certificates),
@@ -96,6 +97,15 @@ fn disk_filling(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
             .evidence(format!("Without the log, {}", forecast_evidence(forecast, bytes)))
             .remedy("Find the files outside `data-dir` that grow on the volume and move them elsewhere, or grow the volume."),
     )
+}
+
+fn apply_paused(node: Option<u64>, facts: &NodeFacts) -> Option<Finding> {
+    facts.is_apply_paused.then(|| {
+        let summary = format!("Writes on {} wait for memory.", subject(node));
+        Finding::new(Kind::ApplyPaused, Severity::Warning, node, summary)
+            .evidence("It is at its memory limit until a snapshot or an RDB file is written, or memory is compacted")
+            .remedy("Check the disks of `data-dir` and `rdb-file`. Lower `maxmemory`, or give the node more memory.")
+    })
 }
 
 fn throttling(node: Option<u64>, host: HostPressure) -> Option<Finding> {
@@ -242,7 +252,10 @@ fn expiring_certificates(node: Option<u64>, certificates: &[Certificate]) -> Opt
     Some(
         Finding::new(Kind::CertificateExpiring, severity, node, summary)
             .evidence(join(expiring().map(describe), ". "))
-            .remedy("Replace the certificate and key files. A running node reloads them without a restart."),
+            .remedy(
+                "Run `quorate init --renew` and the commands that it prints, or replace the certificate and key \
+                 files. A running node reloads them without a restart.",
+            ),
     )
 }
 
