@@ -69,7 +69,10 @@ fn restore_set(cluster: &Cluster, keys: impl Iterator<Item = String>, idle_secon
         return redis.call('DEL', 'model')";
     let args: Vec<String> =
         ["EVAL", script, "0", &idle_seconds.to_string()].map(str::to_owned).into_iter().chain(keys).collect();
-    assert_eq!(cluster.client(0).call(&args).ok(), Some(Value::Integer(1)));
+    assert_eq!(
+        cluster.client(0).call(&Vec::from_iter(args.iter().map(String::as_str))).ok(),
+        Some(Value::Integer(1))
+    );
 }
 
 #[test]
@@ -121,7 +124,10 @@ fn a_policy_that_is_set_later_knows_the_earlier_reads() {
     );
     until("eviction", STARTUP_TIMEOUT, || (info(&cluster, 0, "used_memory") <= limit).then_some(()));
     let exists: Vec<String> = ["EXISTS".to_owned()].into_iter().chain(hot()).collect();
-    assert_eq!(client.call(&exists).ok(), Some(Value::Integer(50)));
+    assert_eq!(
+        client.call(&Vec::from_iter(exists.iter().map(String::as_str))).ok(),
+        Some(Value::Integer(50))
+    );
 }
 
 #[test]
