@@ -213,7 +213,42 @@ fn parse_response(body: &[u8]) -> Option<Cached> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
+    use object_store::client::{HttpError, HttpResponse, HttpService};
+
     use super::*;
+
+    /// Sends its responses in order, without a network.
+    #[derive(Debug)]
+    struct Script(Mutex<VecDeque<String>>);
+
+    impl HttpService for Script {
+        fn call<'this, 'future>(
+            &'this self,
+            _: HttpRequest,
+        ) -> BoxFuture<'future, Result<HttpResponse, HttpError>>
+        where
+            'this: 'future,
+            Self: 'future,
+        {
+            Box::pin(async { Ok(HttpResponse::new(self.0.lock().await.pop_front().unwrap().into())) })
+        }
+    }
+
+    #[tokio::test]
+    async fn keys_are_refreshed_before_they_expire_and_outlast_a_failure() {
+        let expiry = Timestamp::now() + REFRESH_MARGIN / 2;
+        let keys =
+            |id: &str| format!(r#"{{"AccessKeyId":"{id}","SecretAccessKey":"s","Expiration":"{expiry}"}}"#);
+        let script = Script(Mutex::new([String::new(), keys("first"), String::new(), keys("second")].into()));
+        let variable = |name: &str| (name == FULL_URI).then(|| "http://localhost/".to_owned());
+        let agent = Agent::of(&variable, HttpClient::new(script)).unwrap().unwrap();
+        for expected in ["first", "first", "second"] {
+            assert_eq!(agent.current_keys().await.unwrap().key_id, expected);
+            agent.cached.lock().await.as_mut().unwrap().last_fetch -= REFRESH_INTERVAL;
+        }
+    }
 
     /// Parses only: no request is sent.
     #[test]
