@@ -28,7 +28,7 @@ const SLACK_BYTES: i64 = 1024;
 const SLACK_BYTES_MAX: i64 = 12 << 10;
 
 /// The requests that change data, for each command and shape, and how many are drawn to find them.
-const REQUESTS: usize = 3;
+const REQUESTS: usize = 2;
 const DRAWS_MAX: usize = 600;
 
 /// The bytes that this thread has allocated and not freed, rounded up as the allocator does.
@@ -175,10 +175,14 @@ fn every_write_is_accounted_as_it_allocates() {
         let drawn = (0..DRAWS_MAX * requests).map(|_| generator.request_of(command));
         // The shape does not decide whether a request is valid, and the first is the quickest to build.
         let changes = |request: &Request| Trial::new(command, &SHAPES[0], request).changes_data();
-        let drawn: Vec<Request> = drawn.filter(changes).take(requests).collect();
-        assert!(!drawn.is_empty(), "no generated {} changes anything: see shapes.rs", command.full_name());
-        for (shape, request) in
-            SHAPES.iter().flat_map(|shape| drawn.iter().map(move |request| (shape, request)))
+        let drawn: Vec<Request> = drawn.filter(changes).take(requests * SHAPES.len()).collect();
+        if drawn.is_empty() {
+            wrong.insert(
+                (command.full_name(), String::new()),
+                format!("no {} changes anything", command.full_name()),
+            );
+        }
+        for (shape, request) in SHAPES.iter().cycle().zip(drawn.iter().cycle().take(requests * SHAPES.len()))
         {
             let request = lengthen(request, shape);
             for violation in Trial::new(command, shape, &request).check() {

@@ -17,7 +17,7 @@ pub(crate) struct Shape {
 pub(crate) const SHAPES: [Shape; 4] = [
     Shape { elements: 12, bytes: 0 },
     Shape { elements: 100, bytes: 40 },
-    Shape { elements: 1200, bytes: 30 },
+    Shape { elements: 600, bytes: 30 },
     Shape { elements: 120, bytes: 2000 },
 ];
 

@@ -363,7 +363,7 @@ fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
             !["delref", "acked"].iter().any(|word| has(word))
         }
         b"msetex" => {
-            let times = request.windows(2).filter(|pair| pair[0].to_ascii_lowercase().ends_with(b"x"));
+            let times = request[1..].windows(2).filter(|pair| pair[0].to_ascii_lowercase().ends_with(b"x"));
             times.filter_map(|pair| std::str::from_utf8(&pair[1]).ok()?.parse::<i64>().ok()).all(is_far)
         }
         // These would block.
