@@ -201,7 +201,7 @@ impl DiskAdmission {
 
 #[cfg(test)]
 mod tests {
-    use quorate_keyspace::{Millis, Seed, Value, Version};
+    use quorate_keyspace::{Seed, Value, Version};
     use quorate_resp::Protocol;
 
     use super::*;
@@ -255,7 +255,7 @@ mod tests {
             assert!(purpose(&line, &state) <= Some(Purpose::Change), "{line}");
         }
         let db = state.keyspace.db_mut(DbIndex::default());
-        db.set(b"key", Value::string(&[7; 100]), None, Millis(0), Version::default());
+        db.set(b"key", Value::string(&[7; 100]), None, Version::default());
         let mostly_missing = format!("del key {}", "k".repeat(1000));
         for line in
             ["expire key 9", "getex key", "delifeq key other", "swapdb 0 1", "del other", &mostly_missing]

@@ -51,7 +51,7 @@ fn remedy(facts: &Facts, failed: &Ongoing) -> String {
         ),
         "OOM" => format!("Raise the memory limit that the error names, or {DELETE_DATA}."),
         "MISCONF" => "Free space on the data volume, or send smaller requests.".into(),
-        "BUSY" => "Find the long command with `SLOWLOG GET`, and split its work.".into(),
+        "BUSY" => "Unless a node waits for memory, find the long command with `SLOWLOG GET`, and split its work.".into(),
         "NOAUTH" => "The clients do not log in. Configure them with the cluster's password.".into(),
         "WRONGPASS" => "Correct the clients' password, or enable their user. `ACL LOG` shows the user.".into(),
         "NOPERM" => "`ACL LOG` shows the user and the permission that it lacks. Grant it with `ACL SETUSER USER \
