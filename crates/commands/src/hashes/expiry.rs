@@ -220,7 +220,11 @@ impl Write<'_> {
         if !changed.any {
             return changed;
         }
-        let mut entry = self.get_mut_at(key, Place::Fields(fields)).expect("the hash was found");
+        let is_past = |at: Option<Option<Millis>>| at.flatten().is_some_and(|at| at <= now);
+        let removes = hash
+            .is_some_and(|hash| fields.iter().any(|field| is_past(hash.expires(field).and_then(&wanted))));
+        let place = if removes { Place::Fields(fields) } else { Place::Expiries(fields) };
+        let mut entry = self.get_mut_at(key, place).expect("the hash was found");
         let hash = hash_mut(&mut entry);
         for (field, outcome) in fields.iter().zip(&mut changed.outcomes) {
             // A repeated field sees the result of its earlier occurrence.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use quorate_commands::{Args, Command, Flag, State, all_commands, keys};
 use quorate_conformance::measured::Measured;
 use quorate_conformance::random::{Generator, Known, Request, WORDS, seeded};
-use quorate_keyspace::{DbIndex, JournalCharge, Keyspace};
+use quorate_keyspace::{DATABASES, DbIndex, JournalCharge, Keyspace, Version};
 
 use self::shapes::{SHAPES, Shape};
 
@@ -89,6 +89,10 @@ impl<'a> Trial<'a> {
 
     fn node(&self) -> Measured {
         let mut node = Measured::new();
+        // A database's first removal allocates a table for `WATCH`, whose size is fixed.
+        for db in DbIndex::all().take(DATABASES) {
+            node.state.keyspace.db_mut(db).mark_removed(b"", Version(1));
+        }
         self.keys.iter().for_each(|key| self.shape.fill(&mut node, key));
         drop(node.state.keyspace.take_garbage());
         node
@@ -96,7 +100,8 @@ impl<'a> Trial<'a> {
 
     /// Returns whether the request succeeds and changes the data.
     fn changes_data(&self) -> bool {
-        let mut node = self.node();
+        let mut node = Measured::new();
+        self.keys.iter().for_each(|key| self.shape.fill(&mut node, key));
         let before = node.state.keyspace.digest();
         node.try_run(&words(self.request)) && node.state.keyspace.digest() != before
     }

@@ -14,11 +14,13 @@ use crate::sides::Connection;
 
 /// The requests of each command, under each policy and in each [`Way`].
 const REQUESTS: usize = 6;
-/// The idle time or the counter with which every key starts.
-const START: i64 = 100;
+/// The idle time or the counter with which every key starts. A run takes much less than this time.
+const IDLE_SECONDS: i64 = 10_000;
+const COUNTER: i64 = 100;
 /// The keys of each class, and the new keys that then push some of them out.
 const CLASS_KEYS: usize = 500;
 const NEW_KEYS: usize = 1000;
+const PIPELINE_REQUESTS: usize = 20;
 /// The most by which a class's share of survivors may differ. Both servers sample at random.
 const SHARE_TOLERANCE: f64 = 0.15;
 
@@ -115,7 +117,7 @@ fn effects(
 ) -> Vec<Option<Vec<&'static str>>> {
     let is_lfu = policy.ends_with("lfu");
     reset(server, policy);
-    server.run(&values(None).iter().collect::<Vec<_>>());
+    pipeline(server, values(None));
     let names = FAMILIES.iter().copied().flatten();
     let mut dump =
         |name: &[u8]| Some(server.run(&[&request(&[b"DUMP", name])])[0].value.as_bytes()?.to_vec());
@@ -130,13 +132,28 @@ fn effects(
         Some(restore(&key, 0, payloads.get(name)?, is_lfu))
     };
     let restores: Vec<Request> = requests.iter().flat_map(keys_of).filter_map(restore).collect();
-    server.run(&restores.iter().collect::<Vec<_>>());
-    let succeeded: Vec<bool> = requests.iter().map(|request| send(server, way, request)).collect();
+    pipeline(server, restores);
+    let sent: Vec<Vec<Request>> = requests.iter().map(|request| wrap(way, request)).collect();
+    let mut replies = pipeline(server, sent.concat()).into_iter();
+    let mut succeeds = |sent: &Vec<Request>| match (way, replies.nth(sent.len() - 1).expect("a reply")) {
+        (Way::InTransaction, Value::Array(replies)) => !matches!(replies.last(), Some(Value::Error(_))),
+        (_, reply) => !matches!(reply, Value::Error(_)),
+    };
+    let succeeded: Vec<bool> = sent.iter().map(&mut succeeds).collect();
     await_accesses(server, is_lfu);
-    let effects = requests.iter().zip(succeeded).map(|(request, has_succeeded)| {
-        has_succeeded.then(|| keys_of(request).iter().map(|key| effect(server, key, is_lfu)).collect())
-    });
-    effects.collect()
+    let queries = requests.iter().flat_map(keys_of).map(|key| query(&key, is_lfu)).collect();
+    let mut effects = pipeline(server, queries).into_iter().map(|reply| effect(&reply, is_lfu));
+    let of_request = |(request, has_succeeded): (&Request, bool)| {
+        let effects = effects.by_ref().take(keys_of(request).len()).collect();
+        has_succeeded.then_some(effects)
+    };
+    requests.iter().zip(succeeded).map(of_request).collect()
+}
+
+/// Sends requests a few at a time, because Redis counts its buffers against `maxmemory`.
+fn pipeline(server: &mut Connection, requests: Vec<Request>) -> Vec<Value> {
+    let answers = requests.chunks(PIPELINE_REQUESTS).flat_map(|some| server.run(&Vec::from_iter(some)));
+    answers.map(|answer| answer.value).collect()
 }
 
 fn reset(server: &mut Connection, policy: &str) {
@@ -148,14 +165,13 @@ fn reset(server: &mut Connection, policy: &str) {
 }
 
 fn restore(key: &[u8], ttl_millis: u64, payload: &[u8], is_lfu: bool) -> Request {
-    let (ttl, start) = (ttl_millis.to_string(), START.to_string());
+    let (ttl, start) = (ttl_millis.to_string(), if is_lfu { COUNTER } else { IDLE_SECONDS }.to_string());
     let option: &[u8] = if is_lfu { b"FREQ" } else { b"IDLETIME" };
     request(&[b"RESTORE", key, ttl.as_bytes(), payload, b"REPLACE", option, start.as_bytes()])
 }
 
-/// Returns whether the request succeeds.
-fn send(server: &mut Connection, way: Way, sent: &Request) -> bool {
-    let requests = match way {
+fn wrap(way: Way, sent: &Request) -> Vec<Request> {
+    match way {
         Way::Directly => vec![sent.clone()],
         Way::InScript => {
             let script = b"redis.call('INCR', 'written') redis.call(unpack(ARGV))";
@@ -164,19 +180,18 @@ fn send(server: &mut Connection, way: Way, sent: &Request) -> bool {
         Way::InTransaction => {
             vec![request(&[b"MULTI"]), request(&[b"INCR", b"written"]), sent.clone(), request(&[b"EXEC"])]
         }
-    };
-    match (way, server.run(&requests.iter().collect::<Vec<_>>()).pop().expect("a reply").value) {
-        (Way::InTransaction, Value::Array(replies)) => !matches!(replies.last(), Some(Value::Error(_))),
-        (_, reply) => !matches!(reply, Value::Error(_)),
     }
 }
 
-fn effect(server: &mut Connection, key: &[u8], is_lfu: bool) -> &'static str {
-    let subcommand: &[u8] = if is_lfu { b"FREQ" } else { b"IDLETIME" };
-    match server.run(&[&request(&[b"OBJECT", subcommand, key])])[0].value {
-        Value::Integer(counter) if is_lfu && counter > START => "accessed",
-        Value::Integer(counter) if is_lfu && counter < START => "new",
-        Value::Integer(idle) if !is_lfu && idle < START => "accessed",
+fn query(key: &[u8], is_lfu: bool) -> Request {
+    request(&[b"OBJECT", if is_lfu { b"FREQ" } else { b"IDLETIME" }, key])
+}
+
+fn effect(reply: &Value, is_lfu: bool) -> &'static str {
+    match *reply {
+        Value::Integer(counter) if is_lfu && counter > COUNTER => "accessed",
+        Value::Integer(counter) if is_lfu && counter < COUNTER => "new",
+        Value::Integer(idle) if !is_lfu && idle < IDLE_SECONDS => "accessed",
         Value::Integer(_) => "not accessed",
         _ => "missing",
     }
@@ -189,7 +204,7 @@ fn await_accesses(server: &mut Connection, is_lfu: bool) {
     server.run(&[&restore(b"marker", 0, payload.as_bytes().expect("a payload"), is_lfu)]);
     server.call(&["GET", "marker"]);
     let deadline = Instant::now() + Duration::from_secs(60);
-    while effect(server, b"marker", is_lfu) != "accessed" {
+    while effect(&server.run(&[&query(b"marker", is_lfu)])[0].value, is_lfu) != "accessed" {
         assert!(Instant::now() < deadline, "a GET does not count as an access");
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -198,26 +213,23 @@ fn await_accesses(server: &mut Connection, is_lfu: bool) {
 /// Fills a cache under the policy `before`, and overfills it under `policy`. Returns the share of survivors among keys
 /// without a TTL, with a short one and with a long one: first the keys that were not read, then those that were.
 fn survivors(server: &mut Connection, before: &str, policy: &str) -> Vec<f64> {
-    let (is_lfu, page) = (before.ends_with("lfu"), "p".repeat(4000));
+    let (is_lfu, page) = (before.ends_with("lfu"), "p".repeat(2000));
     reset(server, before);
     server.call(&["SET", "page", &page]);
     let payload = server.call(&["DUMP", "page"]).value;
     let name = |class: usize, n: usize| format!("{class}:{n}").into_bytes();
-    for n in 0..CLASS_KEYS {
-        let create = |class: usize| {
-            let ttl_millis = [0, 1_000_000, 9_000_000][class % 3];
-            let mut request =
-                restore(&name(class, n), ttl_millis, payload.as_bytes().expect("a payload"), is_lfu);
-            // Start with the counter of a new key.
-            request.truncate(if is_lfu { 5 } else { 7 });
-            request
-        };
-        server.run(&(0..6).map(create).collect::<Vec<_>>().iter().collect::<Vec<_>>());
-    }
-    for class in 3..6 {
-        let reads: Vec<Request> = (0..CLASS_KEYS).map(|n| request(&[b"STRLEN", &name(class, n)])).collect();
-        server.run(&reads.iter().collect::<Vec<_>>());
-    }
+    let keys = (0..CLASS_KEYS).flat_map(|n| (0..6).map(move |class| (class, n)));
+    let create = |(class, n): (usize, usize)| {
+        let ttl_millis = [0, 1_000_000, 9_000_000][class % 3];
+        let mut request =
+            restore(&name(class, n), ttl_millis, payload.as_bytes().expect("a payload"), is_lfu);
+        // Start with the counter of a new key.
+        request.truncate(if is_lfu { 5 } else { 7 });
+        request
+    };
+    pipeline(server, keys.clone().map(create).collect());
+    let hot = keys.filter(|(class, _)| *class >= 3);
+    pipeline(server, hot.map(|(class, n)| request(&[b"STRLEN", &name(class, n)])).collect());
     if before.contains("-l") {
         await_accesses(server, is_lfu);
     }
@@ -231,9 +243,8 @@ fn survivors(server: &mut Connection, before: &str, policy: &str) -> Vec<f64> {
         "maxmemory",
         used.expect("the memory in use"),
     ]);
-    for n in 0..NEW_KEYS {
-        server.call(&["SET", &format!("new:{n}"), &page, "EX", "20000"]);
-    }
+    let set = |n| request(&[b"SET", &name(6, n), page.as_bytes(), b"EX", b"20000"]);
+    pipeline(server, (0..NEW_KEYS).map(set).collect());
     let share = |class: usize| {
         let exists = [vec![b"EXISTS".to_vec()], (0..CLASS_KEYS).map(|n| name(class, n)).collect()].concat();
         let Value::Integer(left) = server.run(&[&exists])[0].value else { panic!("a count") };

@@ -54,6 +54,8 @@ pub enum Place<'a> {
     },
     /// These fields of a hash.
     Fields(&'a [&'a [u8]]),
+    /// The expiries of these fields of a hash.
+    Expiries(&'a [&'a [u8]]),
     /// This many random members of a set.
     Random(usize),
     /// These entries of a stream.
@@ -110,6 +112,8 @@ enum Part {
     Block(usize),
     /// The long value of the field with this hash.
     Field(u64),
+    /// A node of field expiries.
+    Expiries(u64),
     Group(usize),
     /// A node of a group's pending entries.
     Pending(usize, usize),
@@ -172,6 +176,12 @@ impl Parts {
             (table, Scope::Elements(names)) => self.change_elements(table, names, seed),
             (table, Scope::At(Place::Fields(names))) => {
                 self.change_elements(table, names.iter().copied(), seed)
+            }
+            (Value::Hash(hash), Scope::At(Place::Expiries(names))) if hash.first_expiry().is_some() => {
+                let nodes = hash.len().div_ceil(NODE_ITEMS) as u64;
+                for name in names.iter().filter(|name| hash.contains(name)) {
+                    self.charge(Part::Expiries(seed.hash(name) % nodes), NODE_ITEMS * SCORE_SLOT_BYTES);
+                }
             }
             (table, Scope::At(Place::Random(count))) => self.change_unplaced(table, count),
             (table, Scope::Ranks(ranks)) => self.change_unplaced(table, ranks.len()),
