@@ -94,10 +94,7 @@ class Year:
                 self.here.environment[name] = self.here.sh(f'{line}; echo "${name}"')
                 continue
             # `check` judges the findings.
-            said = self.here.sh(f"{line} || [ $? = 1 ]" if line.endswith("quorate doctor") else line)
-            # The manual leaves this rare step to the output of `quorate init`.
-            for admit in re.findall(r"^  (ssh .* cluster add .*)$", said, re.MULTILINE):
-                self.here.sh(f"until {admit}; do sleep 0.5; done")
+            self.here.sh(f"{line} || [ $? = 1 ]" if line.endswith("quorate doctor") else line)
 
     def follow(self, page: str, section: str, **hosts: str) -> None:
         self.type(self.commands(page, section, **hosts))
@@ -187,6 +184,17 @@ class Year:
         self.retire([old])
         self.follow(SCALING, "Update the other hosts")
 
+    def replace_a_host_and_return(self) -> None:
+        """The replacement dies too, and the first host gets its place back."""
+        first, (second,) = self.random.choice(self.voters), self.spare(1)
+        for old, new in ((first, second), (second, first)):
+            self.retire([old])
+            self.host(new)
+            self.follow(SCALING, "Replace a dead host", c=old, d=new)
+            self.voters.append(new)
+        self.admit([first])
+        self.follow(SCALING, "Update the other hosts")
+
     def add_a_learner(self) -> None:
         (new,) = self.spare(1)
         self.type(self.commands(SCALING, "Replace a running node", c="", d=new)[:2])
@@ -240,6 +248,7 @@ class Year:
         kinds = [self.change_a_setting, self.renew, self.replace_the_ca, self.rotate_the_secrets]
         kinds += [self.rotate_the_password, self.rotate_by_hand, self.lose_the_directory, self.replace_a_dead_host]
         kinds += [self.add_a_learner, self.replace_a_running_node, self.resize, self.resize, self.rename, self.restore]
+        kinds += [self.replace_a_host_and_return]
         return [kind for _ in range(0, count, len(kinds)) for kind in self.random.sample(kinds, len(kinds))][:count]
 
     def check(self) -> None:

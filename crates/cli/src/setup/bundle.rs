@@ -1,6 +1,6 @@
 //! A bundle: everything that one host needs, as one JSON document. A truncated one does not parse.
 //!
-//! Version 0.4.0 writes neither `history` nor `members`, and ignores both.
+//! Version 0.4.0 neither writes nor reads the fields from `history` on.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -55,6 +55,9 @@ pub(super) struct Bundle {
     pub(super) key: String,
     #[serde(default)]
     pub(super) history: History,
+    /// Whether the host was replaced, and has got its place back. The cluster then admits it only on request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_returned: bool,
     /// Only in the output of `quorate install --print-bundle`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) members: Vec<Member>,

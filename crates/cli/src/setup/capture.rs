@@ -54,6 +54,7 @@ pub(super) fn from_host(host: &Installed) -> Result<Bundle, Failure> {
         certificate: file(CERTIFICATE)?,
         key: file(KEY)?,
         history: host.record.clone(),
+        has_returned: false,
         members,
     };
     bundle.history.advance(&bundle.items());

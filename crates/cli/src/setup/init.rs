@@ -309,6 +309,7 @@ fn write_bundles(
             certificate,
             key,
             history,
+            has_returned: site.retired.get(host) == Some(&site.number(host)),
             members: Vec::new(),
         };
         bundle.history.advance(&bundle.items());

@@ -170,6 +170,9 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             (Profile::Hsts, Some(_)) => service::return_the_name_of_hsts_redis()?,
             (Profile::Redis, _) => {}
         }
+        if bundle.has_returned {
+            service::request_admission(&options, &dir);
+        }
         service::start(&config, &options)
     } else {
         output::line(&match is_packaged {

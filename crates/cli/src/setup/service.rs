@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, anyhow};
-use quorate_server::admin::ProblemKind;
+use quorate_engine::admin::{Addresses, Done};
+use quorate_server::admin::{AddNode, ProblemKind};
 use quorate_server::{Binds, Secret, ServeOptions};
 use quorate_settings::HostPort;
 
@@ -28,6 +29,8 @@ const HSTS_DROP_IN: &str = "/etc/systemd/system/quorate.service.d/hsts.conf";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Longer than the cluster needs to notice that a host is dead.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node reads its secret and its token every two seconds.
 const SECRET_RELOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -110,30 +113,59 @@ pub(super) fn load_credentials(is_packaged: bool, has_new_secrets: bool) {
     }
 }
 
-/// Returns another node that rejects the admin token in `staged`. Only a node with a certificate from the CA there gets
-/// to see the token.
-pub(super) fn peer_that_rejects_token(options: &ServeOptions, staged: &Path) -> Option<String> {
+/// Returns the hosts of the other nodes, each with a client that has the admin token in `dir`. Only a node with a
+/// certificate from the CA there gets to see the token.
+fn peer_clients(options: &ServeOptions, dir: &Path) -> Option<Vec<(String, AdminClient)>> {
     let port = Binds::parse(&options.admin_bind).ok()?.all().next().filter(|_| options.admin_tls)?.port;
-    let token = Secret::read("admin-token-file", &staged.join(ADMIN_TOKEN)).ok()?;
-    let tls = TlsArgs::default().or_trusting(Some(&staged.join(CA_CERTIFICATE))).http().ok()?;
+    let token = Secret::read("admin-token-file", &dir.join(ADMIN_TOKEN)).ok()?;
+    let tls = TlsArgs::default().or_trusting(Some(&dir.join(CA_CERTIFICATE))).http().ok()?;
     let others =
         options.peers.iter().filter(|(number, _)| Some(**number) != options.node).map(|(_, peer)| peer);
-    for HostPort { host, .. } in others.chain(&options.join).filter_map(|peer| HostPort::parse(peer).ok()) {
+    let client = |host: &str| {
         let endpoint = Endpoint {
             urls: vec![format!("https://{}", HostPort { host, port })],
             credentials: Some(Credentials::Token(token.clone())),
             tls: Some(tls.clone()),
             ..Endpoint::default()
         };
-        match endpoint.client(REQUEST_TIMEOUT).get_text("/v1/node") {
+        (host.to_owned(), endpoint.client(REQUEST_TIMEOUT))
+    };
+    Some(
+        others
+            .chain(&options.join)
+            .filter_map(|peer| Some(client(HostPort::parse(peer).ok()?.host)))
+            .collect(),
+    )
+}
+
+/// Returns another node that rejects the admin token in `dir`.
+pub(super) fn peer_that_rejects_token(options: &ServeOptions, dir: &Path) -> Option<String> {
+    for (host, client) in peer_clients(options, dir)? {
+        match client.get_text("/v1/node") {
             Err(CallError::Problem(problem)) if problem.kind == ProblemKind::Unauthorized => {
-                return Some(host.to_owned());
+                return Some(host);
             }
             Ok(_) => return None,
             Err(_) => {}
         }
     }
     None
+}
+
+/// Adds this host to its cluster, unless it has data. If that fails, the node reports why it cannot join.
+pub(super) fn request_admission(options: &ServeOptions, dir: &Path) {
+    let has_data = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
+    let own = options.node.and_then(|number| options.peers.get(&number));
+    let Some(peer) = options.announce_peer.as_ref().or(own).filter(|_| !has_data) else { return };
+    let addresses = Addresses { peer: peer.clone(), ..Addresses::default() };
+    let (body, clients) =
+        (AddNode { number: options.node, addresses }, peer_clients(options, dir).unwrap_or_default());
+    let deadline = Instant::now() + ADMISSION_TIMEOUT;
+    while Instant::now() < deadline
+        && clients.iter().all(|(_, client)| client.send::<_, Done>("POST", "/v1/nodes", Some(&body)).is_err())
+    {
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Returns a client of the node with this configuration, if it has an admin port.

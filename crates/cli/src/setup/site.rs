@@ -154,7 +154,7 @@ impl Site {
         settings
     }
 
-    pub(super) fn peer_port(&self) -> u16 {
+    fn peer_port(&self) -> u16 {
         self.port("peer-bind").unwrap_or(PEER_PORT)
     }
 

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_settings::HostPort;
-
 use super::bundle::Bundle;
 use super::init::{CA_KEY, InitArgs, bundle_name, quoted};
 use super::rotation::{Credential, NEXT_CA_CERTIFICATE};
@@ -96,16 +94,7 @@ fn change_members(args: &InitArgs, site: &Site, before: &Site, new: &[&String]) 
             let swap = format!("  ssh root@{learner} quorate cluster replace {old} {learner} --wait 10m\n");
             text += &format!("\nGive the vote to {learner}, and stop {old}:\n\n{swap}{}", stop(old));
         }
-        Some((old, host)) => {
-            text += &format!("\nMake sure that {old} stays off.\n");
-            if let Some(number) = before.retired.get(host).filter(|number| **number == site.number(host)) {
-                let peer = HostPort { host, port: site.peer_port() };
-                text += &format!(
-                    "\n{host} was replaced earlier. Empty its data directory, and admit it again:\n\n  \
-                     ssh root@{voter} quorate cluster add --peer {peer} --number {number}\n"
-                );
-            }
-        }
+        Some((old, _)) => text += &format!("\nMake sure that {old} stays off.\n"),
         None => {}
     }
     if let Some(first) = new.first() {

@@ -243,6 +243,8 @@ fn hosts_keep_their_numbers_and_no_number_is_added_twice() {
     site.init("--add 127.0.0.208");
     site.init("--add 127.0.0.208 127.0.0.202");
     assert_eq!(voters(), "4=204 5=207 7=208 8=202");
-    assert!(!site.init("--replace 127.0.0.204=127.0.0.209").contains("cluster add"));
-    assert!(site.init("--replace 127.0.0.209=127.0.0.204").contains("cluster add --peer 127.0.0.204:"));
+    for (old, new, has_returned) in [(204, 209, Value::Null), (209, 204, true.into())] {
+        site.init(&format!("--replace 127.0.0.{old}=127.0.0.{new}"));
+        assert_eq!(site.bundle(&format!("127.0.0.{new}"))["has_returned"], has_returned);
+    }
 }
