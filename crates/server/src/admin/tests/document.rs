@@ -106,10 +106,10 @@ impl Document {
             return names.contains(value);
         }
         let fits = |kind: &str| match (kind, value) {
-            ("null", Value::Null)
-            | ("string", Value::String(_))
-            | ("boolean", Value::Bool(_))
-            | ("anything", _) => true,
+            ("null", Value::Null) | ("boolean", Value::Bool(_)) | ("anything", _) => true,
+            ("string", Value::String(text)) => {
+                text.chars().count() as u64 >= schema["minLength"].as_u64().unwrap_or(0)
+            }
             ("integer", Value::Number(number)) => {
                 let least = schema["minimum"].as_i64().unwrap_or(i64::MIN);
                 number.is_u64() || number.as_i64().is_some_and(|number| number >= least)
