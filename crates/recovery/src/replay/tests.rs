@@ -196,7 +196,9 @@ fn a_staged_state_with_a_reset_time_keeps_its_ttls_and_idle_times() {
         "XREADGROUP GROUP group worker STREAMS stream >",
     ]);
     let directory = tempfile::tempdir().unwrap();
-    let (backup, _) = log.replay(4).save(directory.path()).unwrap();
+    let mut state = log.replay(4);
+    state.membership = membership::encode_stored(None, &Members::default()).into();
+    let (backup, _) = state.save(directory.path()).unwrap();
     for (now_ms, expected_ms) in [(1000, 1000), (9000, 3000)] {
         let data = directory.path().join(now_ms.to_string());
         let mut stage = crate::Stage::open(&data).unwrap();

@@ -75,6 +75,14 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
+    /// Returns the checks for the history that follows a rollback of all disks to these identities.
+    pub(crate) fn after_rollback(images: impl Iterator<Item = Identity>) -> Invariants {
+        let mut invariants = Invariants::default();
+        invariants.origins.rolled_back_to =
+            Some(images.map(|image| (image.node_id.0, image.incarnation)).collect());
+        invariants
+    }
+
     /// Resets a node's state after a restart.
     pub(crate) fn restarted(&mut self, number: u32) {
         self.nodes.remove(&number);

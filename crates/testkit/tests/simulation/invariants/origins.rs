@@ -16,6 +16,9 @@ pub(crate) struct AppliedBatch {
 pub(crate) struct Origins {
     /// The log index of each batch: by node, then by incarnation and batch number.
     nodes: BTreeMap<u64, BTreeMap<(u64, u64), u64>>,
+    /// After a rollback of all disks: each node's incarnation on its image. Earlier batches are replayed from any
+    /// snapshot on, and are not checked again.
+    pub(super) rolled_back_to: Option<BTreeMap<u64, u64>>,
 }
 
 impl Origins {
@@ -33,6 +36,13 @@ impl Origins {
         &mut self,
         AppliedBatch { index, origin: (node, start), number }: AppliedBatch,
     ) -> Result<(), String> {
+        if self
+            .rolled_back_to
+            .as_ref()
+            .is_some_and(|images| images.get(&node).is_none_or(|last| start <= *last))
+        {
+            return Ok(());
+        }
         let batches = self.nodes.entry(node).or_default();
         let wrong = |how: String| Err(format!("batch {number} of start {start} of node {node} ran {how}"));
         if let Some(first) = batches.get(&(start, number)) {

@@ -34,7 +34,6 @@ impl Run {
 
         self.note(format_args!("all disks are rolled back"));
         self.stop_all();
-        self.invariants = Invariants::default();
         // While the store is down, the log may grow beyond the archive's end.
         let health = if seeds.below(2) == 0 { Health::Healthy } else { operator::unhealthy(&seeds) };
         *self.site().store.health.lock() = health;
@@ -42,6 +41,7 @@ impl Run {
             self.hosts[&number].disk.restore_image(image);
             self.restart_after(number, between(&seeds, 0, 500));
         }
+        self.invariants = Invariants::after_rollback(self.hosts.values().filter_map(|host| host.identity()));
         self.until("the old state is served", FORMATION_TIMEOUT, Run::all_serve)?;
         self.write_many(seeds.below(60))?;
         self.act(Action::StoreRecovers);
