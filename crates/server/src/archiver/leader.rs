@@ -117,6 +117,7 @@ impl Leader<'_> {
                     failed = self.upload_log(next) => match failed {
                         Err(error) => error,
                     },
+                    () = self.archiver.until_ahead(self.id()) => continue,
                     never = self.archiver.supervise(Activity::Snapshot, || self.upload_snapshots()) => match never {},
                 },
                 Err(error) => error,

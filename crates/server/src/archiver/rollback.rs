@@ -18,6 +18,9 @@ const PROBE_ENTRIES: u64 = 16;
 /// How often the leader checks whether a closed branch is still there.
 const CLOSED_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// A running leader looks for entries beyond its log once in this many upload intervals.
+const AHEAD_CHECK_INTERVALS: u32 = 30;
+
 /// How the end of a branch relates to this node's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum History {
@@ -67,6 +70,22 @@ impl Archiver {
             Some(own_ms) if own_ms == archived.time_ms => History::Same,
             Some(own_ms) if own_ms > archived.time_ms => History::Other,
             _ => History::Unknown,
+        }
+    }
+
+    /// Returns once a branch has entries beyond the applied ones. A leader that resumes from a snapshot of its virtual
+    /// machine's memory has no other reason to look at the archive's end.
+    pub(super) async fn until_ahead(&self, id: ClusterId) {
+        loop {
+            sleep(
+                Duration::from_millis(self.options.archive_interval_ms).saturating_mul(AHEAD_CHECK_INTERVALS),
+            )
+            .await;
+            // Uploads report an outage.
+            let last = self.archive.end(id).await.ok().and_then(|end| end.last());
+            if last.is_some_and(|last| last.index > self.node.applied()) {
+                return;
+            }
         }
     }
 

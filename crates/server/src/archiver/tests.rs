@@ -113,3 +113,16 @@ async fn a_panic_of_retention_stops_no_upload() {
     fixture.wait("retention resumes", |status| status.error.is_none()).await;
     fixture.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_leader_notices_entries_beyond_its_log() {
+    let fixture = Fixture::start().await;
+    let cluster = ClusterId::from(fixture.node.retained().unwrap().cluster);
+    let lost =
+        quorate_archive::Entry { index: 9000, term: 1, leader: 1, time_ms: 1, kind: 1, data: "lost".into() };
+    fixture.archiver.archive.put_segment(cluster, vec![lost], Vec::new()).await.unwrap();
+    fixture.wait("the branch is kept", |status| status.rolled_back.len() == 1).await;
+    fixture.wait_archived(fixture.write().await).await;
+    assert_eq!(fixture.archiver.status().cluster, Some(cluster.branch(1).to_string()));
+    fixture.stop().await;
+}

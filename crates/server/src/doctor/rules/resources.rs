@@ -280,11 +280,16 @@ fn clock_skew(facts: &Facts) -> Vec<Finding> {
             None,
             "Cluster time is far ahead of all clocks.",
         );
-        return vec![finding.evidence(join(clocks.iter().map(describe), ". ")).remedy(
+        // A cluster from a backup file would be a stranger in its archive.
+        let reset = match super::archive::status(facts).and_then(|(status, _)| status.location.as_ref()) {
+            Some(archive) => format!("and restore the cluster with `quorate restore {archive} --reset-time`"),
+            None => "run `quorate backup FILE`, and restore the cluster with `quorate restore FILE --stage --reset-time`"
+                .to_owned(),
+        };
+        return vec![finding.evidence(join(clocks.iter().map(describe), ". ")).remedy(format!(
             "Check NTP on all hosts. If their clocks are right, cluster time corrects itself by only one minute every \
-             16 minutes. To reset it, stop the clients, run `quorate backup FILE`, and restore that with `quorate \
-             restore FILE --stage --reset-time`.",
-        )];
+             16 minutes. To reset it, stop the clients, {reset}."
+        ))];
     }
     if skewed.len() > 1 && skewed.len() == clocks.len() {
         let finding =
