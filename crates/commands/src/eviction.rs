@@ -237,6 +237,10 @@ impl State {
                 Some((db, key.clone()))
             }
             Strategy::Lru | Strategy::Lfu | Strategy::Ttl => loop {
+                // Redis' pool still holds the best keys of earlier runs. One more round makes up for that.
+                if pool.stalest.is_empty() && self.feature_level >= State::WARM_POOL {
+                    self.populate_pool(among, strategy, rng, pool);
+                }
                 self.populate_pool(among, strategy, rng, pool);
                 let (_, db, key) = pool.stalest.pop()?;
                 let db_keys = self.keyspace.db(db);

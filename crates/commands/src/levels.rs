@@ -116,6 +116,8 @@ levels! {
         JOURNAL_BY_PART;
         /// `volatile-ttl` [samples keys](decisions/0010-eviction-at-apply.md), as the other policies do.
         SAMPLED_TTL;
+        /// An eviction run starts with twice `maxmemory-samples`.
+        WARM_POOL;
         /// When an LRU or LFU policy is set, nodes report their earlier reads before old excess is evicted.
         EARLIER_READS;
         /// `RENAME` and `MOVE` keep a key's LFU counter.

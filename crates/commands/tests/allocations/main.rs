@@ -26,6 +26,8 @@ const JOURNAL_FACTOR: f64 = 3.0;
 /// [`SLACK_BYTES`] and a quarter of the data, but at most [`SLACK_BYTES_MAX`]. The journal's is always that maximum.
 const SLACK_BYTES: i64 = 1024;
 const SLACK_BYTES_MAX: i64 = 12 << 10;
+/// A command on whole databases may also copy or drop the tables for `WATCH` of two of them.
+const TABLES_BYTES: i64 = 2 * (36 << 10);
 
 /// The requests that change data, for each command and shape, and how many are drawn to find them.
 const REQUESTS: usize = 2;
@@ -73,6 +75,7 @@ struct Trial<'a> {
     shape: &'a Shape,
     request: &'a Request,
     keys: Vec<&'a [u8]>,
+    extra_slack: i64,
 }
 
 impl<'a> Trial<'a> {
@@ -84,7 +87,7 @@ impl<'a> Trial<'a> {
         }
         keys.sort_unstable();
         keys.dedup();
-        Trial { shape, request, keys }
+        Trial { shape, request, keys, extra_slack: if command.keys.is_empty() { TABLES_BYTES } else { 0 } }
     }
 
     fn node(&self) -> Measured {
@@ -109,7 +112,7 @@ impl<'a> Trial<'a> {
     /// Returns the violations.
     fn check(&self) -> Vec<String> {
         let before = size_of_keys(self.node().state.keyspace);
-        let slack = (SLACK_BYTES + before.accounted / 4).min(SLACK_BYTES_MAX);
+        let slack = (SLACK_BYTES + before.accounted / 4).min(SLACK_BYTES_MAX) + self.extra_slack;
         let request = words(self.request);
         let script = [&[&b"EVAL"[..], b"redis.call(unpack(ARGV))", b"0"][..], &request].concat();
         let mut wrong = Vec::new();
@@ -136,7 +139,7 @@ impl<'a> Trial<'a> {
         node.state.keyspace.begin_journal(JournalCharge::ByPart);
         node.run(&request);
         let (charged, kept) = end_journal(&mut node.state.keyspace);
-        if !is_fair_charge(charged, kept) {
+        if !is_fair_charge(charged, kept, self.extra_slack) {
             wrong.push(format!("the journal is charged {charged} B and keeps {kept} B"));
         }
         wrong
@@ -152,9 +155,9 @@ fn end_journal(keyspace: &mut Keyspace) -> (i64, i64) {
     (charged, before - held_bytes())
 }
 
-fn is_fair_charge(charged: i64, kept: i64) -> bool {
-    is_within(JOURNAL_FACTOR, SLACK_BYTES_MAX, charged, kept)
-        && is_within(JOURNAL_FACTOR, SLACK_BYTES_MAX, kept, charged)
+fn is_fair_charge(charged: i64, kept: i64, extra_slack: i64) -> bool {
+    let slack = SLACK_BYTES_MAX + extra_slack;
+    is_within(JOURNAL_FACTOR, slack, charged, kept) && is_within(JOURNAL_FACTOR, slack, kept, charged)
 }
 
 /// Makes the words of a request as long as the elements of a shape, so that they are found and add as much.
@@ -240,6 +243,6 @@ fn a_loop_is_charged_for_what_it_keeps() {
         node.state.keyspace.begin_journal(JournalCharge::ByPart);
         (0..60).for_each(|n| node.run_line(&line.replace(" N", &format!(" {n}"))));
         let (charged, kept) = end_journal(&mut node.state.keyspace);
-        assert!(is_fair_charge(charged, kept), "{line} on {shape:?}: {charged} B for {kept} B");
+        assert!(is_fair_charge(charged, kept, 0), "{line} on {shape:?}: {charged} B for {kept} B");
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorate_commands::{Args, Command, Flag, Route, all_commands, keys, resolve};
-use quorate_conformance::random::{FAMILIES, Generator, Known, Request, seeded, values};
+use quorate_conformance::random::{FAMILIES, Generator, Known, Reference, Request, seeded, values};
 use quorate_resp::Value;
 
 use crate::line;
@@ -48,6 +48,9 @@ pub(crate) fn compare(redis: &str, node: &str, known: &Known, seed: u64) -> usiz
             pairs.filter_map(|(request, (a, b))| Some((request, a.as_ref()?, b.as_ref()?))).collect();
         println!("{policy}, {way:?}: {} requests", pairs.len());
         for (request, theirs, ours) in pairs.into_iter().filter(|(_, theirs, ours)| theirs != ours) {
+            if is_explained(known, request, theirs) {
+                continue;
+            }
             differences.insert(format!(
                 "{}\n  {policy}, {way:?}: redis {theirs:?}, quorate {ours:?}",
                 line(request)
@@ -76,6 +79,17 @@ pub(crate) fn compare(redis: &str, node: &str, known: &Known, seed: u64) -> usiz
     }
     differences.iter().for_each(|difference| println!("--- difference: {difference}"));
     differences.len()
+}
+
+/// Returns whether a difference is a known one.
+fn is_explained(known: &Known, request: &Request, theirs: &[&str]) -> bool {
+    match (&request[0][..], theirs) {
+        // Quorate does not look at the destination if there is nothing to move.
+        (b"SMOVE", ["missing", _]) => true,
+        // Redis 7 keeps the counter, as Quorate does.
+        (b"RENAME" | b"RENAMENX", [_, "new"]) => known.reference() == Some(Reference::Redis82),
+        _ => false,
+    }
 }
 
 fn request(words: &[&[u8]]) -> Request {
@@ -223,8 +237,10 @@ fn survivors(server: &mut Connection, before: &str, policy: &str) -> Vec<f64> {
         let ttl_millis = [0, 1_000_000, 9_000_000][class % 3];
         let mut request =
             restore(&name(class, n), ttl_millis, payload.as_bytes().expect("a payload"), is_lfu);
-        // Start with the counter of a new key.
-        request.truncate(if is_lfu { 5 } else { 7 });
+        if is_lfu {
+            // One access makes that the counter of a new key. The servers break ties differently.
+            request[6] = b"4".to_vec();
+        }
         request
     };
     pipeline(server, keys.clone().map(create).collect());
