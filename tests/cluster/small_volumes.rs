@@ -232,16 +232,17 @@ fn an_application_cannot_use_up_the_remedies_for_a_full_disk() {
     let mut client = cluster.client(0);
     client.integer(&["SETRANGE", "large", &volume_bytes().to_string(), "x"]);
     let session = "s".repeat(PAGE_BYTES as usize / 4);
-    assert_eq!(client.call(&["SET", &session, "1"]).expect("a reply"), ok());
-    outgrow(&cluster, 0);
     // Smaller requests take what the larger ones have left.
-    for key in [&session[..], &session[..2000]] {
+    let sessions = [&session[..], &session[..8000]];
+    sessions.iter().for_each(|key| assert_eq!(client.call(&["SET", key, "1"]).expect("a reply"), ok()));
+    outgrow(&cluster, 0);
+    for key in sessions {
         until("the application's commands are rejected", STARTUP_TIMEOUT * 2, || {
             let is_rejected = |_| is_misconf(client.call(&["EXPIRE", key, "86400"]));
             (0..8).any(is_rejected).then_some(())
         });
     }
-    assert!(is_misconf(client.call(&["CONFIG", "SET", "notify-keyspace-events", &"E".repeat(10_000)])));
+    assert!(is_misconf(client.call(&["CONFIG", "SET", "notify-keyspace-events", &"E".repeat(20_000)])));
     assert_eq!(client.integer(&["DEL", "page:0"]), 1);
     let limit = ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "4mb"];
     assert_eq!(client.call(&limit).expect("a reply"), ok());

@@ -13,11 +13,20 @@ use crate::doctor::wait_finding;
 const PAGES: usize = 150;
 const TRANSFER: &str = "apply is paused on the leader";
 
+/// Fills nearly half of each node's memory.
+fn fill(cluster: &Cluster) {
+    let mut client = cluster.client(0);
+    for page in 0..PAGES {
+        assert_eq!(client.integer(&["SETRANGE", &format!("page:{page}"), "799999", "x"]), 800_000);
+    }
+    cluster.wait_ready();
+}
+
 /// Writes one byte of each page, without waiting for the replies.
-fn write_pages(cluster: &Cluster, node: usize, offset: &str) -> Client {
+fn write_pages(cluster: &Cluster, node: usize) -> Client {
     let mut client = cluster.client(node);
     for page in 0..PAGES {
-        client.send(&[&["SETRANGE", &format!("page:{page}"), offset, "x"]]).expect("it is sent");
+        client.send(&[&["SETRANGE", &format!("page:{page}"), "0", "x"]]).expect("it is sent");
     }
     client
 }
@@ -52,10 +61,10 @@ fn wait_paused(cluster: &Cluster, node: usize) {
 #[test]
 fn a_paused_leader_transfers_leadership_and_says_why() {
     let cluster = capped(3);
-    await_replies(write_pages(&cluster, 0, "799999"));
+    fill(&cluster);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let capture = hold_capture(&cluster, leader);
-    await_replies(write_pages(&cluster, follower, "0"));
+    await_replies(write_pages(&cluster, follower));
     wait_until("another node leads", || cluster.leader() != leader);
     cluster.wait_logged(leader, TRANSFER);
     wait_paused(&cluster, leader);
@@ -69,10 +78,10 @@ fn a_paused_leader_transfers_leadership_and_says_why() {
 fn a_leader_stays_if_all_voters_pause_or_it_is_the_only_one() {
     for nodes in [1, 3] {
         let cluster = capped(nodes);
-        await_replies(write_pages(&cluster, 0, "799999"));
+        fill(&cluster);
         let (leader, before) = (cluster.leader(), term(&cluster));
         let captures: Vec<_> = (0..nodes as usize).map(|node| hold_capture(&cluster, node)).collect();
-        let writer = write_pages(&cluster, leader, "0");
+        let writer = write_pages(&cluster, leader);
         // The readiness timeout is longer than the wait for a transfer.
         wait_paused(&cluster, leader);
         assert!(!cluster.has_logged(leader, TRANSFER));

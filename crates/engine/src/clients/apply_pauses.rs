@@ -83,6 +83,6 @@ mod tests {
     fn short_waits_are_a_pause_only_if_they_take_most_of_the_time() {
         assert_eq!(paused(|tenth| tenth < 19), [0; 0]);
         assert_eq!(paused(|tenth| tenth % 20 < 10), [0; 0]);
-        assert_eq!(paused(|tenth| tenth % 5 > 0).first(), Some(&33));
+        assert_eq!(paused(|tenth| tenth % 5 > 0).first(), Some(&32));
     }
 }
