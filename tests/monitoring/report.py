@@ -43,7 +43,8 @@ def provoke_findings(servers, cluster):
     commands = [
         ("RPUSH", f"{MARKER}:queue", MARKER * 50_000),
         ("SET", f"{MARKER}:key", MARKER * 150_000),
-        ("AUTH", f"{MARKER}-user", f"{MARKER}-wrong"),
+        # Enough for `failed-logins` even if a busy machine makes few rounds.
+        *[("AUTH", f"{MARKER}-user", f"{MARKER}-wrong")] * 5,
         (f"{MARKER}-command", MARKER),
         ("EVAL", f"return redis.error_reply('{MARKER.upper()} {MARKER}')", 0),
         ("EVAL", f"return redis.error_reply('OOM {MARKER}')", 0),
