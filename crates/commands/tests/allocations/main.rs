@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use quorate_commands::{Args, Command, Flag, State, all_commands, keys};
 use quorate_conformance::measured::Measured;
 use quorate_conformance::random::{Generator, Known, Request, WORDS, seeded};
-use quorate_keyspace::{DbIndex, JournalCharge, Keyspace};
+use quorate_keyspace::{DATABASES, DbIndex, JournalCharge, Keyspace, Version};
 
 use self::shapes::{SHAPES, Shape};
 
@@ -28,7 +28,7 @@ const SLACK_BYTES: i64 = 1024;
 const SLACK_BYTES_MAX: i64 = 12 << 10;
 
 /// The requests that change data, for each command and shape, and how many are drawn to find them.
-const REQUESTS: usize = 3;
+const REQUESTS: usize = 2;
 const DRAWS_MAX: usize = 600;
 
 /// The bytes that this thread has allocated and not freed, rounded up as the allocator does.
@@ -89,6 +89,10 @@ impl<'a> Trial<'a> {
 
     fn node(&self) -> Measured {
         let mut node = Measured::new();
+        // A database's first removal allocates a table for `WATCH`, whose size is fixed.
+        for db in DbIndex::all().take(DATABASES) {
+            node.state.keyspace.db_mut(db).mark_removed(b"", Version(1));
+        }
         self.keys.iter().for_each(|key| self.shape.fill(&mut node, key));
         drop(node.state.keyspace.take_garbage());
         node
@@ -96,7 +100,8 @@ impl<'a> Trial<'a> {
 
     /// Returns whether the request succeeds and changes the data.
     fn changes_data(&self) -> bool {
-        let mut node = self.node();
+        let mut node = Measured::new();
+        self.keys.iter().for_each(|key| self.shape.fill(&mut node, key));
         let before = node.state.keyspace.digest();
         node.try_run(&words(self.request)) && node.state.keyspace.digest() != before
     }
@@ -175,10 +180,14 @@ fn every_write_is_accounted_as_it_allocates() {
         let drawn = (0..DRAWS_MAX * requests).map(|_| generator.request_of(command));
         // The shape does not decide whether a request is valid, and the first is the quickest to build.
         let changes = |request: &Request| Trial::new(command, &SHAPES[0], request).changes_data();
-        let drawn: Vec<Request> = drawn.filter(changes).take(requests).collect();
-        assert!(!drawn.is_empty(), "no generated {} changes anything: see shapes.rs", command.full_name());
-        for (shape, request) in
-            SHAPES.iter().flat_map(|shape| drawn.iter().map(move |request| (shape, request)))
+        let drawn: Vec<Request> = drawn.filter(changes).take(requests * SHAPES.len()).collect();
+        if drawn.is_empty() {
+            wrong.insert(
+                (command.full_name(), String::new()),
+                format!("no {} changes anything", command.full_name()),
+            );
+        }
+        for (shape, request) in SHAPES.iter().cycle().zip(drawn.iter().cycle().take(requests * SHAPES.len()))
         {
             let request = lengthen(request, shape);
             for violation in Trial::new(command, shape, &request).check() {
