@@ -19,6 +19,8 @@ const BOUND: Duration = Duration::from_millis(2_200);
 pub(crate) enum Opening {
     /// A node restarts, and then gets its earlier disk image back.
     Rollback,
+    /// A node keeps running without its files for longer than it may take to notice that.
+    DeletedFiles,
     /// A node's traffic is held for longer than the bound on late writes, just as it gets a write.
     LateWrite,
 }
@@ -28,6 +30,7 @@ impl Opening {
     pub(crate) fn of(seed: u64) -> Option<Opening> {
         match seed % 20 {
             9 => Some(Opening::Rollback),
+            13 if seed % 40 == 13 => Some(Opening::DeletedFiles),
             11 => Some(Opening::LateWrite),
             _ => None,
         }
@@ -39,13 +42,17 @@ impl Run {
         self.note(format_args!("opening: {opening:?}"));
         let victim = plan::victim(&self.seeds, self.nodes);
         match opening {
-            Opening::Rollback => {
+            Opening::Rollback | Opening::DeletedFiles => {
                 // This is the run's one loss of data, which needs three voters.
                 plan.retain(|planned| {
                     !planned.fault.loses_data() && !matches!(planned.fault, Fault::Demote { .. })
                 });
-                self.begin(Fault::OldImage { victim, dies: true, age: between(&self.seeds, 1_500, 2_500) });
-                self.until("the node has started on its old image", FORMATION_TIMEOUT, |run| {
+                let age = between(&self.seeds, 1_500, 2_500);
+                self.begin(match opening {
+                    Opening::Rollback => Fault::OldImage { victim, dies: true, age },
+                    _ => Fault::DeletedFiles { victim, age },
+                });
+                self.until("the node has started without its data", FORMATION_TIMEOUT, |run| {
                     run.repairs.is_empty() && run.all_serve()
                 })
             }
