@@ -248,7 +248,7 @@ fn data_loss(seeds: &Seeds, nodes: u32) -> Fault {
     let victim = victim(seeds, nodes);
     match seeds.below(7) {
         0 => match length(seeds) {
-            down if down.as_millis() % 2 == 0 => Fault::LostDisk { victim, down },
+            down if down.as_millis().is_multiple_of(2) => Fault::LostDisk { victim, down },
             age => Fault::DeletedFiles { victim, age: age * 4 },
         },
         1..=3 => Fault::OldImage { victim, dies: seeds.below(3) == 0, age: between(seeds, 200, 1_500) },
