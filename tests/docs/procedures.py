@@ -34,7 +34,15 @@ HOSTS = tuple(f"{name}.example" for name in "abcdef")
 EACH_HOST = "# likewise for each host"
 OWN_SETTING = '# Set on this host.\ndrain-max = "9s"\n'
 # A busy machine is enough to cause these findings, and the checks themselves try revoked passwords.
-EXCUSED_FINDINGS = {"failed-logins", "slow-fsync", "slow-link", "high-latency", "slow-commands", "cpu-throttled", "swapping"}
+EXCUSED_FINDINGS = {
+    "failed-logins",
+    "slow-fsync",
+    "slow-link",
+    "high-latency",
+    "slow-commands",
+    "cpu-throttled",
+    "swapping",
+}
 
 
 def short(name: str) -> str:
@@ -52,7 +60,12 @@ class Year:
         self.keys = 0
         self.read_mode = ""
         # The values that each file of the operator's directory has had.
-        self.credentials: dict[str, set[str]] = {"secret": set(), "admin-token": set(), "password": set(), "ca.crt": set()}
+        self.credentials: dict[str, set[str]] = {
+            "secret": set(),
+            "admin-token": set(),
+            "password": set(),
+            "ca.crt": set(),
+        }
 
     @property
     def members(self) -> list[str]:
@@ -300,7 +313,8 @@ class Year:
         found = [
             f"{finding['id']}: {finding['evidence']}"
             for finding in findings
-            if finding["id"] == "peers-outdated" or (finding["severity"] != "info" and finding["id"] not in EXCUSED_FINDINGS)
+            if finding["id"] == "peers-outdated"
+            or (finding["severity"] != "info" and finding["id"] not in EXCUSED_FINDINGS)
         ]
         nodes = json.loads(host.sh("quorate cluster status --json"))["nodes"].values()
         roles = sorted((node["addresses"]["peer"].partition(":")[0], node["voter"]) for node in nodes)

@@ -135,19 +135,19 @@ fn continue_rotation(args: &InitArgs) -> String {
     let mut text = String::new();
     for credential in &args.rotate {
         text += &match credential {
-            Credential::Secret => "\nThen repeat this command with --retire secret.\n".to_owned(),
+            Credential::Secret => "\nThen run `quorate init --retire secret`.\n".to_owned(),
             Credential::AdminToken => format!(
-                "\nThen give all clients the last line of {}, and repeat this command with --retire admin-token.\n",
+                "\nThen give all clients the last line of {}, and run `quorate init --retire admin-token`.\n",
                 file(ADMIN_TOKEN)
             ),
             Credential::Ca => format!(
-                "\nThen make all TLS clients trust {}, which has both CAs, and repeat this command with --renew.\n",
+                "\nThen make all TLS clients trust {}, which has both CAs, and run `quorate init --renew`.\n",
                 file(CA_CERTIFICATE)
             ),
         };
     }
     if args.renew && args.dir.join(NEXT_CA_CERTIFICATE).exists() {
-        text += "\nThen repeat this command with --retire ca.\n";
+        text += "\nThen run `quorate init --retire ca`.\n";
     }
     if !args.retire.is_empty() {
         text += "\nOpen connections stay. After a leak, restart one node after the other.\n";
