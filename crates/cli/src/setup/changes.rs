@@ -8,7 +8,7 @@ use anyhow::Context;
 
 use super::bundle::Bundle;
 use super::init::bundle_name;
-use super::{read_optional, write_private};
+use super::{read_optional, write_private, write_temporary};
 use crate::exit::Failure;
 use crate::usage;
 
@@ -48,7 +48,7 @@ impl Changes<'_> {
     /// Writes a temporary file, and returns its path.
     pub(super) fn scratch(&self, name: &str, text: &str) -> Result<PathBuf, Failure> {
         let path = self.staging.path().join(format!("given-{name}"));
-        write_private(&path, text, None)?;
+        write_temporary(&path, text)?;
         Ok(path)
     }
 
@@ -62,7 +62,7 @@ impl Changes<'_> {
 
     pub(super) fn write(&mut self, name: &str, text: &str) -> Result<(), Failure> {
         if self.read(name)?.as_deref() != Some(text) {
-            write_private(&self.staging.path().join(name), text, None)?;
+            write_temporary(&self.staging.path().join(name), text)?;
             self.names.push(name.to_owned());
         }
         Ok(())

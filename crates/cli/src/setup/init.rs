@@ -16,7 +16,7 @@ use super::rotation::{self, Credential, NEXT_CA_CERTIFICATE};
 use super::site::{self, OWN_SETTINGS, Profile, Site};
 use super::steps::{self, Written};
 use super::{
-    ADMIN_TOKEN, CA_CERTIFICATE, PASSWORD, SECRET, capture, hosts, install, read_optional, write_private,
+    ADMIN_TOKEN, CA_CERTIFICATE, PASSWORD, SECRET, capture, hosts, install, read_optional, write_temporary,
 };
 use crate::exit::Failure;
 use crate::password::read_password_file;
@@ -440,8 +440,8 @@ fn new_identity(
         let authority = Authority::load(&changes.path(CA_CERTIFICATE), &ca_key).map_err(rejected)?;
         let issued = authority.issue(host, names).map_err(rejected)?;
         *days = Some(authority.days());
-        write_private(&cert, &issued.certificate, None)?;
-        write_private(&key, &issued.key, None)?;
+        write_temporary(&cert, &issued.certificate)?;
+        write_temporary(&key, &issued.key)?;
     }
     let files = Files { cert, key, ca: Some(changes.path(CA_CERTIFICATE)) };
     files.check_as_peer(host).map_err(rejected)?;

@@ -17,7 +17,10 @@ use super::history::History;
 use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
 use super::site::Profile;
-use super::{ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, read_optional, refused, service, write_private};
+use super::{
+    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, read_optional, refused, service, write_private,
+    write_temporary,
+};
 use crate::account::{Account, SERVICE_USER};
 use crate::exit::{Failure, in_one_line};
 use crate::local_node::{LocalNode, PACKAGED_CONFIG};
@@ -259,7 +262,7 @@ pub(super) fn read_bundle(path: Option<&Path>) -> Result<Bundle, Failure> {
 fn stage<'a>(files: impl Iterator<Item = (&'static str, &'a str)>) -> Result<tempfile::TempDir, Failure> {
     let staged = tempfile::tempdir().context("cannot create a temporary directory")?;
     for (name, text) in files {
-        write_private(&staged.path().join(name), text, None)?;
+        write_temporary(&staged.path().join(name), text)?;
     }
     Ok(staged)
 }

@@ -25,7 +25,7 @@ mod steps;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{PermissionsExt, fchown};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
@@ -57,6 +57,13 @@ fn write_private(path: &Path, text: &str, group: Option<u32>) -> anyhow::Result<
         File::open(dir)?.sync_all()
     };
     write().with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Writes a private file in a temporary directory, without the cost of an fsync.
+fn write_temporary(path: &Path, text: &str) -> anyhow::Result<()> {
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes()))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Reads a text file, or returns `None` if it does not exist.
