@@ -83,7 +83,7 @@ fn head_blocks_match_the_released_format() {
     assert!(read.waiters.iter().eq(state.waiters.iter()));
 }
 
-/// Version 2 adds pending deliveries, and versions 3 to 5 libraries of runtimes V2 to V4.
+/// Version 2 adds pending deliveries, versions 3 to 5 libraries of runtimes V2 to V4, and version 5 the cache of `EVAL`.
 #[test]
 fn deliveries_and_v2_libraries_match_the_released_formats() {
     let check = |state: &State, file: &str| {
