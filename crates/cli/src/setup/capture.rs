@@ -119,6 +119,16 @@ pub(super) fn shared_names(
 /// Copies the credentials that were changed on a host into the directory, and those that the directory lacks.
 pub(super) fn adopt(captured: &Bundle, changes: &mut Changes<'_>) -> Result<(), Failure> {
     let history = changes.bundle(&captured.host)?.map(|own| own.whole_history()).unwrap_or_default();
+    let is_shared = |name: &str| {
+        captured.whole_history().values(name).flatten().any(|value| history.has(name, Some(value)))
+    };
+    if !history.is_empty() && !SHARED_FILES.into_iter().any(is_shared) {
+        return Err(usage(format!(
+            "--from: {} shares no credential with this directory, and may belong to another cluster; use another \
+             --dir; nothing was changed",
+            captured.host
+        )));
+    }
     for (name, text) in captured.files().filter(|(name, _)| SHARED_FILES.contains(name)) {
         if changes.read(name)?.is_none_or(|own| own != text && !history.has(name, Some(&digest(text)))) {
             changes.write(name, text)?;

@@ -125,6 +125,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     if args.certificates {
         write(&[CA_CERTIFICATE])?;
         output::line(match changes.is_empty() {
+            true if !merged.kept.is_empty() => "No file was changed.",
             true => "These certificates are already installed. No file was changed.",
             false => "Installed the certificates. A running node loads them within ten seconds.",
         });
@@ -201,7 +202,8 @@ fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged
     if !is_same_cluster && host.config.is_some() && has_data {
         return Err(refused(format!(
             "{} holds the data of a cluster with another secret than this bundle has ever had. If {} was rotated, \
-             run {UPDATE_DIRECTORY}. A bundle of another cluster needs a host without data",
+             run {UPDATE_DIRECTORY}. A bundle of another cluster needs a host without data: check that another \
+             copy exists, with `quorate doctor` on another node or `quorate backup`, and move the data away",
             options.data_dir.display(),
             host.dir.join(SECRET).display()
         )));
@@ -235,6 +237,8 @@ fn report_kept(kept: &[String]) {
     }
     if kept.iter().any(|name| SHARED_FILES.contains(&name.as_str())) {
         output::line(&format!("New hosts would get outdated credentials. Run {UPDATE_DIRECTORY}."));
+    } else if !kept.is_empty() {
+        output::line("To take the bundle's value, add --overwrite NAME.");
     }
 }
 

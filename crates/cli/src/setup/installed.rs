@@ -56,7 +56,7 @@ impl Installed {
         let table: toml::Table = self.config.as_deref().unwrap_or_default().parse().map_err(|_| {
             let path = self.dir.join(CONFIG);
             usage(format!(
-                "{} is not valid TOML; correct it, or delete it to take the bundle's",
+                "{} is not valid TOML; correct it, or move it away to take the bundle's",
                 path.display()
             ))
         })?;

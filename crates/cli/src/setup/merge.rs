@@ -48,10 +48,12 @@ impl Merge<'_> {
         if host.config.is_none() {
             present.extend(wanted.clone().into_iter().filter(|(name, _)| !is_file(name)));
         }
-        let files = host.files.iter().filter(|(name, _)| **name != KEY);
+        // An empty file is as good as a missing one.
+        let has = |name: &str| host.files.get(name).is_some_and(|text| !text.trim().is_empty());
+        let files = host.files.iter().filter(|(name, _)| **name != KEY && has(name));
         present.extend(files.map(|(name, text)| ((*name).to_owned(), digest(text))));
         // A certificate is of no use without its key.
-        present.retain(|name, _| name != CERTIFICATE || host.files.contains_key(KEY));
+        present.retain(|name, _| name != CERTIFICATE || has(KEY));
 
         let names: BTreeSet<&String> =
             present.keys().chain(wanted.keys()).chain(host.record.names()).collect();
@@ -73,6 +75,9 @@ impl Merge<'_> {
                         conflicts.push(format!("{name} (host: {old}, bundle: {new})"));
                     }
                 }
+            } else if name == CERTIFICATE {
+                // A certificate has only one key, so another one is corrupt, or left by an interrupted run.
+                self.take(name, new, &mut merged);
             }
             for value in bundle.history.values(name).chain([new]) {
                 merged.record.push(name, value);
@@ -125,9 +130,20 @@ impl Merge<'_> {
             // A renewal undoes nothing if it keeps all names. The caller checks it against the host's CA.
             Changed::Both if name == CERTIFICATE && self.keeps_all_names() => Changed::Bundle,
             Changed::Unknown if name == CERTIFICATE => Changed::Bundle,
+            // Version 0.4.0 may have renewed the certificate, which has left no history.
+            Changed::Host if name == CERTIFICATE && base.is_none() && self.is_renewal(present) => {
+                Changed::Bundle
+            }
             Changed::Unknown if !is_file(name) => new.map_or(Changed::Host, |_| Changed::Bundle),
             changed => changed,
         })
+    }
+
+    /// Returns whether the operator installs only certificates, and those of an unchanged CA.
+    fn is_renewal(&self, present: &Items) -> bool {
+        self.only_certificates
+            && present.get(CA_CERTIFICATE) == Some(&digest(&self.bundle.ca_certificate))
+            && self.keeps_all_names()
     }
 
     fn keeps_all_names(&self) -> bool {

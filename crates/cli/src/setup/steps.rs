@@ -97,6 +97,12 @@ fn change_members(args: &InitArgs, site: &Site, before: &Site, new: &[&String]) 
         Some((old, _)) => text += &format!("\nMake sure that {old} stays off.\n"),
         None => {}
     }
+    for host in new.iter().filter(|host| before.retired.contains_key(**host)) {
+        text += &format!(
+            "\n{host} was a member before. If it still has its files, check that `quorate doctor` on {voter} shows \
+             a quorum, stop the old node, move its data directory away, and add --replace below.\n"
+        );
+    }
     if let Some(first) = new.first() {
         let place = if new.len() == 1 { first } else { "each new host" };
         text += &format!("\nInstall the package on {place}. Then run:\n\n{}", install(args, new, "--start"));

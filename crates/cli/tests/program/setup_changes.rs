@@ -151,6 +151,56 @@ fn a_bundle_of_0_4_0_changes_settings_but_no_credential_on_a_host_of_0_4_0() {
 }
 
 #[test]
+fn a_bundle_repairs_a_corrupt_key_and_empty_files() {
+    for site in of_both_versions() {
+        let other_key = site.read("site/ca.key");
+        for (name, text) in [("etc/node.key", &other_key[..]), ("etc/node.key", ""), ("etc/secret", "\n")] {
+            let intact = site.read(name);
+            site.write(name, text);
+            site.install("--replace");
+            assert_eq!(site.read(name), intact);
+        }
+    }
+}
+
+#[test]
+fn a_renewal_that_0_4_0_has_begun_is_installed() {
+    let site = Site::installed();
+    site.init("--renew");
+    let site = site.as_of_0_4_0();
+    site.init("");
+    let first = ["etc/node.crt", "etc/node.key"].map(|name| (name, site.read(name)));
+    site.install("--certificates");
+    assert_eq!(site.bundle(&site.host)["certificate"], site.read("etc/node.crt"));
+    // With a record, another certificate is the host's own.
+    for (name, text) in &first {
+        site.write(name, text);
+    }
+    let said = site.install("--certificates");
+    assert!(said.contains("--overwrite") && !said.contains("already installed"), "{said}");
+    assert_eq!(site.read("etc/node.crt"), first[0].1);
+}
+
+#[test]
+fn a_directory_takes_no_credentials_from_another_cluster_on_the_same_hosts() {
+    for site in of_both_versions() {
+        site.update_directory();
+        fs::remove_dir_all(site.path("site")).unwrap();
+        site.init(&format!("{} 127.0.0.202 127.0.0.203", site.host));
+        let from = site.init_line(&format!("--from {}", site.path("printed").display()));
+        changes_nothing(site.root.path(), &from, 2, "shares no credential");
+    }
+}
+
+#[test]
+fn a_former_member_is_told_to_move_its_data_away() {
+    let site = Site::installed();
+    assert!(!site.init("--add 127.0.0.204").contains("was a member"));
+    site.init("--remove 127.0.0.204");
+    assert!(site.init("--add 127.0.0.204").contains("127.0.0.204 was a member before"));
+}
+
+#[test]
 fn a_spare_port_is_no_change_of_the_host() {
     for has_record in [true, false] {
         let site = Site::installed();
