@@ -83,7 +83,9 @@ def story(reader: Reader) -> None:
 
     reader.run("Durability and read mode", here)
     a.sh("quorate cluster status | grep 'acknowledge: memory'")
-    reader.everywhere(THREE, "quorate serve --config /etc/quorate/quorate.toml --print-config | grep 'read-mode.*lease'")
+    reader.everywhere(
+        THREE, "quorate serve --config /etc/quorate/quorate.toml --print-config | grep 'read-mode.*lease'"
+    )
 
     back = reader.take("Roll back")
     roll_back(reader, back, PASSWORD)
