@@ -64,8 +64,8 @@ fn get(cluster: &Cluster) -> String {
 /// Returns the position of the last write of a value, as `quorate history` lists it.
 fn position(cluster: &Cluster, value: &str) -> String {
     let listed = succeed(cluster, &["history", "key", "--json", "--archive", &text(&archive_dir(cluster))]);
-    let writes = listed.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let write = writes.filter(|write| write["command"][2] == value).next_back().expect(&listed);
+    let mut writes = listed.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let write = writes.rfind(|write| write["command"][2] == value).expect(&listed);
     write["position"].as_str().expect("a position").to_owned()
 }
 

@@ -29,7 +29,7 @@ impl Site {
     }
 
     /// Removes all that version 0.4.0 does not write.
-    fn as_of_0_4_0(self) -> Site {
+    fn into_0_4_0(self) -> Site {
         fs::remove_file(self.path("etc/installed.json")).unwrap();
         self.forget_history();
         self
@@ -99,7 +99,7 @@ impl Site {
 }
 
 fn of_both_versions() -> [Site; 2] {
-    [Site::installed(), Site::installed().as_of_0_4_0()]
+    [Site::installed(), Site::installed().into_0_4_0()]
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_change_on_both_sides_stops_the_installation() {
 fn a_bundle_of_0_4_0_changes_settings_but_no_credential_on_a_host_of_0_4_0() {
     let site = Site::installed();
     site.init("--set hold-max=20s");
-    let site = site.as_of_0_4_0();
+    let site = site.into_0_4_0();
     site.configure("hold-max = \"15s\"\nelection = \"2s\"\n");
     let first = site.read("etc/admin-token");
     site.write("etc/admin-token", TOKEN);
@@ -167,7 +167,7 @@ fn a_bundle_repairs_a_corrupt_key_and_empty_files() {
 fn a_renewal_that_0_4_0_has_begun_is_installed() {
     let site = Site::installed();
     site.init("--renew");
-    let site = site.as_of_0_4_0();
+    let site = site.into_0_4_0();
     site.init("");
     let first = ["etc/node.crt", "etc/node.key"].map(|name| (name, site.read(name)));
     site.install("--certificates");
