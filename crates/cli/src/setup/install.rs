@@ -178,6 +178,11 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             service::request_admission(&options, &dir);
         }
         service::start(&config, &options)
+    } else if is_running && has_changed(CONFIG) {
+        service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
+        let how = if is_packaged { "run this command again with --start" } else { "restart it" };
+        output::line(&format!("The running node still has its old settings. To apply the new ones, {how}."));
+        Ok(())
     } else {
         output::line(&match is_packaged {
             true => {

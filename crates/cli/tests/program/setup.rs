@@ -192,6 +192,9 @@ fn an_installed_node_serves_admin_commands_without_flags() {
     assert!(said.contains(&format!("{} is outdated", at("etc/password"))), "{said}");
     assert!(admin(&format!("cluster promote {host}")).status.success());
     assert_eq!(admin("cluster remove b.example").status.code(), Some(3));
+    succeeds(&format!("init --set hold-max=20s --dir {}", at("site")));
+    let said = succeeds(&(install(&own) + " --replace"));
+    assert!(said.contains("still has its old settings"), "{said}");
     drop(node);
 
     changes_nothing(dir, &(install(&other) + " --replace"), 3, "a cluster with another secret");
