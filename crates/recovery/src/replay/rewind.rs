@@ -1,10 +1,10 @@
 //! Moves the cluster time of a state back, for a restore. A running cluster's time never decreases.
 //!
-//! Expiries and the idle times of consumer groups move with it, so every TTL keeps its remaining length. Stream ids are
-//! data, and stay as they are.
+//! Expiries, key accesses and the times of consumer groups move with it, so every TTL keeps its remaining length, and
+//! eviction its order. Stream ids are data, and stay as they are.
 
 use quorate_commands::State;
-use quorate_keyspace::{Entry, Group, HashValue, Millis, StreamId, StreamValue};
+use quorate_keyspace::{AccessClock, Group, HashValue, Millis, StreamId, StreamValue};
 
 /// Sets cluster time to `to`, unless it is earlier already.
 pub(super) fn rewind(state: &mut State, to: Millis) {
@@ -15,19 +15,24 @@ pub(super) fn rewind(state: &mut State, to: Millis) {
     let shift = |time: Millis| Millis(time.0.saturating_sub(distance_ms).max(1));
     // At this time no key has expired, so those that await their removal stay expired too.
     let epoch = Millis(0);
-    let has_times = |entry: &Entry| {
-        entry.expires().is_some()
-            || entry.has_expiring_fields()
-            || entry.value().as_stream().is_some_and(|stream| stream.groups().len() > 0)
+    let (old_clock, new_clock) = (state.access_clock(state.clock), state.access_clock(to));
+    let shift_access = |accessed: u32| match new_clock {
+        AccessClock::Time(_) => new_clock.idle_for(old_clock.idle_seconds(accessed)),
+        AccessClock::Frequency { .. } => new_clock.with_counter(old_clock.counter(accessed)),
     };
     for index in state.keyspace.dbs().map(|(index, _)| index).collect::<Vec<_>>() {
         let db = state.keyspace.db_mut(index);
-        let timed = db.iter(epoch).filter(|(_, entry)| has_times(entry));
-        let timed: Vec<_> =
-            timed.map(|(key, entry)| (key.clone(), entry.expires(), entry.version())).collect();
-        for (key, expires, version) in timed {
-            db.set_expiry(&key, expires.map(shift), epoch, version);
+        let keys: Vec<_> =
+            db.iter(epoch).map(|(key, entry)| (key.clone(), entry.version(), entry.accessed())).collect();
+        for (key, version, accessed) in keys {
+            if let Some(expires) = db.get(&key, epoch).and_then(|entry| entry.expires()) {
+                db.set_expiry(&key, Some(shift(expires)), epoch, version);
+            }
             let Some(mut entry) = db.get_mut(&key, epoch, version) else { continue };
+            entry.set_accessed(shift_access(accessed));
+            if entry.value().as_stream().is_none() && !entry.has_expiring_fields() {
+                continue;
+            }
             if let Some(hash) = entry.value_mut().as_hash_mut() {
                 shift_fields(hash, shift);
             } else if let Some(stream) = entry.value_mut().as_stream_mut() {

@@ -216,3 +216,20 @@ fn a_staged_state_with_a_reset_time_keeps_its_ttls_and_idle_times() {
         assert_eq!(group.consumer(b"worker").unwrap().active(), after(0));
     }
 }
+
+#[test]
+fn a_reset_time_keeps_the_order_of_eviction() {
+    for (policy, expected) in [("allkeys-lru", [2, 1, 0]), ("allkeys-lfu", [250, 250, 249])] {
+        let mut log = Log::new().batch(&[&format!("CONFIG SET maxmemory-policy {policy}")]);
+        for _ in 0..200 {
+            log = log.batch(&[]);
+        }
+        let log = log.batch(&["SET old 1"]).batch(&["SET session 1 EX 99"]).batch(&["SET hot 1", "INCR hot"]);
+        let mut replay = log.replay(log.entries.len());
+        replay.rewind(10_000);
+        let clock = replay.replicated.state.access_clock(Millis(10_000));
+        let staleness =
+            |key: &str| clock.staleness(replay.data().get(0, key.as_bytes()).unwrap().entry.accessed());
+        assert_eq!(["old", "session", "hot"].map(staleness), expected, "{policy}");
+    }
+}
