@@ -74,8 +74,11 @@ impl Ongoing {
         (!sum.nodes.is_empty()).then_some(sum)
     }
 
+    /// `EXECABORT` comes last, because it only follows the error of a queued command.
     pub(super) fn commonest_cause(&self) -> &str {
-        self.causes.iter().min_by_key(|(_, count)| Reverse(**count)).map_or("", |(cause, _)| cause.as_str())
+        let commonest =
+            self.causes.iter().min_by_key(|(cause, count)| (*cause == "EXECABORT", Reverse(**count)));
+        commonest.map_or("", |(cause, _)| cause.as_str())
     }
 
     pub(super) fn severity(&self) -> Severity {

@@ -72,6 +72,15 @@ fn the_finding_names_the_commonest_failure_and_its_clients() {
 }
 
 #[test]
+fn aborted_transactions_get_the_remedy_for_their_queued_command() {
+    let mut facts = cluster(3);
+    fail(&mut facts, &[20; 5], 0);
+    node(&mut facts, 2).outcomes.as_mut().unwrap().failures.causes =
+        vec![("EXECABORT".into(), 50), ("NOPERM".into(), 50)];
+    assert!(diagnose(&facts).findings[0].remedy.contains("`ACL LOG`"));
+}
+
+#[test]
 fn the_facts_of_version_0_4_0_lack_the_outcomes() {
     let facts: NodeFacts = serde_json::from_str(r#"{"election_ms": 500, "memory": {"limit": 9}}"#).unwrap();
     assert_eq!((facts.outcomes, facts.memory.limit, facts.memory.data_max), (None, 9, 0));
