@@ -97,9 +97,11 @@ impl<'a> CallContext<'a> {
         }
         let outcomes = &self.context.clients.outcomes;
         match error {
-            None => self.successes.set(self.successes.get() + u64::from(client.note_success(command))),
             Some(_) if is_aborted => outcomes.record_request(client, Outcomes::SCRIPT_ABORTED),
-            Some(text) => outcomes.record_error(client, command, text),
+            Some(text) if !super::outcomes::is_script_result(command, text) => {
+                outcomes.record_error(client, command, text)
+            }
+            _ => self.successes.set(self.successes.get() + u64::from(client.note_success(command))),
         }
     }
 }

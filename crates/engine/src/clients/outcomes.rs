@@ -125,6 +125,12 @@ impl ConnectedClient {
     }
 }
 
+/// Returns whether an error is a script's result, as `LOCKED` from a lock is: it has none of the server's codes.
+pub(super) fn is_script_result(command: &Command, error: &[u8]) -> bool {
+    let code = error.split(|byte| *byte == b' ').next().unwrap_or_default();
+    command.runs_script && !Outcomes::ERROR_CODES.split(' ').any(|known| known.as_bytes() == code)
+}
+
 /// Returns whether a command is what an application connects for. A transaction counts by its queued commands.
 fn is_work(command: &Command) -> bool {
     match command.group {

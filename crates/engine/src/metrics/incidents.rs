@@ -78,6 +78,10 @@ pub struct Outcomes {
 }
 
 impl Outcomes {
+    /// The codes of the server's own errors. A script chooses the code of its errors, and could put data into it.
+    pub const ERROR_CODES: &str = "BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT INVALIDOBJ IOERR \
+                                   LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOPROTO NOSCRIPT NOTBUSY OOM \
+                                   READONLY TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
     /// The most failures of one client that count in an interval. A client that retries in a tight loop would otherwise
     /// outweigh any healthy traffic.
     pub const CLIENT_WEIGHT_MAX: u64 = 50;

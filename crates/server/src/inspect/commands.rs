@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_engine::Node;
+use quorate_engine::metrics::Outcomes;
 use quorate_engine::session::{Backend as _, ServerContext};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -11,10 +12,6 @@ use utoipa::ToSchema;
 use super::{add_section, collect_section};
 
 const SECTION: &str = "commands";
-/// The codes of the server's own errors. A script chooses the code of its errors, and could put data into it.
-const ERROR_CODES: &str = "BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT INVALIDOBJ IOERR LOADING \
-                           MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOPROTO NOSCRIPT NOTBUSY OOM READONLY \
-                           TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 const OTHER_CODES: &str = "other";
 
 /// The counters of all nodes, each since the node's start or its last `CONFIG RESETSTAT`.
@@ -78,7 +75,7 @@ pub(super) fn local(context: &ServerContext) -> CommandTable {
         table.commands.insert(stats.command.full_name(), counters);
     }
     for (code, count) in context.stats.errors() {
-        let code = ERROR_CODES.split(' ').find(|known| *known == code).unwrap_or(OTHER_CODES);
+        let code = Outcomes::ERROR_CODES.split(' ').find(|known| *known == code).unwrap_or(OTHER_CODES);
         *table.errors.entry(code.to_owned()).or_default() += count;
     }
     table

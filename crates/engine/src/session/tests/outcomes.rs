@@ -27,7 +27,10 @@ async fn only_the_work_of_an_application_counts() {
         ("PING", "MULTI\nSET k v\nGET k\nEXEC", 2, ""),
         ("SET k v", "LPUSH k x\nLLEN k\nINCR k", 0, "WRONGTYPE: 2, errors of INCR: 1"),
         // The commands of a script are no requests, and its error may hold data.
-        ("PING", "EVAL redis.call('GET','k')return{err='PRIVATE'} 0", 0, "errors of EVAL: 1"),
+        ("PING", "EVAL redis.call('GET','k')error('PRIVATE') 0", 0, "errors of EVAL: 1"),
+        ("SET k v", "EVAL return(redis.pcall('LLEN','k')) 0", 0, "WRONGTYPE: 1"),
+        // An error with the script's own code is its result.
+        ("PING", "EVAL return{err='LOCKED'} 0\nEVAL_RO return{err='LOCKED'} 0", 2, ""),
         ("PING", "EVAL return(redis.pcall('GET')and(1)) 0", 1, ""),
         ("CONFIG SET script-max-steps 100000", "EVAL while(1)do(type)(1)end 0", 0, "aborted scripts: 1"),
         ("PING", "JSON.GET k\nGET", 0, "errors of GET: 1, unknown commands: 1"),
