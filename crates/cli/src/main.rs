@@ -275,7 +275,7 @@ mod tests {
             "dev --kill-leader-every 0s",
             "cluster",
             "cluster promote",
-            "cluster promote x",
+            "cluster promote _",
             "cluster replace 1",
             "cluster drain",
             "cluster add",
