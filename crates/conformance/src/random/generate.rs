@@ -362,8 +362,12 @@ fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
         b"xadd" | b"xtrim" if request.iter().any(|arg| arg == b"~") => {
             !["delref", "acked"].iter().any(|word| has(word))
         }
+        // Valkey also stores keys that have expired already, and counts them until it removes them.
         b"msetex" => {
-            let times = request[1..].windows(2).filter(|pair| pair[0].to_ascii_lowercase().ends_with(b"x"));
+            let is_expiry = |word: &[u8]| {
+                ["ex", "px", "exat", "pxat"].iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+            };
+            let times = request.windows(2).filter(|pair| is_expiry(&pair[0]));
             times.filter_map(|pair| std::str::from_utf8(&pair[1]).ok()?.parse::<i64>().ok()).all(is_far)
         }
         // These would block.
