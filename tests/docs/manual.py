@@ -235,6 +235,14 @@ def disaster_recovery(reader: Reader, cluster: Cluster):
     cluster.discard()
     reader.run("Lost disk", reader.site["b"])
     reader.site["b"].sh("quorate cluster status | grep '^1002 '")
+    c = reader.site["c"]
+    # An image from before the node's last start is quarantined.
+    c.sh("systemctl stop quorate && cp -a /var/lib/quorate image && systemctl start quorate")
+    c.sh("until quorate health && redis-cli SET after image | grep OK; do sleep 0.2; done")
+    c.sh("systemctl stop quorate && rm -r /var/lib/quorate && mv image /var/lib/quorate && systemctl start quorate")
+    c.sh("until [ -e /var/lib/quorate/aside-1 ] && quorate health; do sleep 0.2; done")
+    reader.run("Quarantined data", c)
+    c.sh("quorate recover copy from-quarantine")
     as_written(reader, cluster)
     reader.site["a"].sh("quorate verify /backup/recovered")
 
