@@ -95,6 +95,9 @@ class Case:
         """Runs the commands of the remedy. The repair then does what it describes in words."""
         remedy = next(one["remedy"] for one in self.report["findings"] if one["id"] == self.fault.finding)
         for words in remedies.commands(remedy, {"FILE": str(self.observer.directory / "backup")}):
+            # These hosts have no directory of `quorate init`. tests/docs/procedures.py runs its commands.
+            if words[:2] == ["quorate", "init"]:
+                continue
             if words[0] != "quorate":
                 self.victim.redis(*words)
             elif (done := self.observer.cli(*words[1:])).returncode != 0:
