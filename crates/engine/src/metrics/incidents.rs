@@ -61,7 +61,7 @@ pub struct Incidents {
     pub sources: Vec<(String, u64)>,
 }
 
-/// How the requests of applications have ended, whoever caused their failures.
+/// Successes and failures of application requests, including failures caused by the client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Outcomes {
