@@ -26,9 +26,7 @@ pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let code = args.at(args.len() - 1);
     let library = load_library(write.state, code)?;
     let name = library.name.clone();
-    let mut scripts = write.state.scripts.clone();
-    add(&mut scripts, library, replace)?;
-    write.state.scripts = scripts;
+    add(&mut write.state.scripts, library, replace)?;
     reply.bulk(name.as_bytes());
     Ok(())
 }
@@ -47,25 +45,27 @@ fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
         .map_err(|error| failed(error.to_string()))
 }
 
-/// Adds a library. After an error, `scripts` must be discarded.
+/// Adds a library. After an error, `scripts` is unchanged.
 fn add(scripts: &mut Scripts, library: Library, replace: bool) -> Result<(), Error> {
-    if scripts.library(library.name.as_bytes()).is_some() {
-        if !replace {
-            return Err(failed(format!("Library '{}' already exists", library.name)));
-        }
-        scripts.remove_library(library.name.as_bytes());
+    let replaced = scripts.library(library.name.as_bytes());
+    if replaced.is_some() && !replace {
+        return Err(failed(format!("Library '{}' already exists", library.name)));
     }
     let mut names = BTreeSet::new();
     let is_taken = |function: &&Function| {
-        scripts.function(function.name.as_bytes()).is_some()
+        scripts
+            .function(function.name.as_bytes())
+            .is_some_and(|(owner, _)| owner.library.name != library.name)
             || !names.insert(function.name.to_ascii_lowercase())
     };
     if let Some(taken) = library.functions.iter().find(is_taken) {
         return Err(failed(format!("Function {} already exists", taken.name)));
     }
-    if scripts.libraries_bytes() + library.code.len() > LIBRARIES_BYTES_MAX {
+    let kept_bytes = scripts.libraries_bytes() - replaced.map_or(0, |replaced| replaced.code.len());
+    if kept_bytes + library.code.len() > LIBRARIES_BYTES_MAX {
         return Err(failed(format!("All libraries together are longer than {LIBRARIES_BYTES_MAX} bytes")));
     }
+    scripts.remove_library(library.name.as_bytes());
     scripts.add_library(library);
     Ok(())
 }

@@ -4,9 +4,11 @@
 //! [`SCRIPTS_BYTES_MAX`], a cache evicts its oldest scripts. Libraries are never evicted, and a function name belongs
 //! to one library.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
+use quorate_keyspace::{CowMap, CowTree, Seed, TreeItem};
 use quorate_script::{Flags, Function, Library, sha1_hex};
 
 /// The maximum size of a script or library. Compilation cannot be interrupted, and can take 5 µs per byte.
@@ -52,24 +54,70 @@ pub(crate) struct LoadedLibrary {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scripts {
     /// By [`CacheKind`].
-    caches: [Arc<Cache>; 2],
+    caches: [Cache; 2],
     libraries: Arc<Libraries>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// Copy-on-write in small parts, because a dry run adds its scripts to a clone.
+#[derive(Clone)]
 struct Cache {
-    by_sha: BTreeMap<String, Arc<Script>>,
+    by_sha: CowMap<Cached>,
     /// The oldest first.
-    order: VecDeque<String>,
+    order: CowTree<Cached>,
     bytes: usize,
+}
+
+#[derive(Clone)]
+struct Cached {
+    /// It ascends in [`Cache::order`]. Its value depends on history.
+    number: u64,
+    sha: Arc<str>,
+    script: Arc<Script>,
+}
+
+impl TreeItem for Cached {}
+
+impl Cache {
+    fn scripts(&self) -> impl Iterator<Item = (&str, &Script)> {
+        self.order.iter().map(|cached| (&*cached.sha, &*cached.script))
+    }
+
+    fn remove(&mut self, sha: &str) -> Option<Arc<Script>> {
+        let removed = self.by_sha.remove(sha.as_bytes())?;
+        self.order.remove(self.order.partition_point(|cached| cached.number < removed.number));
+        self.bytes -= removed.script.code.len();
+        Some(removed.script)
+    }
+}
+
+impl Default for Cache {
+    fn default() -> Cache {
+        // The keys are digests, so the seed need not be secret.
+        Cache { by_sha: CowMap::new(Seed([0; 16])), order: CowTree::new(), bytes: 0 }
+    }
+}
+
+impl PartialEq for Cache {
+    fn eq(&self, other: &Cache) -> bool {
+        self.scripts().eq(other.scripts())
+    }
+}
+
+impl Eq for Cache {}
+
+impl fmt::Debug for Cache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.scripts()).finish()
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Libraries {
     by_name: BTreeMap<String, Arc<LoadedLibrary>>,
-    /// The library of each function, by lower-case name: calls ignore case.
-    functions: BTreeMap<String, String>,
+    /// The library of each function and its position there, by lower-case name: calls ignore case.
+    functions: BTreeMap<String, (String, usize)>,
     bytes: usize,
+    function_names_bytes: usize,
 }
 
 impl Scripts {
@@ -96,10 +144,9 @@ impl Scripts {
 
     /// Returns the memory of the libraries, including overhead.
     pub fn functions_bytes(&self) -> usize {
-        let names: usize = self.libraries.functions.keys().map(String::len).sum();
         self.libraries.bytes
             + self.libraries_count() * SCRIPT_OVERHEAD_BYTES
-            + names
+            + self.libraries.function_names_bytes
             + self.functions_count() * FUNCTION_OVERHEAD_BYTES
     }
 
@@ -129,39 +176,36 @@ impl Scripts {
     }
 
     pub(crate) fn script(&self, sha: &str) -> Option<Arc<Script>> {
-        self.caches.iter().find_map(|cache| cache.by_sha.get(sha)).cloned()
+        self.caches
+            .iter()
+            .find_map(|cache| cache.by_sha.get(sha.as_bytes()))
+            .map(|cached| cached.script.clone())
     }
 
     /// The code of a cache's scripts, the oldest first.
     pub(super) fn codes(&self, kind: CacheKind) -> impl Iterator<Item = &[u8]> {
-        let cache = &self.caches[kind as usize];
-        cache.order.iter().filter_map(|sha| Some(&*cache.by_sha.get(sha)?.code))
+        self.caches[kind as usize].scripts().map(|(_, script)| &*script.code)
     }
 
     /// Moves a script of `EVAL` to the loaded ones.
     pub(crate) fn keep_loaded(&mut self, sha: &str) {
-        let evaluated = &mut self.caches[CacheKind::Evaluated as usize];
-        let Some(script) = evaluated.by_sha.get(sha).cloned() else { return };
-        let evaluated = Arc::make_mut(evaluated);
-        evaluated.by_sha.remove(sha);
-        evaluated.bytes -= script.code.len();
-        let position = evaluated.order.iter().rposition(|other| other == sha);
-        evaluated.order.remove(position.expect("every cached script is in the eviction order"));
-        self.cache(CacheKind::Loaded, sha, script);
+        if let Some(script) = self.caches[CacheKind::Evaluated as usize].remove(sha) {
+            self.cache(CacheKind::Loaded, sha, script);
+        }
     }
 
     /// Caches a new script, and evicts the oldest ones if its cache is full.
     pub(crate) fn cache(&mut self, kind: CacheKind, sha: &str, script: Arc<Script>) {
-        let cache = Arc::make_mut(&mut self.caches[kind as usize]);
+        let cache = &mut self.caches[kind as usize];
         cache.bytes += script.code.len();
-        cache.order.push_back(sha.to_owned());
-        let replaced = cache.by_sha.insert(sha.to_owned(), script);
+        let number = cache.order.last().map_or(0, |newest| newest.number + 1);
+        let cached = Cached { number, sha: sha.into(), script };
+        cache.order.push_back(cached.clone());
+        let replaced = cache.by_sha.insert(sha.as_bytes(), cached);
         assert!(replaced.is_none(), "a script is cached only once");
         while cache.order.len() > SCRIPTS_MAX || cache.bytes > SCRIPTS_BYTES_MAX {
-            let Some(oldest) = cache.order.pop_front() else { break };
-            let forgotten =
-                cache.by_sha.remove(&oldest).expect("every script in the eviction order is cached");
-            cache.bytes -= forgotten.code.len();
+            let Some(oldest) = cache.order.first().map(|oldest| oldest.sha.clone()) else { break };
+            cache.remove(&oldest).expect("every script in the eviction order is cached");
         }
     }
 
@@ -177,23 +221,24 @@ impl Scripts {
     /// A function by its name, and the library that has it.
     pub(crate) fn function(&self, name: &[u8]) -> Option<(&Arc<LoadedLibrary>, &Function)> {
         let name = std::str::from_utf8(name).ok()?;
-        let library = self.libraries.functions.get(&name.to_ascii_lowercase())?;
+        let (library, position) = self.libraries.functions.get(&name.to_ascii_lowercase())?;
         let loaded = self.libraries.by_name.get(library)?;
-        let mut functions = loaded.library.functions.iter();
-        let function = functions.find(|function| function.name.eq_ignore_ascii_case(name))?;
-        Some((loaded, function))
+        Some((loaded, &loaded.library.functions[*position]))
     }
 
     /// Adds a library whose name and functions are new.
     pub(crate) fn add_library(&mut self, library: Library) {
         let libraries = Arc::make_mut(&mut self.libraries);
         libraries.bytes += library.code.len();
-        for function in &library.functions {
-            let taken = libraries.functions.insert(function.name.to_ascii_lowercase(), library.name.clone());
+        let loaded = Arc::new(LoadedLibrary { sha: sha1_hex(&library.code), library });
+        for (position, function) in loaded.library.functions.iter().enumerate() {
+            libraries.function_names_bytes += function.name.len();
+            let taken = libraries
+                .functions
+                .insert(function.name.to_ascii_lowercase(), (loaded.library.name.clone(), position));
             assert!(taken.is_none(), "the caller has looked for functions of that name");
         }
-        let loaded = LoadedLibrary { sha: sha1_hex(&library.code), library };
-        let replaced = libraries.by_name.insert(loaded.library.name.clone(), Arc::new(loaded));
+        let replaced = libraries.by_name.insert(loaded.library.name.clone(), loaded);
         assert!(replaced.is_none(), "the caller has looked for a library of that name");
     }
 
@@ -202,7 +247,10 @@ impl Scripts {
         let libraries = Arc::make_mut(&mut self.libraries);
         if let Some(removed) = libraries.by_name.remove(name) {
             libraries.bytes -= removed.library.code.len();
-            libraries.functions.retain(|_, library| library != name);
+            for function in &removed.library.functions {
+                libraries.function_names_bytes -= function.name.len();
+                libraries.functions.remove(&function.name.to_ascii_lowercase());
+            }
         }
     }
 
@@ -217,6 +265,39 @@ mod tests {
 
     fn cache(scripts: &mut Scripts, kind: CacheKind, name: &str) {
         scripts.cache(kind, name, Arc::new(Script { code: name.as_bytes().into(), flags: None }));
+    }
+
+    #[test]
+    fn a_script_leaves_the_middle_of_a_cache_without_a_trace() {
+        let (mut moved, mut direct) = (Scripts::default(), Scripts::default());
+        for name in ["a", "b", "c"] {
+            cache(&mut moved, CacheKind::Evaluated, name);
+            cache(&mut direct, if name == "b" { CacheKind::Loaded } else { CacheKind::Evaluated }, name);
+        }
+        let before = moved.clone();
+        moved.keep_loaded("b");
+        assert_eq!((&moved, moved.scripts_bytes()), (&direct, direct.scripts_bytes()));
+        assert_ne!(before, moved);
+    }
+
+    #[test]
+    fn a_removed_library_takes_only_its_own_functions() {
+        let add = |scripts: &mut Scripts, name: &str| {
+            let code = format!(
+                "#!lua name={name}\nfor _, f in ipairs({{'F', 'g'}}) do redis.register_function('{name}' .. f, next) end"
+            );
+            let library = quorate_script::load_library(quorate_script::Runtime::V1, code.as_bytes());
+            scripts.add_library(library.expect("a good library"));
+        };
+        let (mut both, mut one) = (Scripts::default(), Scripts::default());
+        add(&mut both, "a");
+        add(&mut both, "b");
+        add(&mut one, "b");
+        both.remove_library(b"a");
+        assert_eq!((&both, both.functions_bytes()), (&one, one.functions_bytes()));
+        let names =
+            ["af", "bf", "BG"].map(|name| both.function(name.as_bytes()).map(|(_, found)| &*found.name));
+        assert_eq!(names, [None, Some("bF"), Some("bg")]);
     }
 
     #[test]
