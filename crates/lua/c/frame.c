@@ -191,7 +191,6 @@ void quorate_setglobals (lua_State *L, Table *t) { sethvalue(L, gt(L), t); }
 Table *quorate_registry (lua_State *L) { return hvalue(registry(L)); }
 Table *quorate_stringmetatable (lua_State *L) { return G(L)->mt[LUA_TSTRING]; }
 Table *quorate_cache (lua_State *L) { return G(L)->run.cache; }
-void quorate_setcache (lua_State *L, Table *t) { G(L)->run.cache = t; }
 
 
 const TValue *quorate_slots (lua_State *L) {

@@ -143,7 +143,9 @@ void quorate_begin (lua_State *L, ptrdiff_t steps, ptrdiff_t reserve, ptrdiff_t 
 }
 
 
+/* An abort has unwound like any error of Lua, so the state can run code again. */
 void quorate_end (lua_State *L) {
+  G(L)->run.aborted = 0;
   removelimits(L);
   luaR_forgetorders(L);
   setnilvalue(&G(L)->run.walk[WALK_CHAIN]);

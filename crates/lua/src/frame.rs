@@ -176,12 +176,6 @@ impl<'f> Frame<'f> {
         Table(unsafe { sys::quorate_cache(self.lua) }, PhantomData)
     }
 
-    /// Replaces [`Frame::cache`].
-    pub fn set_cache(self, cache: Table<'f>) {
-        // SAFETY: see the module's invariant.
-        unsafe { sys::quorate_setcache(self.lua, cache.0) }
-    }
-
     /// The metatable of all strings.
     pub fn string_metatable(self) -> Table<'f> {
         // SAFETY: the string library has set it, and nothing removes it.

@@ -68,7 +68,7 @@ pub enum KeyOrder {
     SortedWithAppended,
 }
 
-/// A Lua state with the base, table, string and math libraries. After an abort it runs no more code: drop it.
+/// A Lua state with the base, table, string and math libraries. After an abort it runs no code until [`State::end`].
 #[derive(Debug)]
 pub struct State {
     lua: *mut lua_State,

@@ -88,7 +88,6 @@ unsafe extern "C" {
     pub(crate) fn quorate_registry(lua: *mut lua_State) -> Pointer;
     pub(crate) fn quorate_stringmetatable(lua: *mut lua_State) -> Pointer;
     pub(crate) fn quorate_cache(lua: *mut lua_State) -> Pointer;
-    pub(crate) fn quorate_setcache(lua: *mut lua_State, table: Pointer);
 
     pub(crate) fn quorate_slots(lua: *mut lua_State) -> *const RawValue;
     pub(crate) fn quorate_push(lua: *mut lua_State, value: &RawValue) -> c_int;

@@ -59,6 +59,9 @@ pub(crate) fn name_of(code: &[u8]) -> Result<String, LoadError> {
 }
 
 pub(crate) fn valid_name(name: &[u8]) -> Option<String> {
-    let valid = !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
-    valid.then(|| String::from_utf8_lossy(name).into_owned())
+    is_valid_name(name).then(|| String::from_utf8_lossy(name).into_owned())
+}
+
+pub(crate) fn is_valid_name(name: &[u8]) -> bool {
+    !name.is_empty() && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }

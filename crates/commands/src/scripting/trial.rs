@@ -65,7 +65,7 @@ fn trial(
         && !host.is_abandoned
 }
 
-/// Once abandoned, it fails every command, which ends most scripts. An abort would cost the thread its interpreter.
+/// Once abandoned, it fails every command, which ends most scripts.
 struct TrialHost<'a> {
     read: Read<'a>,
     /// The inputs of the last command.

@@ -1,22 +1,23 @@
-//! A Lua state with the globals of scripts and a cache of compiled code.
+//! A Lua state with the globals of scripts and compiled code.
 //!
 //! A run is [`Machine::load`], one of the `run_*` methods, and [`Machine::reset`]. Between them the stack holds the error
 //! handler and one value: first the chunk, then the result.
 
 use std::ffi::CStr;
+use std::mem;
 
 use quorate_lua::{Aborted, Frame, State, Table, Value};
 use quorate_resp::Reply;
 
 use super::convert;
 use super::globals::{self, Slot};
+use super::register::Names;
 use super::revision::Revision;
 use super::run::Run;
 use crate::{Abort, CompileError, Runtime, shebang};
 
-/// The cache is emptied when it would exceed this many chunks, or this much source code.
-const CHUNKS_MAX: usize = 2000;
-const CODE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A machine takes no further code once the compiler has allocated this much.
+const COMPILED_BYTES_MAX: usize = 4 << 20;
 
 const NO_LIMITS: &str = "nothing is limited outside a run";
 
@@ -39,8 +40,12 @@ impl Kind {
 pub(super) struct Machine {
     state: State,
     pub(super) runtime: Runtime,
-    chunks: usize,
-    code_bytes: usize,
+    /// For each chunk, the names that its last run has registered. The code is in the state's cache.
+    chunks: Vec<Names>,
+    /// The number of the loaded chunk.
+    loaded: usize,
+    compiled_bytes: usize,
+    names_bytes: usize,
 }
 
 impl Machine {
@@ -49,20 +54,21 @@ impl Machine {
         let mut state = State::new(power, key_order);
         state.with(|frame| globals::build(frame, redis_version)).expect(NO_LIMITS);
         state.seal();
-        Machine { state, runtime, chunks: 0, code_bytes: 0 }
+        Machine { state, runtime, chunks: Vec::new(), loaded: 0, compiled_bytes: 0, names_bytes: 0 }
     }
 
-    /// Puts the compiled code on the stack.
-    pub(super) fn load(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<(), CompileError> {
-        let key = [kind.chunk_name().to_bytes(), sha.as_bytes()].concat();
-        let cached = self.state.with(|frame| {
-            frame.push(Slot::ErrorHandler.get(frame))?;
-            let chunk = frame.get(frame.cache(), frame.string(&key)?);
-            if chunk.is_nil() { Ok(false) } else { frame.push(chunk).map(|()| true) }
-        });
-        if cached.expect(NO_LIMITS) {
-            return Ok(());
-        }
+    pub(super) fn is_full(&self) -> bool {
+        self.compiled_bytes + self.names_bytes >= COMPILED_BYTES_MAX
+    }
+
+    /// Its true size, with garbage.
+    pub(super) fn bytes(&self) -> usize {
+        self.state.allocated_bytes() + self.names_bytes + self.chunks.capacity() * size_of::<Names>()
+    }
+
+    /// Compiles code, and returns the number of its chunk.
+    pub(super) fn compile(&mut self, kind: Kind, code: &[u8]) -> Result<usize, CompileError> {
+        let before_bytes = self.state.allocated_bytes();
         // The line end of the shebang stays, so that lines keep their numbers.
         let text = shebang::split(code).map_or(code, |(_, rest)| rest);
         if !self.state.compile(text, kind.chunk_name()) {
@@ -71,20 +77,22 @@ impl Machine {
                 other => other.type_name().to_owned(),
             })));
         }
-        let is_full = self.chunks >= CHUNKS_MAX || self.code_bytes + code.len() > CODE_BYTES_MAX;
-        if is_full {
-            (self.chunks, self.code_bytes) = (0, 0);
-        }
-        self.chunks += 1;
-        self.code_bytes += code.len();
-        let stored = self.state.with(|frame| {
-            if is_full {
-                frame.set_cache(frame.table(0, 0)?);
-            }
-            frame.set(frame.cache(), frame.string(&key)?, top(frame))
+        let chunk = self.chunks.len();
+        self.state.with(|frame| frame.set(frame.cache(), chunk + 1, top(frame))).expect(NO_LIMITS);
+        self.state.truncate(0);
+        self.chunks.push(Names::default());
+        self.compiled_bytes += self.state.allocated_bytes().saturating_sub(before_bytes);
+        Ok(chunk)
+    }
+
+    /// Puts a chunk on the stack.
+    pub(super) fn load(&mut self, chunk: usize) {
+        self.loaded = chunk;
+        let pushed = self.state.with(|frame| {
+            frame.push(Slot::ErrorHandler.get(frame))?;
+            frame.push(frame.get(frame.cache(), chunk + 1))
         });
-        stored.expect(NO_LIMITS);
-        Ok(())
+        pushed.expect(NO_LIMITS);
     }
 
     /// Runs the loaded script. Returns false if it raised an error.
@@ -108,12 +116,16 @@ impl Machine {
         self.begin(run, Slot::LibraryGlobals)?;
         run.registration.wanted = wanted.map(str::to_owned);
         run.registration.is_open = true;
+        run.registration.names = mem::take(&mut self.chunks[self.loaded]);
+        self.names_bytes -= run.registration.names.bytes();
         let has_returned = self.call(run, |frame| {
             globals::show_to_libraries(frame, Slot::LoadGlobals)?;
             Slot::Callee.set(frame, false)
-        })?;
+        });
+        self.names_bytes += run.registration.names.bytes();
+        self.chunks[self.loaded] = mem::take(&mut run.registration.names);
         run.registration.is_open = false;
-        Ok(has_returned)
+        has_returned
     }
 
     /// Calls the function that [`Machine::run_library`] has found. Returns false if it raised an error.
@@ -210,7 +222,8 @@ mod tests {
         for code in
             ["ARGV[1] = ('x'):rep(8e6)", "setfenv(0, {('x'):rep(8e6)})", "setfenv(1, {('x'):rep(8e6)})"]
         {
-            machine.load(Kind::Script, code, code.as_bytes()).expect("it compiles");
+            let chunk = machine.compile(Kind::Script, code.as_bytes()).expect("it compiles");
+            machine.load(chunk);
             assert_eq!(machine.run_script(&mut Run::new(limits, None), &[], &[]), Ok(true));
             assert!(machine.state.allocated_bytes() > 8_000_000, "{code}");
             machine.reset();

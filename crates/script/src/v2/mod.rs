@@ -2,10 +2,10 @@
 //! [`revision`] has their differences.
 //!
 //! ```text
-//!  machine (Lua state, globals, compiled code) ──► run (limits, host) ──► native functions ──► reply
+//!  pool ──► machine (Lua state, globals, compiled code) ──► run (limits, host) ──► native functions ──► reply
 //! ```
 //!
-//! Each thread or [`Interpreter`] keeps one machine, and replaces it after an abort. `quorate-lua` counts steps and memory
+//! Each thread or [`Interpreter`] keeps a pool of machines. `quorate-lua` counts steps and memory
 //! independently of earlier runs, so each script runs exactly once.
 //!
 //! Invariant: whatever a script can reach at its start is read-only, and a run restores what Rust has changed in it.
@@ -21,6 +21,7 @@ mod machine;
 mod math;
 mod msgpack;
 mod output;
+mod pool;
 mod power;
 mod redis;
 mod register;
@@ -32,45 +33,41 @@ use std::cell::RefCell;
 
 use quorate_resp::Reply;
 
-use self::machine::{Kind, Machine};
+use self::machine::Kind;
+use self::pool::{Owner, Pool, Source};
 use self::run::Run;
 use crate::{Abort, Call, CompileError, Function, Host, Limits, LoadError, Runtime, sha1_hex};
 
 thread_local! {
-    static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
+    static POOL: RefCell<Option<Box<Pool>>> = const { RefCell::new(None) };
 }
 
-/// The Lua state of a task that moves between threads. Otherwise each of them would keep a state, with its garbage and
-/// its own compiled code.
+/// The Lua states of a task that moves between threads. Otherwise each of them would keep states, with their garbage and
+/// their own compiled code.
 #[derive(Default)]
-pub struct Interpreter(Option<Machine>);
+pub struct Interpreter(Option<Box<Pool>>);
 
 impl Interpreter {
-    /// Runs `work`, whose scripts use this state instead of the thread's.
+    /// Runs `work`, whose scripts use these states instead of the thread's.
     pub fn lend<R>(&mut self, work: impl FnOnce() -> R) -> R {
-        let own = MACHINE.replace(self.0.take());
+        let lent = self.0.take().unwrap_or_else(|| Box::new(Pool::new(Owner::Task)));
+        let own = POOL.replace(Some(lent));
         let result = work();
-        self.0 = MACHINE.replace(own);
+        self.0 = POOL.replace(own);
         result
     }
 }
 
-/// Takes the thread's machine, and puts it back unless `work` is aborted or panics.
-fn with_machine<R>(
-    runtime: Runtime,
-    work: impl FnOnce(&mut Machine) -> Result<R, Abort>,
-) -> Result<R, Abort> {
-    let kept = MACHINE.take().filter(|machine| machine.runtime == runtime);
-    let mut machine = kept.unwrap_or_else(|| Machine::new(runtime));
-    let result = work(&mut machine)?;
-    machine.reset();
-    MACHINE.set(Some(machine));
-    Ok(result)
+/// Takes the thread's pool, and puts it back unless `work` panics.
+fn with_pool<R>(work: impl FnOnce(&mut Pool) -> R) -> R {
+    let mut pool = POOL.take().unwrap_or_else(|| Box::new(Pool::new(Owner::Thread)));
+    let result = work(&mut pool);
+    POOL.set(Some(pool));
+    result
 }
 
 pub(crate) fn check_script(runtime: Runtime, sha: &str, code: &[u8]) -> Result<(), CompileError> {
-    with_machine(runtime, |machine| Ok(machine.load(Kind::Script, sha, code)))
-        .expect("compiling has no limits")
+    with_pool(|pool| pool.run(Source { runtime, kind: Kind::Script, sha, code }, |_| Ok(())).map(drop))
 }
 
 /// Runs a script, or a function of a library, and writes its reply.
@@ -83,43 +80,48 @@ pub(crate) fn call(
     let start = reply.len();
     let mut run = Run::new(call.limits, Some(host));
     let kind = if function.is_some() { Kind::Library } else { Kind::Script };
-    let result = with_machine(call.limits.runtime, |machine| {
-        if let Err(why) = machine.load(kind, call.sha, call.code) {
-            reply.error(&format!("ERR Error compiling script (new function): {why}"));
-            return Ok(());
-        }
-        let has_returned = match function {
-            None => machine.run_script(&mut run, call.keys, call.args)?,
-            Some(name) => {
-                machine.run_library(&mut run, Some(name))?
-                    && machine.run_function(&mut run, call.keys, call.args)?
+    let source = Source { runtime: call.limits.runtime, kind, sha: call.sha, code: call.code };
+    let result = with_pool(|pool| {
+        pool.free_bytes = call.limits.free_bytes;
+        pool.run(source, |machine| {
+            let has_returned = match function {
+                None => machine.run_script(&mut run, call.keys, call.args)?,
+                Some(name) => {
+                    machine.run_library(&mut run, Some(name))?
+                        && machine.run_function(&mut run, call.keys, call.args)?
+                }
+            };
+            if has_returned {
+                machine.write_result(&mut run, reply)?;
+            } else {
+                reply.error_bytes(&run.failure_reply(function.unwrap_or(call.sha)));
             }
-        };
-        if has_returned {
-            machine.write_result(&mut run, reply)?;
-        } else {
-            reply.error_bytes(&run.failure_reply(function.unwrap_or(call.sha)));
-        }
-        run.finish();
-        Ok(())
+            run.finish();
+            Ok(())
+        })
     });
-    result.inspect_err(|_| reply.truncate(start))
+    match result {
+        Ok(result) => result.inspect_err(|_| reply.truncate(start)),
+        Err(why) => {
+            reply.error(&format!("ERR Error compiling script (new function): {why}"));
+            Ok(())
+        }
+    }
 }
 
 /// Runs the code of a library for the functions that it registers.
 pub(crate) fn registered_functions(runtime: Runtime, code: &[u8]) -> Result<Vec<Function>, LoadError> {
     let failed = |why: &str| LoadError::Registration(why.to_owned());
     let mut run = Run::new(Limits { runtime, ..Limits::LOAD }, None);
-    let result = with_machine(runtime, |machine| {
-        if let Err(error) = machine.load(Kind::Library, &sha1_hex(code), code) {
-            return Ok(Err(error.into()));
-        }
-        if machine.run_library(&mut run, None)? {
-            return Ok(Ok(std::mem::take(&mut run.registration.functions).into_values().collect()));
-        }
-        let message = run.failure.as_ref().map_or(&b"execution failure"[..], |failure| &failure.message);
-        Ok(Err(failed(&String::from_utf8_lossy(message))))
-    });
+    let result = with_pool(|pool| {
+        pool.run(Source { runtime, kind: Kind::Library, sha: &sha1_hex(code), code }, |machine| {
+            if machine.run_library(&mut run, None)? {
+                return Ok(Ok(std::mem::take(&mut run.registration.functions)));
+            }
+            let message = run.failure.as_ref().map_or(&b"execution failure"[..], |failure| &failure.message);
+            Ok(Err(failed(&String::from_utf8_lossy(message))))
+        })
+    })?;
     result.unwrap_or_else(|abort| {
         Err(match abort {
             Abort::Memory => failed(&format!(
@@ -138,15 +140,13 @@ mod tests {
 
     #[test]
     fn an_interpreter_leaves_no_state_on_the_threads_that_it_visits() {
-        let has_machine = || MACHINE.with_borrow(Option::is_some);
         let mut interpreter = Interpreter::default();
-        for is_used in [false, true] {
+        // Code that does not compile passes only if its SHA-1 is cached.
+        for code in ["return 1", "bad bad"] {
             let visit = || {
-                assert_eq!(interpreter.lend(has_machine), is_used);
-                interpreter
-                    .lend(|| check_script(Runtime::V2 { redis_version: "7.2.0" }, "sha", b"return 1"))
-                    .expect("it compiles");
-                assert!(!has_machine());
+                let runtime = Runtime::V2 { redis_version: "7.2.0" };
+                interpreter.lend(|| check_script(runtime, "sha", code.as_bytes())).expect("it is compiled");
+                assert!(POOL.with_borrow(Option::is_none));
             };
             std::thread::scope(|scope| scope.spawn(visit).join()).expect("no panic");
         }

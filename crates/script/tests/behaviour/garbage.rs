@@ -4,7 +4,7 @@ use std::thread;
 
 use quorate_script::{Abort, Limits, check_script, load_library, sha1_hex};
 
-use super::{Echo, V2, abort_of, check_v2, run_v2, run_within};
+use super::{Echo, V2, V4, abort_of, check_v2, run_v2, run_within};
 
 const SMALL_HEAP: Limits = Limits { runtime: V2, memory_bytes_max: 1 << 20, ..Limits::RUN };
 
@@ -152,4 +152,37 @@ fn collections_do_not_depend_on_earlier_runs() {
         (false, true),
         "the limits cover a run that ends and one that is aborted"
     );
+}
+
+/// A thread reuses its Lua state after such an abort, wherever it has happened.
+#[test]
+fn a_script_that_ran_out_of_steps_leaves_no_trace() {
+    const ENDLESS: &str = "
+        setfenv(0, {}) next(math) next(redis, next(redis))
+        local function work()
+          local t = {} for name in pairs(bit) do t[#t + 1] = name end
+          table.sort(t, function(a, b) return a > b end) table.sort(t) table.insert(t, 1, 'x')
+          string.gsub('ab', '%a', function(c) return cjson.encode(cjson.decode('{\"a\":[1]}')) end)
+          xpcall(function() error(loadstring('return 1')()) end, function() return redis.call('LIST', 'a') end)
+          coroutine.yield(function() return t end)
+        end
+        while true do pcall(coroutine.wrap(work)) pcall(work) end";
+    const AFTER: &str = "
+        local seen = {tostring({}), collectgarbage('count'), next(math), (next(redis))}
+        for name in pairs(bit) do seen[#seen + 1] = name end
+        local function deep(n) return select(2, pcall(deep, n + 1)) end
+        seen[#seen + 1] = deep(0)
+        collectgarbage()
+        return table.concat(seen, ' ') .. collectgarbage('count') .. ' ' .. os.clock()";
+    for runtime in [V2, V4] {
+        let limits = Limits { runtime, ..Limits::RUN };
+        let observe = move || run_within(limits, &mut Echo::default(), AFTER, &[], &[]);
+        let fresh = thread::spawn(observe).join().expect("scripts do not panic");
+        assert!(fresh.starts_with('$'), "{fresh}");
+        for steps_max in 1..2000 {
+            let reply = run_within(Limits { steps_max, ..limits }, &mut Echo::default(), ENDLESS, &[], &[]);
+            assert_eq!(reply[1..], *Abort::Steps.legacy_text());
+            assert_eq!(observe(), fresh, "{runtime:?}, {steps_max} steps");
+        }
+    }
 }
