@@ -164,16 +164,18 @@ fn deleting_data_ends_a_full_disk(engine: &'static str) {
     let Some((_disks, cluster)) = start(engine) else { return };
     assert_eq!(cluster.client(0).integer(&["RPUSH", "list", "a", "b", "c"]), 3);
     let pages = outgrow(&cluster, 0);
-    for node in 0..3 {
-        assert!(cluster.client(node).text(&["LPOP", "list"]).is_some());
-    }
-    let mut client = cluster.client(0);
+    // A follower whose disk filled up well before the others needs a snapshot, which fits only after the deletions.
+    let pops = |node: &usize| matches!(cluster.client(*node).call(&["LPOP", "list"]), Ok(Value::Bulk(_)));
+    let serving: Vec<usize> = (0..3).filter(pops).collect();
+    assert!(serving.len() >= 2, "only nodes {serving:?} accept a deletion");
+    let mut client = cluster.client(serving[0]);
     for command in [&["MULTI"][..], &["EXPIRE", "page:0", "1000"], &["GET", "list"]] {
         client.text(command);
     }
     assert!(matches!(client.call(&["EXEC"]), Ok(Value::Array(replies)) if replies[0] == Value::Integer(1)));
     for page in 0..pages * 2 / 3 {
-        assert_eq!(cluster.client(page as usize % 3).integer(&["DEL", &format!("page:{page}")]), 1);
+        let node = serving[page as usize % serving.len()];
+        assert_eq!(cluster.client(node).integer(&["DEL", &format!("page:{page}")]), 1);
     }
     (0..3).for_each(|node| wait_writable(&cluster, node));
     assert_eq!(client.integer(&["STRLEN", &format!("page:{}", pages - 1)]), PAGE_BYTES as i64);

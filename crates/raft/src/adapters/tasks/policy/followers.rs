@@ -54,7 +54,10 @@ impl Followers {
             let since_response = metrics.responded(*node);
             let is_responsive = since_response.is_some_and(|ago| ago < silence_max);
             let is_too_slow = waited.is_some_and(|waited| waited.max(now - since) >= FOLLOWER_TIMEOUT);
-            if is_responsive && !is_too_slow && !metrics.full_peers.contains(node) {
+            // Equal volumes fill up together, and a full follower continues once it borrows its reserve. The leader's
+            // snapshot would need far more space.
+            let is_stuck = metrics.full_peers.contains(node) && now - since >= FOLLOWER_TIMEOUT;
+            if is_responsive && !is_too_slow && !is_stuck {
                 upto = upto.min(matched);
             }
         }
@@ -103,6 +106,11 @@ mod tests {
             "unresponsive"
         );
         let full = Metrics { full_peers: [SLOW].into(), ..leader(80, none) };
-        assert_eq!(followers.plan(&full, 100, None, later), abandoned, "its disk is full");
+        assert_eq!(followers.plan(&full, 100, None, later), kept(80), "it may borrow its reserve");
+        assert_eq!(
+            followers.plan(&full, 100, None, later + FOLLOWER_TIMEOUT),
+            abandoned,
+            "its disk stays full"
+        );
     }
 }
