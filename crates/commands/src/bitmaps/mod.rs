@@ -11,14 +11,15 @@ pub(crate) mod single;
 use quorate_keyspace::DbIndex;
 use quorate_resp::parse_i64;
 
-use crate::{Args, Error, SHORT_WORK_BYTES_MAX, State};
+use crate::work_estimate::near_bytes_max;
+use crate::{Args, Error, State};
 
-/// Whether no argument, read as an offset, would make a string long enough to be slow to fill.
-pub(crate) fn has_low_offsets(_: &State, _: DbIndex, args: Args<'_>) -> bool {
-    const BITS_MAX: i64 = SHORT_WORK_BYTES_MAX as i64;
+/// Whether no argument, read as an offset, leaves a gap that is slow to fill.
+pub(crate) fn has_low_offsets(state: &State, db: DbIndex, args: Args<'_>) -> bool {
+    let bits_max = 8 * near_bytes_max(state, db, args);
     args.from(2).iter().all(|arg| match arg {
-        [b'#', units @ ..] => parse_i64(units).is_none_or(|units| units <= BITS_MAX / 64),
-        text => parse_i64(text).is_none_or(|offset| offset <= BITS_MAX),
+        [b'#', units @ ..] => parse_i64(units).is_none_or(|units| units <= bits_max / 64),
+        text => parse_i64(text).is_none_or(|offset| offset <= bits_max),
     })
 }
 

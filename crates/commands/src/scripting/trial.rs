@@ -7,14 +7,12 @@
 //! that lead to no write would be kept and the others drawn again, and a write of probability p would happen with p². So
 //! a trial is abandoned as soon as it could act on such a value, whatever it would then do.
 
-use quorate_keyspace::DbIndex;
 use quorate_resp::{Reply, Value};
 use quorate_script::{Call, Flag, Flags, Host, Input, Limits, LogLevel};
 
 use super::host::ReadHost;
-use super::{digest, function, function_arguments, keys_and_arguments, limits, run, value_steps};
-use crate::key_search::all_keys;
-use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, State, UsedInputs, resolve};
+use super::{digest, function, function_arguments, keys_and_arguments, limits, run};
+use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, UsedInputs, resolve, work_bytes};
 
 /// A longer script goes through the log, so that a wasted trial is short.
 pub(super) const STEPS_MAX: u64 = 10_000;
@@ -87,18 +85,6 @@ impl TrialHost<'_> {
             _ => command.no_op.is_some(),
         })
     }
-}
-
-/// Like [`crate::work_bytes`], but bounds a command that visits whole values by their size. A script is charged after a
-/// command has run, which is too late for one that reads a large value.
-pub(crate) fn work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
-    if command.is_bounded() || command.cost.short_if.is_some() || command.keys.is_empty() {
-        return crate::work_bytes(state, db, command, args);
-    }
-    let keys = all_keys(command, args);
-    let values = keys.iter().filter_map(|key| state.keyspace.db(db).stored(&args[key.index]));
-    let steps: usize = values.map(|entry| value_steps(entry.value())).sum();
-    steps.saturating_mul(SHORT_WORK_BYTES_MAX / STEPS_MAX as usize)
 }
 
 impl Host for TrialHost<'_> {

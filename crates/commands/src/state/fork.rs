@@ -5,7 +5,6 @@
 
 use quorate_keyspace::DbIndex;
 
-use crate::scripting::trial;
 use crate::{Args, Command, Error, SHORT_WORK_BYTES_MAX, State};
 
 /// The most blocked clients and pending deliveries. Their indexes are copied.
@@ -41,7 +40,7 @@ impl State {
         args: Args<'_>,
     ) -> Result<(), Error> {
         let work =
-            if command.runs_script { SCRIPT_BYTES } else { trial::work_bytes(self, db, command, args) };
+            if command.runs_script { SCRIPT_BYTES } else { crate::work_bytes(self, db, command, args) };
         self.keyspace.charge_fork(work);
         if self.keyspace.is_intact_fork() { Ok(()) } else { Err(Error::text("ERR the dry run is abandoned")) }
     }

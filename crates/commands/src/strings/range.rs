@@ -4,7 +4,8 @@ use quorate_keyspace::{DbIndex, StringValue};
 use quorate_resp::Reply;
 
 use super::check_length;
-use crate::{Args, Error, EventClass, Read, SHORT_WORK_BYTES_MAX, State, Write};
+use crate::work_estimate::near_bytes_max;
+use crate::{Args, Error, EventClass, Read, State, Write};
 
 /// `STRLEN key`
 pub(crate) fn strlen(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -53,8 +54,8 @@ pub(crate) fn setrange(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 }
 
 /// Whether the offset of a `SETRANGE` leaves a gap that is quick to fill.
-pub(crate) fn has_low_offset(_: &State, _: DbIndex, args: Args<'_>) -> bool {
-    !args.integer(2).is_ok_and(|offset| offset > SHORT_WORK_BYTES_MAX as i64 / 8)
+pub(crate) fn has_low_offset(state: &State, db: DbIndex, args: Args<'_>) -> bool {
+    !args.integer(2).is_ok_and(|offset| offset > near_bytes_max(state, db, args))
 }
 
 /// `APPEND key value`

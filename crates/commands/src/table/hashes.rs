@@ -6,6 +6,7 @@ use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, Pattern, String};
 use crate::hashes::{arithmetic, random, reading, scan, writing};
 use crate::no_op::if_missing;
+use crate::work_estimate::returns_few;
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -150,7 +151,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "6.2.0",
-        cost: Cost::of(Found("fields returned")),
+        cost: Cost::of(Found("fields returned")).short_if(returns_few),
         summary: "Returns fields chosen at random.",
         arguments: &[
             Argument::key("key"),

@@ -9,7 +9,7 @@ use crate::command::ArgumentKind::{Integer, Pattern, String, UnixTime};
 use crate::key_search::{destination_of_sort, keys_of_migrate};
 use crate::keys::{dump, existence, expire, object, rename, scan, ttl};
 use crate::no_op::if_missing;
-use crate::work_estimate::{has_few_expiries, has_no_blocked_clients};
+use crate::work_estimate::{has_few_expiries, has_no_blocked_clients, has_small_payload};
 use crate::{
     Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Redaction, Route, Work,
 };
@@ -286,7 +286,8 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ow, Update])],
         since: "2.6.0",
         cost: Cost::of(Product(&[Found("elements of the value"), Log("elements of the value")]))
-            .with(Work::Values),
+            .with(Work::Values)
+            .short_if(has_small_payload),
         summary: "Creates a key from a DUMP payload.",
         arguments: &[
             Argument::key("key"),

@@ -6,6 +6,7 @@ use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, String};
 use crate::lists::{blocking, changing, moving, popping, pushing, reading};
 use crate::no_op::if_missing;
+use crate::work_estimate::returns_few;
 use crate::{Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -179,7 +180,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -2,
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete])],
-        cost: Cost::of(Found("elements returned")),
+        cost: Cost::of(Found("elements returned")).short_if(returns_few),
         summary: "Pops elements from the head of a list.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::lpop),
@@ -277,7 +278,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -2,
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete])],
-        cost: Cost::of(Found("elements returned")),
+        cost: Cost::of(Found("elements returned")).short_if(returns_few),
         summary: "Pops elements from the tail of a list.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::rpop),

@@ -6,6 +6,7 @@ use crate::KeyFlag::{Access, Delete, Insert, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, Pattern, String};
 use crate::no_op::if_missing;
 use crate::sets::{algebra, random, reading, scan, writing};
+use crate::work_estimate::returns_few;
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -152,7 +153,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete])],
         tips: &["nondeterministic_output"],
-        cost: Cost::of(Found("members returned")),
+        cost: Cost::of(Found("members returned")).short_if(returns_few),
         summary: "Removes and returns members chosen at random.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(random::spop),
@@ -165,7 +166,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly]),
         keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
-        cost: Cost::of(Found("members returned")),
+        cost: Cost::of(Found("members returned")).short_if(returns_few),
         summary: "Returns members chosen at random.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Read(random::srandmember),

@@ -6,6 +6,7 @@ use crate::KeyFlag::{Access, Delete, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, Pattern, String};
 use crate::no_op::if_missing;
 use crate::sorted_sets::{blocking, combining, popping, random, range, reading, removing, scan, writing};
+use crate::work_estimate::returns_few;
 use crate::{
     Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, Growth, KeySpec, Route, Work,
 };
@@ -311,7 +312,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "6.2.0",
-        cost: Cost::of(Found("members returned")),
+        cost: Cost::of(Found("members returned")).short_if(returns_few),
         summary: "Returns members chosen at random.",
         arguments: &[
             Argument::key("key"),

@@ -11,7 +11,7 @@
 use std::iter;
 use std::time::{Duration, Instant};
 
-use quorate_commands::{Args, State, work_bytes};
+use quorate_commands::{Args, State, later_work_bytes, work_bytes};
 use quorate_resp::Request;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -50,9 +50,11 @@ pub(crate) fn run_each<C, T, E>(
 
 /// Returns whether a group may take long on its origin, where its reads run as well.
 pub(crate) fn group_takes_long(state: &State, group: &RequestGroup) -> bool {
+    let is_lone = matches!(group.slots[..], [Slot::Write { .. } | Slot::Wait { .. }]);
+    let estimate = if is_lone { work_bytes } else { later_work_bytes };
     let work = |db, command, request: &Request| {
         let args: RequestArgs<'_> = request.args().collect();
-        work_bytes(state, db, command, Args::new(&args))
+        estimate(state, db, command, Args::new(&args))
     };
     is_long(group.slots.iter().map(|slot| match slot {
         Slot::Write { db, command, request, .. }

@@ -2,7 +2,7 @@
 //!
 //! They decide only on which thread a step runs. The state never depends on them.
 
-use quorate_commands::{Args, SHORT_WORK_BYTES_MAX, State, work_bytes};
+use quorate_commands::{Args, SHORT_WORK_BYTES_MAX, State, later_work_bytes, work_bytes};
 
 use super::expiry;
 use crate::log::batch::{BatchItem, BatchRequest};
@@ -16,8 +16,9 @@ const HUGE_ENTRY_BYTES: usize = 32 << 20;
 
 /// Whether a part of a batch may take long on this state.
 pub fn item_takes_long(state: &State, item: &BatchItem<'_>) -> bool {
+    let estimate = if matches!(item, BatchItem::Request(..)) { work_bytes } else { later_work_bytes };
     let work = |request: &BatchRequest<'_>| {
-        request.command.map_or(0, |command| work_bytes(state, request.db, command, Args::new(&request.args)))
+        request.command.map_or(0, |command| estimate(state, request.db, command, Args::new(&request.args)))
     };
     match item {
         BatchItem::Request(request, _) => work(request) > SHORT_WORK_BYTES_MAX,
@@ -63,6 +64,8 @@ mod tests {
         let mut state = State::new(Seed([0; 16]));
         let large = Value::string(&vec![b'x'; SHORT_WORK_BYTES_MAX]);
         state.keyspace.db_mut(DbIndex::ZERO).set(b"large", large, None, Version(1));
+        let bitmap = Value::string(&vec![0; SHORT_WORK_BYTES_MAX / 4]);
+        state.keyspace.db_mut(DbIndex::ZERO).set(b"bitmap", bitmap, None, Version(1));
         let mut batch = BatchBuilder::with_capacity(0);
         fill(&mut batch);
         let data = batch.seal(Origin { node: NodeId(2), incarnation: 1 }, 1);
@@ -78,8 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn commands_bounded_by_their_arguments_stay_on_the_consensus_thread() {
-        let bounded: [Words<'_>; 8] = [
+    fn commands_bounded_by_their_arguments_or_values_stay_on_the_consensus_thread() {
+        let bounded: [Words<'_>; 14] = [
+            &["SETBIT", "bitmap", "8000000", "1"],
+            &["SETRANGE", "bitmap", "1000000", "x"],
+            &["LPOP", "l", "100"],
+            &["LTRIM", "l", "1", "2"],
+            &["SUNIONSTORE", "d", "a", "b"],
+            &["RESTORE", "k", "0", "payload"],
             &["SETBIT", "k", "1000", "1"],
             &["XADD", "s", "MAXLEN", "10", "*", "f", "v"],
             &["SET", "k", "v"],
@@ -107,9 +116,9 @@ mod tests {
             &["EVAL", "while true do end", "0"],
             &["FCALL", "f", "0"],
             &["SORT", "l", "STORE", "d"],
-            &["SUNIONSTORE", "d", "a", "b"],
-            &["LTRIM", "l", "1", "2"],
-            &["SDIFFSTORE", "d", "a", "b"],
+            &["BITOP", "OR", "d", "bitmap", "large"],
+            &["SRANDMEMBER", "s", "-100000000"],
+            &["LCS", "bitmap", "bitmap"],
         ];
         for request in long {
             assert!(takes_long(|batch| push(batch, request)), "{request:?}");
@@ -127,6 +136,13 @@ mod tests {
             };
             assert!(takes_long(in_transaction), "{request:?} in a transaction");
         }
+    }
+
+    #[test]
+    fn a_transaction_may_visit_a_value_that_it_has_just_renamed() {
+        let requests: [Words<'_>; 2] = [&["RENAME", "set", "new"], &["SUNIONSTORE", "d", "new"]];
+        let requests = requests.map(|words| (DbIndex::ZERO, None, words.iter().map(|w| w.as_bytes())));
+        assert!(takes_long(|batch| batch.push_transaction(&[], requests.into_iter())));
     }
 
     #[test]

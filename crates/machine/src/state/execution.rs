@@ -297,9 +297,13 @@ impl<'a> Batch<'a> {
             !command.is_bounded() && work_bytes(self.state, db, command, args) > SHORT_WORK_BYTES_MAX;
         if is_large {
             let has_large_value = self.state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
-            // A usually short command is long here because of its offset or its value. Scripts are never held up.
+            // A command that is usually short may fill a gap here. A change in place needs no room, since the keyspace
+            // has its own gate before a copy. Scripts are never held up.
             let adds_data = command.flags.has(Flag::DenyOom)
-                && (command.cost.short_if.is_some() || has_large_value && command.cost.work == Work::Values);
+                && match command.cost.work {
+                    Work::Values => has_large_value,
+                    _ => command.cost.short_if.is_some_and(|is_short| !is_short(self.state, db, args)),
+                };
             frontend.emit(Effect::LargeCommand { state: self.state, adds_data });
         }
         // Use the user's definition at this position in the log. A deleted user has no permissions.
