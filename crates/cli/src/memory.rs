@@ -64,7 +64,7 @@ fn set_thread_cache(is_enabled: bool) {
     let _always_succeeds = b"thread.tcache.enabled\0".name().write(is_enabled);
 }
 
-/// Reads the allocator's statistics. Cheap enough for every `INFO`.
+/// Reads the allocator's statistics.
 fn allocator_stats() -> Option<ProcessMemory> {
     // jemalloc refreshes its statistics only when the epoch advances.
     epoch::advance().ok()?;

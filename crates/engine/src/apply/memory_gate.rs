@@ -115,9 +115,7 @@ impl MemoryGate {
             return;
         }
         let (budget, used) = (memory.budget(), used_bytes(&self.context));
-        let left_ms = (budget.headroom_bytes(used) / GROWTH_BYTES_PER_MS_MAX) as u64;
-        let interval = Duration::from_millis(left_ms).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
-        checks.next = Some(Instant::now() + interval);
+        checks.next = Some(next_check(budget, used));
         let is_stuck = |last: Attempt| !last.is_outdated(used, unlocked.is_some(), budget);
         if used <= budget.pause_bytes() || checks.stuck.is_some_and(is_stuck) {
             return;
@@ -140,9 +138,9 @@ impl MemoryGate {
         let worth_bytes = 2 * context.memory.budget().step_bytes() as u64;
         // A capture also keeps compaction from moving anything.
         self.wait_for_captures(needed, &|| {
-            let parts = context.memory_parts(process::resident_bytes());
-            let fragmented = context.memory.allocator_stats().unwrap_or_default().fragmented_bytes();
-            parts.snapshot_copies + fragmented > worth_bytes
+            let sample = context.memory.sample(process::resident_bytes());
+            let fragmented = sample.allocator.unwrap_or_default().fragmented_bytes();
+            context.memory_parts(sample).snapshot_copies + fragmented > worth_bytes
         });
         if let Some(shared) = unlocked {
             let compaction_began = Instant::now();
@@ -212,7 +210,7 @@ pub(crate) fn purge_for(context: &ServerContext, state: &State) {
         return;
     }
     let Some(mut last) = memory.last_purge.try_lock() else { return };
-    if last.is_some_and(|(_, at)| at.elapsed() < 2 * CHECK_INTERVAL_MIN) {
+    if last.is_some_and(|(_, next)| Instant::now() < next) {
         return;
     }
     let mut used = used_bytes(context);
@@ -224,7 +222,13 @@ pub(crate) fn purge_for(context: &ServerContext, state: &State) {
         used = used_bytes(context);
         purged = used;
     }
-    *last = Some((purged, Instant::now()));
+    *last = Some((purged, next_check(memory.budget(), used + needed) + CHECK_INTERVAL_MIN));
+}
+
+/// Returns when a node that uses this much can be full at the earliest.
+fn next_check(budget: Budget, used_bytes: usize) -> Instant {
+    let left_ms = (budget.headroom_bytes(used_bytes) / GROWTH_BYTES_PER_MS_MAX) as u64;
+    Instant::now() + Duration::from_millis(left_ms).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
 }
 
 /// Waits until removed values are freed, and returns the unused pages to the system.

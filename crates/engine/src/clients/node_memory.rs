@@ -21,6 +21,8 @@ use super::apply_pauses::ApplyPauses;
 use super::context::ServerContext;
 use crate::host::allocator::{Allocator, ProcessMemory};
 use crate::host::budget::Budget;
+use crate::host::process;
+use crate::host::recent::Recent;
 use crate::metrics::MemoryParts;
 
 /// Smaller replies are not counted.
@@ -60,10 +62,19 @@ pub(crate) struct NodeMemory {
     limit_bytes: AtomicU64,
     /// The memory monitor's last measurements.
     pub(crate) measured: Measured,
-    /// The least use since the last purge for a large command, and when it was last measured.
+    /// The least use since the last purge for a large command, and when to measure it again.
     pub(crate) last_purge: Mutex<Option<(usize, Instant)>>,
     /// Whether a pass of compaction is unfinished.
     pub(crate) is_compacting: AtomicBool,
+    /// What clients were last shown.
+    shown: Recent<MemorySample>,
+}
+
+/// The memory of the process at one moment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MemorySample {
+    pub(crate) resident_bytes: u64,
+    pub(crate) allocator: Option<ProcessMemory>,
 }
 
 /// What the memory monitor has measured. All are 0 before its first round, and in a simulation.
@@ -142,6 +153,7 @@ impl Default for NodeMemory {
             measured: Measured::default(),
             last_purge: Mutex::default(),
             is_compacting: AtomicBool::new(false),
+            shown: Recent::new(),
         }
     }
 }
@@ -238,9 +250,19 @@ impl NodeMemory {
         self.allocator.get().inspect(|allocator| (allocator.use_data_arena)());
     }
 
-    /// Reads the allocator's statistics, if the node has access to them.
+    /// Reads the allocator's statistics, if the node has access to them. That takes about 100 µs and a global lock.
     pub(crate) fn allocator_stats(&self) -> Option<ProcessMemory> {
         (self.allocator.get()?.stats)()
+    }
+
+    /// Adds the allocator's statistics to a measurement of resident memory.
+    pub(crate) fn sample(&self, resident_bytes: u64) -> MemorySample {
+        MemorySample { resident_bytes, allocator: self.allocator_stats() }
+    }
+
+    /// Returns a sample for a client, which may ask at any rate.
+    pub(crate) fn recent_sample(&self) -> MemorySample {
+        self.shown.get(Instant::now(), || self.sample(process::resident_bytes()))
     }
 }
 
@@ -254,8 +276,8 @@ impl ServerContext {
         claimed
     }
 
-    /// Divides `resident_bytes` into parts.
-    pub(crate) fn memory_parts(&self, resident_bytes: u64) -> MemoryParts {
+    /// Divides the resident memory into parts.
+    pub(crate) fn memory_parts(&self, sample: MemorySample) -> MemoryParts {
         let (memory, measured) = (&self.memory, &self.memory.measured);
         let mut parts = MemoryParts {
             data: memory.data_bytes.load(Relaxed) as u64,
@@ -266,8 +288,8 @@ impl ServerContext {
             log_cache: measured.log_cache_bytes.load(Relaxed),
             ..MemoryParts::default()
         };
-        let rest = resident_bytes.saturating_sub(parts.named().iter().map(|(_, bytes)| bytes).sum());
-        let allocator = memory.allocator_stats().unwrap_or_default();
+        let rest = sample.resident_bytes.saturating_sub(parts.named().iter().map(|(_, bytes)| bytes).sum());
+        let allocator = sample.allocator.unwrap_or_default();
         parts.fragmentation = allocator.resident_bytes.saturating_sub(allocator.allocated_bytes).min(rest);
         parts.process = rest - parts.fragmentation;
         if memory.captures.get() > 0 {
@@ -315,9 +337,9 @@ mod tests {
         context.memory.publish(&State::new(Seed([0; 16])));
         context.memory.measured.process_bytes.store(9 << 20, Relaxed);
         let capture = context.memory.captures.count(1, ());
-        let parts = context.memory_parts(30 << 20);
+        let parts = context.memory_parts(context.memory.sample(30 << 20));
         assert_eq!((parts.data >> 20, parts.process >> 20, parts.snapshot_copies >> 20), (1, 9, 20));
         drop(capture);
-        assert_eq!(context.memory_parts(30 << 20).process >> 20, 29);
+        assert_eq!(context.memory_parts(context.memory.sample(30 << 20)).process >> 20, 29);
     }
 }

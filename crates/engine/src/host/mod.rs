@@ -7,3 +7,4 @@ pub mod clock;
 pub(crate) mod memory;
 pub(crate) mod pressure;
 pub(crate) mod process;
+pub(crate) mod recent;

@@ -2,6 +2,9 @@
 
 use std::fs;
 use std::sync::OnceLock;
+use std::time::Instant;
+
+use super::recent::Recent;
 
 /// `USER_HZ`, the unit of `/proc/self/stat`. It is fixed on all common platforms.
 const TICKS_PER_SECOND: u64 = 100;
@@ -39,9 +42,13 @@ pub(crate) fn cpu_time() -> CpuTime {
     parse_cpu_time(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
 }
 
-pub(crate) fn main_thread_cpu_time() -> CpuTime {
-    let stat = format!("/proc/self/task/{}/stat", std::process::id());
-    parse_cpu_time(&fs::read_to_string(stat).unwrap_or_default())
+/// Returns the recent CPU times of the process and of its main thread.
+pub(crate) fn recent_cpu_times() -> (CpuTime, CpuTime) {
+    static TIMES: Recent<(CpuTime, CpuTime)> = Recent::new();
+    TIMES.get(Instant::now(), || {
+        let stat = format!("/proc/self/task/{}/stat", std::process::id());
+        (cpu_time(), parse_cpu_time(&fs::read_to_string(stat).unwrap_or_default()))
+    })
 }
 
 /// Returns a number of `/proc/self/stat`. Place 0 is the field after the name.
@@ -67,8 +74,9 @@ pub(crate) fn operating_system() -> &'static str {
 }
 
 /// Returns the path of the binary.
-pub(crate) fn executable() -> String {
-    std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default()
+pub(crate) fn executable() -> &'static str {
+    static PATH: OnceLock<String> = OnceLock::new();
+    PATH.get_or_init(|| std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default())
 }
 
 #[cfg(test)]

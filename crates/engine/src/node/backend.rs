@@ -408,10 +408,7 @@ impl Backend for Node {
             resp_port,
             uptime,
             config_file: self.inner.options.config_file.clone(),
-            allocated_bytes: match self.inner.allocated_bytes.get() {
-                Some(measure) => measure(),
-                None => self.inner.context.memory.allocator_stats().map(|stats| stats.allocated_bytes),
-            },
+            allocated_bytes: self.inner.allocated_bytes.get().and_then(|measure| measure()),
             expired_keys: running.shared.expired(),
             evicted_keys: running.shared.evicted(),
         }

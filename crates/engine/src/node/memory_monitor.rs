@@ -87,7 +87,7 @@ impl Monitor {
         }
         let (resident, had_captures) = (process::resident_bytes(), memory.captures.get() > 0);
         inner.measure_log();
-        let parts = context.memory_parts(resident);
+        let parts = context.memory_parts(memory.sample(resident));
         measured.used_bytes.store(usage.used, Relaxed);
         measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);
         measured.is_archived.store(inner.extensions.holds.is_archived, Relaxed);

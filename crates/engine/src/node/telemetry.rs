@@ -102,7 +102,8 @@ impl Inner {
         let measured = &self.context.memory.measured;
         let (used_bytes, limit_bytes) =
             (measured.used_bytes.load(Relaxed), measured.limit_bytes.load(Relaxed));
-        let parts = self.context.memory_parts(if self.is_simulated { 0 } else { process::resident_bytes() });
+        let resident = if self.is_simulated { 0 } else { process::resident_bytes() };
+        let parts = self.context.memory_parts(self.context.memory.sample(resident));
         let (ceiling_bytes, maxmemory_bytes) = self.context.data_limits();
         let mut metrics = NodeMetrics {
             time_ms: self.time_ms(),

@@ -305,7 +305,7 @@ pub struct NodeFacts {
     pub uptime: Duration,
     /// The configuration file, or nothing.
     pub config_file: String,
-    /// Bytes allocated according to the allocator, if it reports them.
+    /// Bytes allocated, if the application that embeds the node reports them.
     pub allocated_bytes: Option<u64>,
     /// Expired keys removed since the start.
     pub expired_keys: u64,

@@ -9,7 +9,7 @@ use quorate_resp::Reply;
 
 use super::backend::Backend;
 use super::stats::CommandStats;
-use super::{Session, latency, process, signed};
+use super::{Session, latency, signed};
 
 pub(super) const MEMORY_DOCTOR: &str =
     "Sam, I have no memory problems to report. See INFO memory for details.\n";
@@ -117,8 +117,9 @@ impl<B: Backend> Session<B> {
         let base = State::BASE_BYTES as u64;
         let used = base + data;
         let peak = self.backend.context().peak_bytes(used);
-        let allocated = self.backend.facts().allocated_bytes;
-        let resident = process::resident_bytes();
+        let sample = self.backend.context().memory.recent_sample();
+        let allocated =
+            self.backend.facts().allocated_bytes.or(sample.allocator.map(|stats| stats.allocated_bytes));
         let fields = [
             ("peak.allocated", peak),
             ("total.allocated", allocated.unwrap_or(used)),
@@ -135,9 +136,9 @@ impl<B: Backend> Session<B> {
             ("keys.bytes-per-key", data.checked_div(keys).unwrap_or(0)),
             ("dataset.bytes", data),
             ("allocator.allocated", allocated.unwrap_or(used)),
-            ("allocator.resident", resident),
+            ("allocator.resident", sample.resident_bytes),
         ];
-        let parts = self.backend.context().memory_parts(resident).named();
+        let parts = self.backend.context().memory_parts(sample).named();
         self.reply.map(fields.len() + parts.len());
         for (name, value) in fields {
             self.reply.bulk(name.as_bytes());

@@ -30,10 +30,11 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     // The accounted size, which is equal on all nodes and is what `maxmemory` limits. Applications compare the two.
     let base = State::BASE_BYTES as u64;
     let used = base + facts.data.data_bytes;
+    let sample = facts.context.memory.recent_sample();
+    let (resident, allocator) = (sample.resident_bytes, sample.allocator);
+    let reported = facts.node.allocated_bytes.or(allocator.map(|stats| stats.allocated_bytes));
     // The best estimate if the allocator reports nothing.
-    let allocated = facts.node.allocated_bytes.unwrap_or(used);
-    let resident = process::resident_bytes();
-    let allocator = facts.context.memory.allocator_stats();
+    let allocated = reported.unwrap_or(used);
     let (active, allocator_resident) =
         allocator.map_or((resident, resident), |stats| (stats.active_bytes, stats.resident_bytes));
     let peak = facts.context.peak_bytes(used);
@@ -85,13 +86,13 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "mem_clients_normal", client_bytes(facts.context));
     line(text, "mem_cluster_links", 0);
     line(text, "mem_aof_buffer", 0);
-    line(text, "mem_allocator", if facts.node.allocated_bytes.is_some() { "jemalloc" } else { "libc" });
+    line(text, "mem_allocator", if reported.is_some() { "jemalloc" } else { "libc" });
     line(text, "mem_overhead_db_hashtable_rehashing", 0);
     line(text, "active_defrag_running", u8::from(facts.context.memory.is_compacting.load(Relaxed)));
     line(text, "lazyfree_pending_objects", 0);
     line(text, "lazyfreed_objects", 0);
     line(text, "quorate_memory_limit", facts.context.memory.limit().unwrap_or(0));
-    for (part, bytes) in facts.context.memory_parts(resident).named() {
+    for (part, bytes) in facts.context.memory_parts(sample).named() {
         line(text, &format!("quorate_memory_{part}"), bytes);
     }
 }
@@ -175,7 +176,7 @@ pub(super) fn stats(facts: &InfoSource<'_>, text: &mut String) {
 }
 
 pub(super) fn cpu(_: &InfoSource<'_>, text: &mut String) {
-    let (cpu, main_thread) = (process::cpu_time(), process::main_thread_cpu_time());
+    let (cpu, main_thread) = process::recent_cpu_times();
     for (name, micros) in [
         ("used_cpu_sys", cpu.system),
         ("used_cpu_user", cpu.user),
