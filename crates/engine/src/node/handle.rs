@@ -47,8 +47,9 @@ use crate::session::ServerContext;
 const FRAME_OVERHEAD_BYTES: usize = 16 << 20;
 
 /// The status message of a removed node.
-pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it. To use this host again, add it as a new node, with an \
-     empty data directory and an unused number";
+pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it. To use this host again, check that \
+     quorate doctor on a member shows a quorum, move this node's data directory away, and add the host as a new node \
+     with an unused number";
 
 /// Statistics of the Raft log since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

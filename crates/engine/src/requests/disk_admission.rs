@@ -28,7 +28,8 @@ use quorate_machine::log::batch::RequestArgs;
 pub(crate) const DISK_FULL: &str = "MISCONF The disk of this node is full; the command was not executed";
 /// The reply to any other write, when the log has no space left for it.
 pub(crate) const NO_SPACE_TO_DELETE: &str = "MISCONF The disk of this node is too full to log this command: free \
-     disk space, delete large keys, lower maxmemory, or flush the data; the command was not executed";
+     disk space, or run quorate backup and then delete large keys, lower maxmemory, or flush the data; the command \
+     was not executed";
 
 /// A change or a removal may take this fraction of its spare bytes.
 const GROUP_DIVISOR: u64 = 8;

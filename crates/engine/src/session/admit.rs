@@ -10,7 +10,7 @@ use super::backend::{Admission, Backend};
 use super::unavailable::{Rejection, runs_while_loading};
 
 const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
-     uses it, then delete data or give the voters more memory";
+     uses it, then give the voters more memory, or run quorate backup and delete data";
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 impl<B: Backend> Session<B> {

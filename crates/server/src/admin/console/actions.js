@@ -111,7 +111,7 @@ export function nodeActions({ id, alive, voter, report }, cluster) {
     {
       label: "Remove",
       title: `Remove node ${id} from the cluster?`,
-      text: "This cannot be undone. The node stops serving, and can rejoin only with an empty data directory.",
+      text: "This cannot be undone. The node stops serving, and can rejoin only as a new node. Keep its data directory until the doctor shows a quorum without it.",
       done: `Node ${id} was removed.`,
       isDangerous: true,
       canForce: true,

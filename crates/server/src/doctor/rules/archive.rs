@@ -44,8 +44,8 @@ fn ahead(status: &ArchiveStatus) -> Option<Finding> {
             .evidence(join(branches.chain(current), ". "))
             .remedy(format!(
                 "Get those writes back with `quorate restore {location} --cluster {id}`, on this cluster's hosts or on \
-                 a spare one. To continue without them, move the subdirectory {id} out of the archive: it is their \
-                 only copy."
+                 a spare one. The subdirectory {id} is their only copy. To continue without them, move it out of the \
+                 archive, and check it there with `quorate verify LOCATION`."
             )),
     )
 }

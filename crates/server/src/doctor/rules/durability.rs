@@ -33,11 +33,11 @@ fn missing_files(facts: &Facts) -> impl Iterator<Item = Finding> {
     let is_intact = |voter: &Member| voter.facts.as_ref().is_some_and(|node| node.missing_file.is_none());
     let intact = facts.voters().filter(|(_, voter)| is_intact(voter) && !voter.is_unready).count();
     let remedy = if !facts.is_joint && intact > facts.voters().count() / 2 {
-        "Move the files back. Otherwise run `quorate backup`, and restart the node with an empty data directory: a \
-         majority of the voters has the data on disk."
+        "Run `quorate backup FILE`. Then move the files back, next to those that the node has written since, or \
+         restart the node with an empty data directory: a majority of the voters has the data on disk."
     } else {
-        "Do not stop any node: memory may hold the only copy. Run `quorate backup` now. Then move the files back, or \
-         restore the cluster from that backup."
+        "Do not stop any node: memory may hold the only copy. Run `quorate backup FILE` now. Then move the files back, \
+         next to those that the node has written since, or restore the cluster from that backup."
     };
     facts.checked().filter_map(move |(id, node)| {
         let summary =
