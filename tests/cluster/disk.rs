@@ -12,6 +12,13 @@ use tempfile::TempDir;
 use crate::load::{Load, check_counter, increments, ok};
 use crate::{QUORATE, calm};
 
+/// Reports that this test cannot run here, in the form that `.ci/steps` collects. The test harness would capture
+/// `eprintln!`.
+fn report_not_run(reason: &str) {
+    let line = format!("\nNOT RUN: {}: {reason}\n", std::thread::current().name().unwrap_or("a test"));
+    std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
+}
+
 /// File systems of a few megabytes, unmounted at the end.
 pub(crate) struct SmallDisks {
     dir: TempDir,
@@ -19,7 +26,7 @@ pub(crate) struct SmallDisks {
 }
 
 impl SmallDisks {
-    /// Returns `None` if the test is not allowed to mount.
+    /// Returns `None` if the test is not allowed to mount, and reports the test as not run.
     pub(crate) fn mount(count: usize, bytes: u64) -> Option<SmallDisks> {
         let dir = TempDir::with_prefix("quorate-small-disks").expect("a folder for the test");
         let mut disks = SmallDisks { dir, mounted: Vec::new() };
@@ -30,6 +37,7 @@ impl SmallDisks {
             let mounted =
                 Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path).output();
             if !mounted.is_ok_and(|output| output.status.success()) {
+                report_not_run("only root can mount a small volume");
                 return None;
             }
             disks.mounted.push(path);
@@ -104,9 +112,7 @@ fn write_until_rejected(cluster: &Cluster, node: usize) -> u64 {
 
 #[test]
 fn full_disks_reject_writes_serve_reads_and_recover() {
-    let Some(disks) = SmallDisks::mount(3, 24 << 20) else {
-        return println!("skipped: small disks can be mounted by root only");
-    };
+    let Some(disks) = SmallDisks::mount(3, 24 << 20) else { return };
     let cluster = cluster_on(&disks);
     assert_eq!(cluster.client(0).integer(&["INCR", "kept"]), 1);
     for i in 0..3 {
@@ -134,9 +140,7 @@ fn full_disks_reject_writes_serve_reads_and_recover() {
 
 #[test]
 fn a_leader_with_a_full_disk_transfers_leadership() {
-    let Some(disks) = SmallDisks::mount(3, 24 << 20) else {
-        return println!("skipped: small disks can be mounted by root only");
-    };
+    let Some(disks) = SmallDisks::mount(3, 24 << 20) else { return };
     let cluster = cluster_on(&disks);
     let full = cluster.leader();
     let others: Vec<_> = (0..3).filter(|i| *i != full).collect();
@@ -189,8 +193,7 @@ fn a_disk_that_turns_read_only_ends_the_node_without_a_panic() {
     let trigger =
         device.and_then(|device| File::options().write(true).open(device + "/trigger_fs_error").ok());
     let Some(mut trigger) = trigger else {
-        println!("skipped: only root can mount ext4 and give it an error");
-        return;
+        return report_not_run("only root can mount ext4 and give it an error");
     };
     let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
     link(&volume.join("data"), &cluster.nodes[0].data);

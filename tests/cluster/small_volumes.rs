@@ -17,10 +17,7 @@ fn volume_bytes() -> u64 {
 
 /// A cluster with this log engine on small volumes, which must outlive it. `None` without the right to mount.
 fn start(engine: &'static str) -> Option<(SmallDisks, Cluster)> {
-    let Some(disks) = SmallDisks::mount(3, volume_bytes()) else {
-        println!("skipped: small disks can be mounted by root only");
-        return None;
-    };
+    let disks = SmallDisks::mount(3, volume_bytes())?;
     let cluster = disks.cluster(&calm(&["--log-engine", engine]));
     Some((disks, cluster))
 }

@@ -24,6 +24,7 @@ mod endpoint;
 mod exit;
 mod export;
 mod health;
+mod help;
 mod history;
 mod http;
 mod import;
@@ -64,7 +65,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A highly available, Redis-compatible in-memory store, replicated with Raft.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, after_help = exit::HELP, max_term_width = 110, propagate_version = true)]
+#[command(name = "quorate", version, propagate_version = true)]
+#[command(help_template = help::template(), after_help = exit::HELP, max_term_width = help::WIDTH_MAX)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -1,4 +1,4 @@
-//! sled on a real volume that runs out of space. Only root can mount one; the tests are skipped for other users.
+//! sled on a real volume that runs out of space. Only root can mount one; for other users, the tests report that they did not run.
 
 mod support;
 
@@ -6,6 +6,13 @@ use std::{fs, io::Write, process::Command, sync::Arc};
 
 use quorate_storage::{DataDir, DataDirOptions, ErrorKind, Executor, Log, LogEngineKind, NodeId, RealDisk};
 use support::*;
+
+/// Reports that this test cannot run here, in the form that `.ci/steps` collects. The test harness would capture
+/// `eprintln!`.
+fn report_not_run(reason: &str) {
+    let line = format!("\nNOT RUN: {}: {reason}\n", std::thread::current().name().unwrap_or("a test"));
+    std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
+}
 
 /// A tmpfs, unmounted at the end.
 struct Volume(tempfile::TempDir);
@@ -16,7 +23,7 @@ impl Volume {
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]).arg(root.path()).output();
         if !mounted.is_ok_and(|output| output.status.success()) {
-            println!("skipped: a small volume can be mounted by root only");
+            report_not_run("only root can mount a small volume");
             return None;
         }
         Some(Self(root))
