@@ -142,6 +142,7 @@ persistence:
   # Default: the default storage class.
   storageClass: ""
   # What happens to a claim when its pod is scaled away, or when the release is deleted: Retain or Delete.
+  # Before you choose Delete, check with `quorate verify` that an archive or a backup has the data.
   whenScaled: Retain
   whenDeleted: Retain
 
