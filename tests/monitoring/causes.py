@@ -14,11 +14,14 @@ import sys
 import threading
 import time
 
+import cause_cases
+import host_cases
 import remedies
-from cause_cases import CAUSES, Cause
+from cause_cases import Cause
 from common import start_cluster
 from harness import UNAVAILABLE, Failed, Node, Servers, until
 
+CAUSES = host_cases.CAUSES | cause_cases.CAUSES
 # The time in which the doctor must name a cause, and must fall silent after its repair.
 REPORT_TIMEOUT = 60
 POLL_INTERVAL = 1
