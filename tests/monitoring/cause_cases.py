@@ -29,6 +29,8 @@ class Cause:
     # placeholders.
     fix = None
     placeholders = ()
+    # The start of a command that is not run, because the repair follows the remedy's other option.
+    alternative = None
 
     def __init__(self, directory):
         self.directory, self.cleanup, self.numbers = directory, contextlib.ExitStack(), itertools.count()
@@ -173,6 +175,22 @@ class SlowCommand(Cause):
     def tick(self):
         if next(self.numbers) % 6 == 0:
             self.run_script()
+
+
+class LongCommand(Cause):
+    """A script runs until its step budget ends it, and its client sends it again."""
+
+    finding, sources, keeps_readiness = "long-command", ('EVAL_RO "while true do end"', CLIENT), False
+    SECONDS = 6
+    steps = 10_000_000
+
+    def tick(self) -> None:
+        """Adjusts the budget to this machine."""
+        self.configure("script-max-steps", self.steps)
+        start = time.monotonic()
+        with contextlib.suppress(ErrorReply):
+            self.client("EVAL_RO", "while true do end", 0)
+        self.steps = int(self.steps * min(8, self.SECONDS / (time.monotonic() - start)))
 
 
 class EvictedQueue(Cause):
@@ -352,6 +370,7 @@ CAUSES = {
     "failed-logins": FailedLogins,
     "hot-key": HotKey,
     "slow-command": SlowCommand,
+    "long-command": LongCommand,
     "evicted-queue": EvictedQueue,
     "memory-full": MemoryFull,
     "no-permission": NoPermission,

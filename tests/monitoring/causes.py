@@ -51,6 +51,8 @@ def follow_remedy(cause: Cause) -> list[str]:
     for words in remedies.commands(
         cause.reported["remedy"], {"FILE": str(cause.directory / "backup")} | dict(cause.placeholders)
     ):
+        if cause.alternative and " ".join(words).startswith(cause.alternative):
+            continue
         cause.run_command(words)
         followed.append(" ".join(words))
         if cause.fix and followed[-1].startswith(cause.fix):

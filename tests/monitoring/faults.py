@@ -1,6 +1,6 @@
 """Injects faults into real clusters, and checks what the doctor, the console and the alerts report.
 
-Each case has a cluster and a thread of its own. They share one Prometheus and one browser.
+Each case has a cluster and a thread of its own. The cases of a round share one Prometheus and one browser.
 """
 
 import argparse
@@ -12,14 +12,20 @@ import time
 import browser
 import hosts
 import remedies
-from cases import FAULTS
+from cases import FAULTS as COMMON_FAULTS
 from harness import Failed, until
+from loss_cases import FAULTS as LOSS_FAULTS
 from prometheus import Prometheus
 
-# The time in which each source must report a fault, and must fall silent after its repair.
-REPORT_TIMEOUT = 60
-# A fault outlasts the `for` of the symptom alerts, so that one that should be suppressed has time to fire.
-FAULT_SECONDS = 85
+FAULTS = COMMON_FAULTS | LOSS_FAULTS
+# More clusters and pages at once would saturate two CPUs.
+ROUND_CASES_MAX = 8
+# The time in which each source must fall silent after a repair.
+CLEAR_TIMEOUT = 60
+# A fault outlasts its `report_seconds` by this much, so that a symptom alert that must be suppressed can fire.
+OVERTIME_SECONDS = 25
+# The alerts that a restart of all nodes may fire, if it is slow.
+OUTAGE_ALERTS = {"no-quorum", "no-leader", "no-fault-tolerance", "node-unreachable", "scrape-failing"}
 # How long the silence must last after a repair.
 SILENCE_SECONDS = 15
 POLL_INTERVAL = 2
@@ -34,8 +40,8 @@ class Case:
 
     def __init__(self, name, subnet):
         self.name, self.cluster = name, hosts.Cluster(subnet)
-        self.observer, self.victim = self.cluster.hosts[0], self.cluster.hosts[2]
-        self.fault = FAULTS[name](self.victim) if name in FAULTS else None
+        self.observer, self.victim = self.cluster.observer, self.cluster.victim
+        self.fault = FAULTS[name](self.cluster) if name in FAULTS else None
         self.standing = {(finding, self.victim.number) for finding in (self.fault.standing if self.fault else ())}
         self.prometheus = self.cluster_id = self.page = self.shown = self.report = None
 
@@ -91,47 +97,57 @@ class Case:
         if wrong := self.prometheus.alerts(self.cluster_id, ever=True) - allowed:
             raise Failed(f"unexpected alerts have fired: {wrong}")
 
-    def follow_remedy(self) -> None:
-        """Runs the commands of the remedy. The repair then does what it describes in words."""
+    def follow_remedy(self) -> list[str]:
+        """Runs the commands of the remedy, and returns them. The repair then does what it describes in words."""
         remedy = next(one["remedy"] for one in self.report["findings"] if one["id"] == self.fault.finding)
-        for words in remedies.commands(remedy, {"FILE": str(self.observer.directory / "backup")}):
-            # These hosts have no directory of `quorate init`. tests/docs/procedures.py runs its commands.
-            if words[:2] == ["quorate", "init"]:
-                continue
-            if words[0] != "quorate":
-                self.victim.redis(*words)
-            elif (done := self.observer.cli(*words[1:])).returncode != 0:
-                raise Failed(f"the remedy's command {words} fails: {done.stderr}")
+        commands = remedies.commands(remedy, self.fault.placeholders)
+        for words in commands:
+            self.fault.run_command(words)
+        return [" ".join(words[:2]) for words in commands]
+
+    def wait_out_outage(self, allowed: set[tuple[str, int | None]]) -> set[tuple[str, int | None]]:
+        """Waits until the sources have seen the nodes return. Returns the alerts that the outage has fired."""
+        until(
+            "the findings of the outage to clear",
+            lambda: all(found <= allowed for found in self.observe().values()),
+            explain=self.observe,
+        )
+        return {alert for alert in self.prometheus.alerts(self.cluster_id, ever=True) if alert[0] in OUTAGE_ALERTS}
 
     def run_fault(self):
-        cause = (self.fault.finding, self.victim.number)
-        allowed = {cause} | {(finding, None) for finding in self.fault.consequences}
-        transients = {(finding, None) for finding in self.fault.transients}
-        transients |= {(finding, self.victim.number) for finding in self.fault.node_transients}
+        fault, victim = self.fault, self.victim.number
+        expected = {"doctor": fault.cause, "console": fault.cause, "alerts": fault.alert}
+        allowed = {fault.cause, fault.alert} | fault.other_alerts
+        allowed |= {(finding, None) for finding in fault.consequences}
+        allowed |= {(finding, victim) for finding in fault.node_consequences}
+        transients = {(finding, None) for finding in fault.transients}
+        transients |= {(finding, victim) for finding in fault.node_transients}
         self.expect_silence("before the fault", 30)
 
-        self.fault.inject()
+        fault.inject()
+        outage = self.wait_out_outage(allowed) if fault.has_outage else set()
         reported = {}
-        for elapsed, seen in self.watch("during the fault", FAULT_SECONDS, allowed | transients):
-            missing = {source for source in SOURCES if cause not in seen[source] or seen[source] & transients}
-            if missing and elapsed > REPORT_TIMEOUT:
-                raise Failed(f"after {elapsed:.0f} s, {missing} do not report {cause}: {seen}")
+        deadline = fault.report_seconds
+        for elapsed, seen in self.watch("during the fault", deadline + OVERTIME_SECONDS, allowed | transients):
+            missing = {source for source in SOURCES if expected[source] not in seen[source] or seen[source] - allowed}
+            if missing and elapsed > deadline:
+                raise Failed(f"after {elapsed:.0f} s, {missing} do not report {fault.cause}: {seen}")
             reported = {source: reported.get(source, elapsed) for source in SOURCES - missing}
-        if set(reported) != SOURCES or max(reported.values()) > REPORT_TIMEOUT:
-            raise Failed(f"{cause} is reported late: {times(reported)}")
+        if set(reported) != SOURCES or max(reported.values()) > deadline:
+            raise Failed(f"{fault.cause} is reported late: {times(reported)}")
 
-        self.follow_remedy()
-        self.fault.repair()
+        followed = self.follow_remedy()
+        fault.repair()
         silent = {}
-        for elapsed, seen in self.watch("after the repair", REPORT_TIMEOUT, allowed | transients):
+        for elapsed, seen in self.watch("after the repair", CLEAR_TIMEOUT, allowed | transients):
             silent = {source: silent.get(source, elapsed) for source in SOURCES if not seen[source]}
             if set(silent) == SOURCES:
                 break
         else:
-            raise Failed(f"{REPORT_TIMEOUT} s after the repair, these remain: {seen}")
+            raise Failed(f"{CLEAR_TIMEOUT} s after the repair, these remain: {seen}")
         self.expect_silence("after the findings had cleared", SILENCE_SECONDS)
-        self.check_alert_history(allowed)
-        return f"reported by {times(reported)}; cleared by {times(silent)}"
+        self.check_alert_history(allowed | outage)
+        return f"reported by {times(reported)}; followed {followed}; cleared by {times(silent)}"
 
     def run_healthy(self, seconds):
         # The dashboard has series for these two.
@@ -165,7 +181,7 @@ def times(by_source):
 
 
 def parse_arguments():
-    names = [*FAULTS, "healthy"]
+    names = ["healthy", *FAULTS]
     parser = argparse.ArgumentParser(prog="tests/monitoring/run faults", description=__doc__)
     parser.add_argument("cases", nargs="*", metavar="CASE", help=f"default: all of {', '.join(names)}")
     parser.add_argument("--on", choices=["follower", "leader"], default="follower", help="the faulty node's role")
@@ -178,10 +194,8 @@ def parse_arguments():
     return arguments
 
 
-def main():
-    arguments = parse_arguments()
-    hosts.prepare()
-    cases = [Case(name, subnet) for subnet, name in enumerate(arguments.cases, 1)]
+def run_round(cases: list[Case], arguments: argparse.Namespace) -> bool:
+    """Runs cases at the same time, and returns whether all have passed."""
     for case in cases:
         case.cluster.start()
     for case in cases:
@@ -213,6 +227,16 @@ def main():
     prometheus.check_rules_evaluate()
     if strays := prometheus.alerts(cluster_id="", ever=True):
         raise Failed(f"alerts that name no cluster: {strays}")
+    prometheus.stop()
+    return all(passed)
+
+
+def main():
+    arguments = parse_arguments()
+    hosts.prepare()
+    numbered = list(enumerate(arguments.cases, 1))
+    rounds = [numbered[start : start + ROUND_CASES_MAX] for start in range(0, len(numbered), ROUND_CASES_MAX)]
+    passed = [run_round([Case(name, subnet) for subnet, name in one], arguments) for one in rounds]
     return 0 if all(passed) else 1
 
 

@@ -202,6 +202,17 @@ class WrongCertificate(WrongSecret):
         return self.certificate_flags("wrong")
 
 
+class OutdatedPeers(WrongSecret):
+    """The setting of node 2 still lists a host that has left."""
+
+    finding, severities, texts = "peers-outdated", ("info",), ("node 2", "lists 4=", "correct `peers`")
+    # These hosts have no systemd. tests/docs/procedures.py runs that command, and checks that the finding ends.
+    alternative = "quorate install"
+
+    def wrong_flags(self) -> list[str]:
+        return [f"--peers={self.cluster.peers},4=127.0.0.1:{self.cluster[3].ports.peer + 1}"]
+
+
 class ClockBehind(WrongCertificate):
     """The clock of node 2 is a year behind, so no certificate is valid for it yet."""
 
@@ -237,5 +248,6 @@ CAUSES = {
     "wrong-secret": WrongSecret,
     "wrong-certificate": WrongCertificate,
     "clock-behind": ClockBehind,
+    "outdated-peers": OutdatedPeers,
     "no-file-descriptors": NoFileDescriptors,
 }

@@ -105,9 +105,14 @@ class Host:
         return subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
+def wait_until_ready(hosts: list[Host]) -> None:
+    until("the nodes to be ready", lambda: all(host.get("/readyz") is not None for host in hosts))
+
+
 class Cluster:
     def __init__(self, subnet):
-        self.hosts = [Host(subnet, number) for number in (1, 2, 3)]
+        self.subnet, self.hosts = subnet, [Host(subnet, number) for number in (1, 2, 3)]
+        self.observer, self.victim = self.hosts[0], self.hosts[2]
         self.load = None
 
     def start(self):
@@ -119,7 +124,7 @@ class Cluster:
             leader.cli("cluster", "transfer", str(leader.number))
             return (leader.get("/v1/node") or {}).get("leader") == leader.number
 
-        until("all nodes to be ready", lambda: all(host.get("/readyz") is not None for host in self.hosts))
+        wait_until_ready(self.hosts)
         until(f"node {leader.number} to lead", leads)
 
     def start_load(self, rate):

@@ -4,6 +4,7 @@ import json
 import math
 import re
 import subprocess
+import tempfile
 import time
 import urllib.error
 import urllib.parse
@@ -26,11 +27,16 @@ class Prometheus:
         config = WORK / "prometheus.yml"
         itself = {"job_name": "prometheus", "scrape_interval": "15s", "static_configs": [{"targets": [ADDRESS]}]}
         config.write_text(json.dumps({"rule_files": [str(RULES)], "scrape_configs": [job, itself]}))
-        flags = [f"--config.file={config}", f"--storage.tsdb.path={WORK}/tsdb", f"--web.listen-address={ADDRESS}"]
+        storage = tempfile.mkdtemp(prefix="tsdb-", dir=WORK)
+        flags = [f"--config.file={config}", f"--storage.tsdb.path={storage}", f"--web.listen-address={ADDRESS}"]
         self.started = time.time()
-        subprocess.Popen(["prometheus", *flags, "--log.level=warn"])
+        self.process = subprocess.Popen(["prometheus", *flags, "--log.level=warn"])
         scraped = 'quorate:node:info{node_id!=""}'
         until("a scrape of all nodes", lambda: len(self.labels(scraped)) == len(hosts), retry=(OSError, Failed))
+
+    def stop(self) -> None:
+        self.process.kill()
+        self.process.wait()
 
     def get(self, path, parameters):
         url = f"http://{ADDRESS}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
