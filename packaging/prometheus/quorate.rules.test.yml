@@ -360,6 +360,16 @@ tests:
         exp_samples: [{ labels: '{alertname="QuorateLostWritesFound",severity="critical",cluster_id="a"}', value: 1 }]
       - { expr: *firing, eval_time: 3m30s, exp_samples: [] }
 
+  - name: a scrape that arrives during an evaluation fires no alert without the node's IDs
+    interval: 15s
+    input_series:
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 0x1 }
+      - { series: 'quorate_leader{job="q",instance="a1"}', values: 1x1 }
+      - { series: 'quorate_archive_ahead{job="q",instance="a1"}', values: 1x1 }
+      - { series: 'quorate_members_with_lost_writes{job="q",instance="a1"}', values: 1x1 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 15s, exp_samples: [] }
+
   - name: the memory of a node
     interval: 15s
     input_series:

@@ -40,6 +40,8 @@ class Fault:
         self.cause = (self.finding, None if self.is_about_cluster else self.host.number)
         # The labels of the alert that must fire, and of others that may.
         self.alert, self.other_alerts = self.cause, set()
+        # The ID of the faulty node after the repair.
+        self.repaired_id = self.host.number
         # The values of the placeholders in the remedy's commands.
         self.placeholders = {"FILE": str(self.host.directory / "backup")}
 
@@ -209,21 +211,21 @@ class PausedApply(Fault):
     consequences = ("no-fault-tolerance",)
     node_consequences = ("memory-high",)
     transients = ("memory-filling",)
-    node_transients = ("node-not-ready", "node-lagging")
+    node_transients = ("node-not-ready",)
     standing = ("node-too-small",)
-    report_seconds = 100
+    # The alert is pending for 30 s, once the lag has reached 5 s.
+    report_seconds = 75
     PAGES, PAGE_BYTES = 150, 800_000
 
     def __init__(self, cluster: hosts.Cluster) -> None:
         super().__init__(cluster)
         self.host.settings["process-memory-max"] = "256mb"
-        # The finding has no alert of its own.
-        self.alert = ("node-not-ready", self.host.number)
+        # The finding has no alert of its own, so its symptom fires.
+        self.alert = ("node-lagging", self.host.number)
         self.is_repaired = threading.Event()
 
     def write_pages(self, offset: int) -> None:
-        for page in range(self.PAGES):
-            self.cluster.observer.redis("SETRANGE", f"page:{page}", offset, "x")
+        self.cluster.observer.redis(lines="".join(f"SETRANGE page:{page} {offset} x\n" for page in range(self.PAGES)))
 
     def download(self, connection: http.client.HTTPConnection, backup: http.client.HTTPResponse) -> None:
         """Reads just fast enough that the node does not give up."""

@@ -121,7 +121,7 @@ class Case:
         allowed |= {(finding, None) for finding in fault.consequences}
         allowed |= {(finding, victim) for finding in fault.node_consequences}
         transients = {(finding, None) for finding in fault.transients}
-        transients |= {(finding, victim) for finding in fault.node_transients}
+        transients |= {(finding, node) for finding in fault.node_transients for node in (victim, fault.repaired_id)}
         self.expect_silence("before the fault", 30)
 
         fault.inject()

@@ -99,10 +99,11 @@ class Host:
         environment = os.environ | {"QUORATE_URL": self.url, "QUORATE_TOKEN_FILE": str(ADMIN_TOKEN)}
         return subprocess.run([QUORATE, *arguments], env=environment, capture_output=True, text=True, check=False)
 
-    def redis(self, *arguments):
+    def redis(self, *arguments, lines=""):
+        """Runs one command, or else those in `lines`."""
         environment = os.environ | {"REDISCLI_AUTH": PASSWORD.read_text()}
         command = ["redis-cli", "-e", "-h", self.address, *map(str, arguments)]
-        return subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
+        return subprocess.run(command, env=environment, input=lines, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
 def wait_until_ready(hosts: list[Host]) -> None:

@@ -95,6 +95,8 @@ class LostWrites(LastCopy):
     def __init__(self, cluster: hosts.Cluster) -> None:
         super().__init__(cluster)
         self.alert = (self.finding, None)
+        # A node that has lost its disk rejoins under a new ID.
+        self.repaired_id += 1000
         self.placeholders["DIRECTORY"] = str(self.host.data)
 
     def inject(self) -> None:

@@ -330,10 +330,12 @@ groups:
           summary: Cluster {{ $labels.cluster_id }} has lost log entries before they were archived.
           runbook_url: file:///usr/share/doc/quorate/runbook.md#archive-gap
 
+      # This alert and QuorateLostWritesFound fire just after a start, when the recorded IDs can be one scrape behind.
       - alert: QuorateArchiveAhead
         expr: |
           max by (job, cluster_id) (
-            (quorate_archive_ahead and quorate_leader == 1) * on (job, instance) group_left (cluster_id) quorate:node:info
+            (quorate_archive_ahead and quorate_leader == 1)
+            * on (job, instance) group_left (cluster_id) quorate:node:info{cluster_id!=""}
           ) == 1
         labels: { severity: critical, finding: archive-ahead }
         annotations:
@@ -365,7 +367,8 @@ groups:
       - alert: QuorateLostWritesFound
         expr: |
           max by (job, cluster_id) (
-            (quorate_members_with_lost_writes > 0) * on (job, instance) group_left (cluster_id) quorate:node:info
+            (quorate_members_with_lost_writes > 0)
+            * on (job, instance) group_left (cluster_id) quorate:node:info{cluster_id!=""}
           )
         labels: { severity: critical, finding: lost-writes-found }
         annotations:
