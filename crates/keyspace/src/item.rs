@@ -18,6 +18,7 @@ pub enum Item<'a> {
 
 impl<'a> Item<'a> {
     /// Creates an element: an integer if the bytes are the canonical text of one.
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Item<'a> {
         match canonical_integer(bytes) {
             Some(number) => Item::Int(number),
@@ -26,6 +27,7 @@ impl<'a> Item<'a> {
     }
 
     /// Its text, rendered into `digits` if need be.
+    #[inline]
     pub fn text<'b>(self, digits: &'b mut Buffer) -> &'b [u8]
     where
         'a: 'b,
@@ -47,6 +49,7 @@ impl<'a> Item<'a> {
     }
 
     /// Returns the integer, if the text is the canonical form of one.
+    #[inline]
     pub fn integer(self) -> Option<i64> {
         match self {
             Item::Int(number) => Some(number),
@@ -61,6 +64,7 @@ impl<'a> Item<'a> {
 }
 
 impl PartialEq for Item<'_> {
+    #[inline]
     fn eq(&self, other: &Item<'_>) -> bool {
         match (self, other) {
             (Item::Int(a), Item::Int(b)) => a == b,

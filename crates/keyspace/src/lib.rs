@@ -66,7 +66,7 @@ pub use keyspace::{Expired, ExpiredFields, Garbage, Keyspace};
 pub use list::{End, ListBackIter, ListEncoding, ListIter, ListLimit, ListValue};
 pub use rng::Rng;
 pub use seed::Seed;
-pub use set::{SetEncoding, SetIter, SetLimits, SetValue};
+pub use set::{SetEncoding, SetIter, SetLimits, SetProbe, SetValue};
 pub use snapshot::{Drain, Snapshot};
 pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{

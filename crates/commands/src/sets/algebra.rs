@@ -2,7 +2,7 @@
 //!
 //! A missing key is an empty set. Every existing key must hold a set, even if the result does not depend on it.
 
-use quorate_keyspace::{Item, Seed, SetEncoding, SetLimits, SetValue, Value};
+use quorate_keyspace::{Item, Seed, SetEncoding, SetLimits, SetProbe, SetValue, Value};
 use quorate_resp::Reply;
 
 use super::reading::write_set;
@@ -85,13 +85,12 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
 pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
     // The encoding is not observable here, so start from the largest set.
-    let largest = sets.iter().flatten().max_by_key(|set| set.len());
-    let result = largest.map_or_else(SetValue::new, |set| SetValue::clone(set));
-    let limits = SetLimits { ints_max: result.len(), ..SetLimits::default() };
+    let largest = sets.iter().copied().flatten().max_by_key(|set| set.len());
+    let limits = SetLimits { ints_max: largest.map_or(0, SetValue::len), ..SetLimits::default() };
     // With one set nothing is added, so nothing of it is copied.
     let is_shared = distinct(sets.iter().copied().flatten()).len() == 1;
     let bytes_max = if is_shared { usize::MAX } else { read.buffer_bytes_max() };
-    write_set(&union(args, result, &sets, limits, read.state.keyspace.seed(), bytes_max)?, reply);
+    write_set(&union(args, largest, &sets, limits, read.state.keyspace.seed(), bytes_max)?, reply);
     Ok(())
 }
 
@@ -99,7 +98,7 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (limits, seed) = (write.state.settings.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
-    let result = union(args, SetValue::new(), &sets, limits, seed, write.state.growth_bytes_max())?;
+    let result = union(args, None, &sets, limits, seed, write.state.growth_bytes_max())?;
     store(write, &args[1], result, "sunionstore", reply);
     Ok(())
 }
@@ -163,10 +162,11 @@ fn by_size<'a>(sets: &[Option<&'a SetValue>]) -> Option<Vec<&'a SetValue>> {
 /// Visits the common members until `visit` returns `false`.
 fn intersect(args: Args<'_>, sets: &[&SetValue], mut visit: impl FnMut(Item<'_>) -> bool) {
     let (smallest, others) = sets.split_first().expect("commands have at least one key");
+    let mut others: Vec<SetProbe<'_>> = others.iter().copied().map(SetProbe::new).collect();
     let mut visited = 0;
     for member in smallest.iter() {
         visited += 1;
-        if others.iter().all(|other| other.contains_item(member)) && !visit(member) {
+        if others.iter_mut().all(|other| other.contains(member)) && !visit(member) {
             break;
         }
     }
@@ -178,10 +178,10 @@ fn charge(args: Args<'_>, set: &SetValue, count: usize) {
     args.charge_elements(count, set.len(), set.heap_bytes());
 }
 
-/// Adds the members of all sets, unless the result takes more than `bytes_max`.
+/// Adds the members of all sets to a copy of `start`, unless the result takes more than `bytes_max`.
 fn union(
     args: Args<'_>,
-    mut to: SetValue,
+    start: Option<&SetValue>,
     sets: &[Option<&SetValue>],
     limits: SetLimits,
     seed: Seed,
@@ -190,7 +190,9 @@ fn union(
     let mut digits = itoa::Buffer::new();
     let sets = distinct(sets.iter().copied().flatten());
     sets.iter().for_each(|set| charge(args, set, set.len()));
-    for member in sets.into_iter().flat_map(SetValue::iter) {
+    let mut to = start.cloned().unwrap_or_default();
+    let others = sets.into_iter().filter(|set| !start.is_some_and(|start| std::ptr::eq(start, *set)));
+    for member in others.flat_map(SetValue::iter) {
         to.insert(member.text(&mut digits), limits, seed);
         if to.heap_bytes() > bytes_max {
             return Err(Error::MemoryCeiling);
@@ -219,7 +221,8 @@ fn subtract(args: Args<'_>, sets: &[Option<&SetValue>], visit: impl FnMut(Item<'
     charge(args, first, first.len() * others.len().max(1));
     // The largest is the likeliest to have a member.
     others.sort_by_key(|set| std::cmp::Reverse(set.len()));
-    first.iter().filter(|member| !others.iter().any(|other| other.contains_item(*member))).for_each(visit);
+    let mut others: Vec<SetProbe<'_>> = others.into_iter().map(SetProbe::new).collect();
+    first.iter().filter(|member| !others.iter_mut().any(|other| other.contains(*member))).for_each(visit);
 }
 
 /// Removes the members of all sets but the first.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{End, ListBackIter, ListIter, ListLimit};
 use crate::compact::{Compact, Progress, Step};
 use crate::cow_tree::{CowTree, TreeItem};
-use crate::listpack::{Listpack, ListpackIter};
+use crate::listpack::{Listpack, ListpackIter, Needle};
 use crate::{Item, packed};
 
 /// A listpack that snapshots share.
@@ -100,6 +100,16 @@ impl Blocks {
     pub(crate) fn block_of(&self, index: usize) -> Option<(usize, &Listpack)> {
         let (at, _) = self.tree.find_weight(index)?;
         Some((at, self.pack(at)?))
+    }
+
+    /// The index of the first element with this text.
+    pub(super) fn position(&self, element: &[u8]) -> Option<usize> {
+        let mut before = 0;
+        self.tree.iter().find_map(|block| {
+            let found = block.pack().position(element).map(|at| before + at);
+            before += block.pack().len();
+            found
+        })
     }
 
     pub(super) fn iter_from(&self, index: usize) -> ListIter<'_> {
@@ -207,17 +217,15 @@ impl Blocks {
     }
 
     /// Removes at most `max` matching elements, searching from one end, and returns their number.
-    pub(super) fn remove_equal(&mut self, wanted: Item<'_>, from: End, max: usize) -> usize {
+    pub(super) fn remove_equal(&mut self, wanted: Needle<'_>, from: End, max: usize) -> usize {
         let mut left = max;
         let mut hit = Vec::new();
         let mut count_matches = |(at, block): (usize, &Block)| {
-            if left > 0 {
-                let found = block.pack().iter().filter(|item| *item == wanted).take(left).count();
-                if found > 0 {
-                    hit.push((at, found));
-                }
-                left -= found;
+            let found = block.pack().find_equal(wanted, from, left);
+            if found.count > 0 {
+                hit.push((at, found));
             }
+            left -= found.count;
             left > 0
         };
         let mut numbered = self.tree.iter().enumerate();
@@ -226,10 +234,10 @@ impl Blocks {
             End::Tail => while numbered.next_back().is_some_and(&mut count_matches) {},
         }
         // Work from the back, so that the indexes stay valid.
-        hit.sort_unstable_by(|a, b| b.cmp(a));
+        hit.sort_unstable_by_key(|(at, _)| std::cmp::Reverse(*at));
         for (at, found) in hit {
             let is_empty = self.edit(at, |pack| {
-                remove_equal(pack, wanted, from, found);
+                pack.remove_equal(wanted, found);
                 pack.is_empty()
             });
             if is_empty {
@@ -315,28 +323,6 @@ impl Compact for Blocks {
         let Blocks { tree, data_bytes: _, encoded_bytes: _ } = self;
         tree.compact_with(step, |Block(pack), step| pack.compact(step))
     }
-}
-
-/// Removes at most `max` matching elements, searching from one end, and returns their number.
-pub(super) fn remove_equal(pack: &mut Listpack, wanted: Item<'_>, from: End, max: usize) -> usize {
-    let found = pack.iter().filter(|item| *item == wanted).count();
-    let removed = found.min(max);
-    if removed == 0 {
-        return 0;
-    }
-    let first = match from {
-        End::Head => 0,
-        End::Tail => found - removed,
-    };
-    let mut seen = 0;
-    pack.retain(|item| {
-        if item != wanted {
-            return true;
-        }
-        seen += 1;
-        !(first..first + removed).contains(&(seen - 1))
-    });
-    removed
 }
 
 /// Whether a block may take another element.

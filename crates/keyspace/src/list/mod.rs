@@ -10,7 +10,7 @@ pub(crate) use blocks::{Block, Blocks};
 
 use crate::compact::{Compact, Progress, Step};
 use crate::cow_tree::TreeIter;
-use crate::listpack::{Listpack, ListpackIter};
+use crate::listpack::{Listpack, ListpackIter, Needle};
 use crate::{Blob, Item, size_class};
 
 /// A list. It begins as a listpack, becomes a sequence of them when it outgrows the limit of one, and
@@ -150,8 +150,10 @@ impl ListValue {
 
     /// The index of the first element with this text.
     pub fn position(&self, element: &[u8]) -> Option<usize> {
-        let wanted = Item::new(element);
-        self.iter_from(0).position(|item| item == wanted)
+        match &self.repr {
+            Repr::Packed(pack) => pack.position(element),
+            Repr::Blocks(blocks) => blocks.position(element),
+        }
     }
 
     /// Converts a listpack to a quicklist if these elements would make it too large. Redis decides this for all
@@ -239,9 +241,14 @@ impl ListValue {
 
     /// Removes at most `max` matching elements, searching from one end, and returns their number.
     pub fn remove_equal(&mut self, element: &[u8], from: End, max: usize, limit: ListLimit) -> usize {
+        let wanted = Needle::new(element);
         let removed = match &mut self.repr {
-            Repr::Packed(pack) => blocks::remove_equal(pack, Item::new(element), from, max),
-            Repr::Blocks(blocks) => blocks.remove_equal(Item::new(element), from, max),
+            Repr::Packed(pack) => {
+                let found = pack.find_equal(wanted, from, max);
+                pack.remove_equal(wanted, found);
+                found.count
+            }
+            Repr::Blocks(blocks) => blocks.remove_equal(wanted, from, max),
         };
         if removed > 0 {
             self.shrink(limit);
@@ -337,6 +344,7 @@ pub struct ListIter<'a> {
 impl<'a> Iterator for ListIter<'a> {
     type Item = Item<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
         loop {
             if let Some(item) = self.items.next() {
@@ -358,6 +366,7 @@ pub struct ListBackIter<'a> {
 impl<'a> Iterator for ListBackIter<'a> {
     type Item = Item<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
         loop {
             if let Some(item) = self.items.next_back() {

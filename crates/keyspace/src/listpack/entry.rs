@@ -43,11 +43,13 @@ enum Kind {
 }
 
 impl Head {
+    #[inline]
     fn bytes(&self) -> usize {
         self.head_bytes + self.content_bytes
     }
 
     /// Returns `None` if the bytes do not start with a valid header. The content may be missing.
+    #[inline]
     fn read(data: &[u8]) -> Option<Head> {
         let head = |kind, head_bytes, content_bytes| Some(Head { kind, head_bytes, content_bytes });
         let first = *data.first()?;
@@ -68,6 +70,7 @@ impl Head {
         }
     }
 
+    #[inline]
     fn item<'a>(&self, data: &'a [u8]) -> Item<'a> {
         let content = &data[self.head_bytes..self.bytes()];
         match self.kind {
@@ -77,13 +80,37 @@ impl Head {
                 Item::Int(if bits >= 1 << 12 { bits - (1 << 13) } else { bits })
             }
             Kind::Int => {
-                let negative = content.last().is_some_and(|byte| byte & 0x80 != 0);
-                let mut wide = [if negative { 0xff } else { 0 }; 8];
-                wide[..content.len()].copy_from_slice(content);
-                Item::Int(i64::from_le_bytes(wide))
+                // Each byte enters at the top, so the final shift extends the sign.
+                let wide = content.iter().fold(0, |wide: u64, byte| wide >> 8 | u64::from(*byte) << 56);
+                Item::Int(wide.cast_signed() >> (64 - 8 * content.len()))
             }
             Kind::Bytes => Item::Bytes(content),
         }
+    }
+}
+
+/// An element to search for among canonically encoded entries.
+#[derive(Clone, Copy)]
+pub(crate) struct Needle<'a> {
+    item: Item<'a>,
+    entry_bytes: usize,
+}
+
+impl<'a> Needle<'a> {
+    pub(crate) fn new(text: &'a [u8]) -> Needle<'a> {
+        Needle { item: Item::new(text), entry_bytes: encoded_bytes(text) }
+    }
+
+    /// Whether this entry holds the element.
+    #[inline(always)]
+    pub(super) fn matches(&self, entry: &[u8]) -> bool {
+        entry.len() == self.entry_bytes
+            && match (first(entry).0, self.item) {
+                (Item::Int(a), Item::Int(b)) => a == b,
+                // Elements of one length tend to share a prefix and to differ at the end.
+                (Item::Bytes(a), Item::Bytes(b)) => a.last() == b.last() && a == b,
+                _ => false,
+            }
     }
 }
 
@@ -97,19 +124,43 @@ pub(crate) fn read(data: &[u8]) -> Option<(Item<'_>, usize)> {
     is_back_len(data.get(bytes..len)?, bytes).then(|| (head.item(data), len))
 }
 
-/// Returns the first element of valid entries.
-pub(super) fn item(data: &[u8]) -> Item<'_> {
-    Head::read(data).expect("a listpack holds whole entries").item(data)
+/// Returns the first element of valid entries, and the length of its entry.
+#[inline(always)]
+pub(super) fn first(data: &[u8]) -> (Item<'_>, usize) {
+    // The commonest forms have a back length of one byte.
+    match data[0] {
+        number @ 0..=0x7f => (Item::Int(i64::from(number)), 2),
+        head @ 0x80..=0xbf => {
+            let len = usize::from(head & 0x3f);
+            (Item::Bytes(&data[1..1 + len]), len + 2)
+        }
+        _ => {
+            let head = Head::read(data).expect("a listpack holds whole entries");
+            (head.item(data), head.bytes() + back_bytes(head.bytes()))
+        }
+    }
 }
 
 /// Returns the length of the first of valid entries.
+#[inline(always)]
 pub(super) fn len(data: &[u8]) -> usize {
-    let bytes = Head::read(data).expect("a listpack holds whole entries").bytes();
-    bytes + back_bytes(bytes)
+    match data[0] {
+        0..=0x7f => 2,
+        head @ 0x80..=0xbf => usize::from(head & 0x3f) + 2,
+        0xc0..=0xdf => 3,
+        _ => {
+            let bytes = Head::read(data).expect("a listpack holds whole entries").bytes();
+            bytes + back_bytes(bytes)
+        }
+    }
 }
 
 /// Returns the length of the last of valid entries.
+#[inline]
 pub(super) fn len_before(data: &[u8]) -> usize {
+    if let Some(&bytes @ 0..=0x7f) = data.last() {
+        return usize::from(bytes) + 1;
+    }
     let mut bytes = 0;
     for (i, &byte) in data.iter().rev().enumerate() {
         bytes |= usize::from(byte & 0x7f) << (7 * i);
@@ -127,7 +178,7 @@ pub(super) fn checked_len(data: &[u8]) -> Option<usize> {
     let found = data.get(..len)?;
     // Re-encode and compare. Lookups would miss an integer that is stored too wide or as a string.
     let mut shortest = Vec::with_capacity(len);
-    push(&mut shortest, item(found).text(&mut itoa::Buffer::new()));
+    push(&mut shortest, first(found).0.text(&mut itoa::Buffer::new()));
     (shortest == found).then_some(len)
 }
 
@@ -198,6 +249,7 @@ fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Returns the size of the back length. The thresholds are those that Redis reads and writes with.
+#[inline]
 fn back_bytes(len: usize) -> usize {
     match len {
         0..=127 => 1,

@@ -6,17 +6,28 @@
 //! The owner enforces size limits. Invariant: the data consists of complete, canonically encoded entries.
 
 pub(crate) mod entry;
+mod index;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::entry::Needle;
+pub(crate) use self::index::ListpackIndex;
 use crate::compact::{Compact, Progress, Step};
-use crate::{Item, size_class};
+use crate::{End, Item, size_class};
 
 /// A list of elements, searched linearly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listpack {
     data: Vec<u8>,
     len: u32,
+}
+
+/// The result of a search: a run of consecutive matches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Matches {
+    pub(crate) count: usize,
+    /// The byte offset of the match that is nearest to the head.
+    offset: usize,
 }
 
 impl Listpack {
@@ -130,20 +141,42 @@ impl Listpack {
         size_class::shrink_excess(&mut self.data);
     }
 
-    /// Keeps the elements for which this is true.
-    pub(crate) fn retain(&mut self, mut keep: impl FnMut(Item<'_>) -> bool) {
-        let mut kept = Vec::with_capacity(self.data.len());
-        let mut len = 0;
-        let mut rest = self.iter();
-        loop {
-            let before = rest.rest;
-            let Some(item) = rest.next() else { break };
-            if keep(item) {
-                kept.extend_from_slice(&before[..before.len() - rest.rest.len()]);
-                len += 1;
+    /// Finds at most `max` matching elements, searching from one end.
+    pub(crate) fn find_equal(&self, wanted: Needle<'_>, from: End, max: usize) -> Matches {
+        let mut found = Matches { count: 0, offset: self.data.len() };
+        let mut items = self.iter();
+        while found.count < max && !items.rest.is_empty() {
+            let (offset, entry) = match from {
+                End::Head => (self.data.len() - items.rest.len(), items.skip_front()),
+                End::Tail => {
+                    let entry = items.skip_back();
+                    (items.rest.len(), entry)
+                }
+            };
+            if wanted.matches(entry) {
+                found = Matches { count: found.count + 1, offset: found.offset.min(offset) };
             }
         }
-        *self = Listpack { data: kept, len };
+        found
+    }
+
+    /// Removes the elements that [`Listpack::find_equal`] has just found.
+    pub(crate) fn remove_equal(&mut self, wanted: Needle<'_>, found: Matches) {
+        // The bytes before `kept` are final, and those from `unmoved` to `at` are yet to follow them.
+        let (mut kept, mut unmoved, mut at) = (found.offset, found.offset, found.offset);
+        let mut left = found.count;
+        while left > 0 {
+            let end = at + entry::len(&self.data[at..]);
+            if wanted.matches(&self.data[at..end]) {
+                self.data.copy_within(unmoved..at, kept);
+                kept += at - unmoved;
+                unmoved = end;
+                left -= 1;
+            }
+            at = end;
+        }
+        self.data.drain(kept..unmoved);
+        self.len -= found.count as u32;
         size_class::shrink_excess(&mut self.data);
     }
 
@@ -172,10 +205,14 @@ impl Listpack {
         }
         let mut items = self.iter();
         if index <= len / 2 {
-            (0..index).for_each(|_| items.skip_front());
+            for _ in 0..index {
+                items.skip_front();
+            }
             self.data.len() - items.rest.len()
         } else {
-            (index..len).for_each(|_| items.skip_back());
+            for _ in index..len {
+                items.skip_back();
+            }
             items.rest.len()
         }
     }
@@ -221,46 +258,64 @@ pub(crate) struct ListpackIter<'a> {
 
 impl<'a> ListpackIter<'a> {
     /// Iterates over valid entries.
+    #[inline]
     pub(crate) fn new(data: &'a [u8]) -> ListpackIter<'a> {
         ListpackIter { rest: data }
     }
 
-    fn skip_front(&mut self) {
-        self.rest = &self.rest[entry::len(self.rest)..];
+    /// The entries that are left.
+    #[inline]
+    pub(crate) fn rest(&self) -> &'a [u8] {
+        self.rest
     }
 
-    fn skip_back(&mut self) {
-        self.rest = &self.rest[..self.rest.len() - entry::len_before(self.rest)];
+    /// Passes the first entry without decoding it, and returns its bytes. There must be one.
+    #[inline(always)]
+    pub(crate) fn skip_front(&mut self) -> &'a [u8] {
+        let (entry, rest) = self.rest.split_at(entry::len(self.rest));
+        self.rest = rest;
+        entry
     }
 
-    /// How many elements come before the first with this text.
+    /// Like [`ListpackIter::skip_front`], for the last entry.
+    #[inline(always)]
+    pub(crate) fn skip_back(&mut self) -> &'a [u8] {
+        let (rest, entry) = self.rest.split_at(self.rest.len() - entry::len_before(self.rest));
+        self.rest = rest;
+        entry
+    }
+
+    /// How many elements come before the first with this text. The entries must be canonically encoded.
     pub(crate) fn position_of(mut self, text: &[u8]) -> Option<usize> {
-        let wanted = Item::new(text);
-        self.position(|item| item == wanted)
+        let wanted = Needle::new(text);
+        let mut position = 0;
+        while !self.rest.is_empty() {
+            if wanted.matches(self.skip_front()) {
+                return Some(position);
+            }
+            position += 1;
+        }
+        None
     }
 }
 
 impl<'a> Iterator for ListpackIter<'a> {
     type Item = Item<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Item<'a>> {
         if self.rest.is_empty() {
             return None;
         }
-        let item = entry::item(self.rest);
-        self.skip_front();
+        let (item, len) = entry::first(self.rest);
+        self.rest = &self.rest[len..];
         Some(item)
     }
 }
 
 impl<'a> DoubleEndedIterator for ListpackIter<'a> {
+    #[inline]
     fn next_back(&mut self) -> Option<Item<'a>> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let start = self.rest.len() - entry::len_before(self.rest);
-        let item = entry::item(&self.rest[start..]);
-        self.rest = &self.rest[..start];
-        Some(item)
+        (!self.rest.is_empty()).then(|| entry::first(self.skip_back()).0)
     }
 }

@@ -120,8 +120,23 @@ proptest! {
                     model.truncate(at);
                 }
                 7 => {
-                    pack.retain(|item| item.to_blob().len() % 2 == 0);
-                    model.retain(|text| text.len() % 2 == 0);
+                    // A few copies of one element, of which some are removed.
+                    for at in [end, at, at] {
+                        pack.insert(at, &text);
+                        model.insert(at, text.clone());
+                    }
+                    let (from, max) = ([End::Head, End::Tail][end % 2], 1 + at % 4);
+                    let mut places: Vec<usize> = (0..model.len()).filter(|at| model[*at] == text).collect();
+                    if from == End::Tail {
+                        places.drain(..places.len().saturating_sub(max));
+                    }
+                    places.truncate(max);
+                    let found = pack.find_equal(Needle::new(&text), from, max);
+                    prop_assert_eq!(found.count, places.len());
+                    pack.remove_equal(Needle::new(&text), found);
+                    for at in places.into_iter().rev() {
+                        model.remove(at);
+                    }
                 }
                 _ if at < model.len() => { pack.remove(at); model.remove(at); }
                 _ => {}

@@ -2,12 +2,14 @@
 
 mod compact;
 mod intset;
+mod probe;
 mod shared;
 #[cfg(test)]
 mod tests;
 
 use intset::{Ints, Intset};
 use itoa::Buffer;
+pub use probe::SetProbe;
 use shared::{Shared, Table};
 
 use crate::blob::UNSHARED_BYTES_MAX;
@@ -358,6 +360,7 @@ enum SetIterRepr<'a> {
 impl<'a> Iterator for SetIter<'a> {
     type Item = Item<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
         match &mut self.0 {
             SetIterRepr::Ints(ints, rank) => {

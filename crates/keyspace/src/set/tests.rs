@@ -135,6 +135,14 @@ proptest! {
                 prop_assert_eq!(set.remove(&member), model.remove(&member));
             }
         }
+        let mut probe = SetProbe::new(&set);
+        let others = (-60..80).flat_map(|n| [format!("{n}"), format!("m{n}")]).map(String::into_bytes);
+        for member in others.chain(model.iter().cloned()) {
+            // The members of a table are bytes, even if they spell a number.
+            for item in [Item::new(&member), Item::Bytes(&member)] {
+                prop_assert_eq!(probe.contains(item), model.contains(&member));
+            }
+        }
         let mut shrinking = set.clone();
         for rank in (0..set.len()).rev() {
             let expected = set.nth(rank).map(Item::to_blob);
