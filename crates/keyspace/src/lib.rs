@@ -71,8 +71,8 @@ pub use snapshot::{Drain, Snapshot};
 pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{
     Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMessage, ProducerRetention, Producers,
-    StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamRange, StreamValue, Trim,
-    TrimTo, Trimmed,
+    StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamLookup, StreamRange,
+    StreamValue, Trim, TrimTo, Trimmed,
 };
 pub use string::{StringEncoding, StringValue};
 pub use value::{Entry, Value};

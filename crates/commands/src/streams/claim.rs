@@ -1,6 +1,6 @@
 //! `XCLAIM` and `XAUTOCLAIM`.
 
-use quorate_keyspace::{Group, Millis, Place, Scope, StreamEntries, StreamId};
+use quorate_keyspace::{Group, Millis, Place, Scope, StreamEntry, StreamId};
 use quorate_resp::{Reply, parse_i64};
 
 use super::{id, no_group, write_entry, write_id};
@@ -25,19 +25,20 @@ pub(crate) fn xclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
         if claim.last_id > group.last_id() {
             group.set_position(claim.last_id, group.entries_read());
         }
+        let mut lookup = entries.lookup();
         for &id in &ids {
-            if entries.get(id).is_none() {
+            let Some(entry) = lookup.get(id) else {
                 // A deleted entry cannot be claimed; drop it from the pending list.
                 group.acknowledge(id);
                 continue;
-            }
+            };
             let idle = group.pending(id).map(|pending| now.since(pending.delivered));
             let claimed = match idle {
                 Some(idle) => min_idle == 0 || idle >= min_idle,
                 None => claim.force,
             };
             if claimed {
-                claim.take(id, consumer, entries, group, now, reply);
+                claim.take(&entry, consumer, group, now, reply);
                 written += 1;
             }
         }
@@ -103,13 +104,13 @@ impl Claim {
     /// Assigns an existing entry to an existing consumer, and writes it to the reply.
     fn take(
         &self,
-        id: StreamId,
+        entry: &StreamEntry<'_>,
         consumer: &[u8],
-        entries: &StreamEntries,
         group: &mut Group,
         now: Millis,
         reply: &mut Reply,
     ) {
+        let id = entry.id();
         let before = group.pending(id).map_or(1, |pending| pending.deliveries);
         let deliveries = match self.deliveries {
             Some(deliveries) => deliveries,
@@ -120,8 +121,8 @@ impl Claim {
         group.mark_active(consumer, now);
         if self.just_id {
             write_id(id, reply);
-        } else if let Some(entry) = entries.get(id) {
-            write_entry(&entry, reply);
+        } else {
+            write_entry(entry, reply);
         }
     }
 }
@@ -165,28 +166,30 @@ pub(crate) fn xautoclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
         group.mark_seen(consumer, now);
         let candidates = group.pending_from(start).take(count.saturating_mul(ATTEMPTS_FACTOR));
         let (mut claimed, mut gone, mut next) = (Vec::new(), Vec::new(), start);
-        let mut found = false;
+        let (mut lookup, mut visited) = (entries.lookup(), 0);
         for pending in candidates {
             if claimed.len() + gone.len() == count {
                 break;
             }
-            args.charge(1);
-            (next, found) = (pending.id, true);
-            if entries.get(pending.id).is_none() {
-                gone.push(pending.id);
-            } else if min_idle == 0 || now.since(pending.delivered) >= min_idle {
-                claimed.push(pending.id);
+            (next, visited) = (pending.id, visited + 1);
+            match lookup.get(pending.id) {
+                None => gone.push(pending.id),
+                Some(entry) if min_idle == 0 || now.since(pending.delivered) >= min_idle => {
+                    claimed.push(entry)
+                }
+                Some(_) => {}
             }
         }
+        args.charge(visited);
         // Where the next call begins.
-        let next = if found { next.next() } else { Some(start) };
+        let next = if visited > 0 { next.next() } else { Some(start) };
         let next =
             next.and_then(|next| group.pending_from(next).next()).map_or(StreamId::MIN, |next| next.id);
         reply.array(3);
         write_id(next, reply);
         reply.array(claimed.len());
-        for id in claimed {
-            claim.take(id, consumer, entries, group, now, reply);
+        for entry in claimed {
+            claim.take(&entry, consumer, group, now, reply);
         }
         reply.array(gone.len());
         for id in gone {

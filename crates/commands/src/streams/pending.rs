@@ -97,15 +97,13 @@ fn write_summary(group: &Group, reply: &mut Reply) {
 fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'_>, reply: &mut Reply) {
     let header = reply.deferred();
     let (mut visited, mut written) = (0, 0);
+    // Only a request that examines an entry depends on the clock.
+    let mut clock = None;
     let mut write = |pending: &Pending| {
         visited += 1;
-        let idle = read.clock().since(pending.delivered);
+        let idle = clock.get_or_insert_with(|| read.clock()).since(pending.delivered);
         if query.min_idle == 0 || idle >= query.min_idle {
-            reply.array(4);
-            write_id(pending.id, reply);
-            reply.bulk(&pending.consumer);
-            reply.integer(idle);
-            reply.integer(pending.deliveries as i64);
+            write_pending_entry(pending, idle, reply);
             written += 1;
         }
         written < query.count
@@ -131,4 +129,14 @@ fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'
         args.charge(visited);
     }
     reply.finish_array(header, written);
+}
+
+/// Not inlined, so that the loop over entries that are not idle stays small.
+#[inline(never)]
+fn write_pending_entry(pending: &Pending, idle: i64, reply: &mut Reply) {
+    reply.array(4);
+    write_id(pending.id, reply);
+    reply.bulk(&pending.consumer);
+    reply.integer(idle);
+    reply.integer(pending.deliveries as i64);
 }

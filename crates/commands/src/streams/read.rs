@@ -180,8 +180,7 @@ pub(crate) fn xread(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
     let mut streams = StreamsReply::begin(reply);
     for (key, stream, after) in wanted {
         let Some(entries) = stream.map(|stream| stream.entries()) else { continue };
-        let Some(start) = after.next().filter(|start| entries.top_id().is_some_and(|top| top >= *start))
-        else {
+        let Some(start) = after.next().filter(|_| entries.has_after(after)) else {
             continue;
         };
         streams.add(key, reply);
@@ -309,8 +308,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
                 Wanted::New => {
                     args.charge(claim.map_or(0, |_| group.pending_len()));
                     let idle = delivery.claimable(entries, group);
-                    let has_new = entries.top_id().is_some_and(|top| top > group.last_id());
-                    if has_new || !idle.is_empty() {
+                    if group.has_new(entries) || !idle.is_empty() {
                         let before = (group.last_id(), group.entries_read());
                         streams.add(key, reply);
                         let count = delivery.deliver_new(&idle, entries, group, reply);
@@ -391,11 +389,10 @@ impl ConsumerRead<'_> {
         let Some(idle_min) = self.claim else { return Vec::new() };
         let pending = group.pending_from(StreamId::MIN);
         let idle = pending.filter(|pending| self.now.since(pending.delivered) >= idle_min);
-        let mut idle: Vec<Pending> =
-            idle.filter(|pending| entries.get(pending.id).is_some()).cloned().collect();
+        let mut lookup = entries.lookup();
+        let mut idle: Vec<&Pending> = idle.filter(|pending| lookup.get(pending.id).is_some()).collect();
         idle.sort_by_key(|pending| (pending.delivered, pending.id));
-        idle.truncate(self.count_max);
-        idle
+        idle.into_iter().take(self.count_max).cloned().collect()
     }
 
     /// Delivers the claimed entries, then new ones. Returns the number of new ones.
@@ -407,8 +404,9 @@ impl ConsumerRead<'_> {
         reply: &mut Reply,
     ) -> usize {
         let header = reply.deferred();
+        let mut lookup = entries.lookup();
         for pending in idle {
-            let entry = entries.get(pending.id).expect("only pending entries are claimed");
+            let entry = lookup.get(pending.id).expect("only pending entries are claimed");
             let delivered = (self.now.since(pending.delivered), pending.deliveries);
             write_entry_with_delivery(&entry, Some(delivered), reply);
             group.assign(pending.id, self.consumer, self.now, pending.deliveries.wrapping_add(1));
@@ -440,8 +438,9 @@ impl ConsumerRead<'_> {
         let consumer = group.consumer(self.consumer).expect("the consumer was created if it was missing");
         let ids: Vec<StreamId> = consumer.pending_from(start).take(self.count_max).collect();
         reply.array(ids.len());
+        let mut lookup = entries.lookup();
         for id in ids {
-            match entries.get(id) {
+            match lookup.get(id) {
                 Some(entry) => {
                     write_entry(&entry, reply);
                     group.redeliver(id, self.now);

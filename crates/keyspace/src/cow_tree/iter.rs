@@ -25,6 +25,7 @@ impl<'a, T: TreeItem> TreeIter<'a, T> {
 impl<'a, T: TreeItem> Iterator for TreeIter<'a, T> {
     type Item = &'a T;
 
+    #[inline]
     fn next(&mut self) -> Option<&'a T> {
         if self.range.is_empty() {
             return None;

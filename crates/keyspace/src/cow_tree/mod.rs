@@ -77,7 +77,7 @@ impl<T: TreeItem> CowTree<T> {
 
     /// The last item.
     pub fn last(&self) -> Option<&T> {
-        self.get(self.len().checked_sub(1)?)
+        self.root.as_ref().map(Child::last)
     }
 
     /// Returns the item at an index, mutably. To change its weight, use [`CowTree::update`].
@@ -175,6 +175,11 @@ impl<T: TreeItem> CowTree<T> {
     /// Returns the number of leading items that satisfy the predicate, by which the items must be partitioned.
     pub fn partition_point(&self, predicate: impl FnMut(&T) -> bool) -> usize {
         self.root.as_ref().map_or(0, |root| root.partition_point(predicate))
+    }
+
+    /// Returns the item before [`CowTree::partition_point`], in one descent.
+    pub fn last_where(&self, predicate: impl FnMut(&T) -> bool) -> Option<&T> {
+        self.root.as_ref()?.last_where(predicate)
     }
 
     /// Returns the index of the item that contains this weight offset, and the offset within it. `None` if out of

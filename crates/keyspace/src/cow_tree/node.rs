@@ -94,6 +94,16 @@ impl<T: TreeItem> Child<T> {
         }
     }
 
+    pub(super) fn last(&self) -> &T {
+        let mut child = self;
+        loop {
+            match &*child.node {
+                Node::Leaf(items) => return &items[items.len() - 1],
+                Node::Inner(children) => child = &children[children.len() - 1],
+            }
+        }
+    }
+
     /// Returns the leaf that contains a valid index, and the offset within it.
     pub(super) fn leaf_at(&self, mut index: usize) -> (&[T], usize) {
         let mut child = self;
@@ -117,6 +127,18 @@ impl<T: TreeItem> Child<T> {
                     let at = children[1..].partition_point(|child| predicate(child.first()));
                     before += children[..at].iter().map(|child| child.len).sum::<usize>();
                     child = &children[at];
+                }
+            }
+        }
+    }
+
+    pub(super) fn last_where(&self, mut predicate: impl FnMut(&T) -> bool) -> Option<&T> {
+        let mut child = self;
+        loop {
+            match &*child.node {
+                Node::Leaf(items) => return items[..items.partition_point(predicate)].last(),
+                Node::Inner(children) => {
+                    child = &children[children[1..].partition_point(|child| predicate(child.first()))];
                 }
             }
         }

@@ -14,14 +14,11 @@
 use std::sync::Arc;
 
 use super::StreamId;
+use super::cursor::{DELETED, Entries, FLAGS_BYTES, SAME_FIELDS, StreamEntry};
 use crate::compact::{Compact, Progress, Step};
 use crate::redis_listpack::{self as listpack, Elements};
 use crate::{TreeItem, size_class};
 
-const DELETED: i64 = 1;
-const SAME_FIELDS: i64 = 2;
-/// The size of the flags element: the number and its back length. Only this shortest encoding is written or accepted.
-const FLAGS_BYTES: usize = 2;
 /// The most that an element takes beyond its text.
 const ELEMENT_BYTES_MAX: usize = 10;
 /// The most that an entry adds beyond its fields and values: its flags, its id and the counts.
@@ -49,46 +46,6 @@ impl Compact for Block {
     }
 }
 
-/// An entry of a stream.
-#[derive(Clone, Copy, Debug)]
-pub struct StreamEntry<'a> {
-    id: StreamId,
-    deleted: bool,
-    /// The byte offset of the flags.
-    at: usize,
-    len: usize,
-    /// The block's fields, where the entry has them.
-    fields: Option<Elements<'a>>,
-    body: Elements<'a>,
-}
-
-impl<'a> StreamEntry<'a> {
-    /// Its id.
-    pub fn id(&self) -> StreamId {
-        self.id
-    }
-
-    /// How many fields.
-    pub fn len(&self) -> usize {
-        self.len
-    }
-
-    /// Whether there is no field.
-    pub fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    /// Visits fields and values in the order in which they were given.
-    pub fn for_each(&self, mut visit: impl FnMut(&[u8], &[u8])) {
-        let (mut fields, mut body) = (self.fields, self.body);
-        for _ in 0..self.len {
-            let field = fields.as_mut().map_or_else(|| body.next(), Iterator::next);
-            let (Some(field), Some(value)) = (field, body.next()) else { return };
-            field.with_text(|field| value.with_text(|value| visit(field, value)));
-        }
-    }
-}
-
 impl Block {
     /// A block of one entry. `pairs` are fields and values in turn.
     pub(super) fn new(id: StreamId, pairs: &[&[u8]]) -> Block {
@@ -105,25 +62,32 @@ impl Block {
 
     /// Loads untrusted bytes. Returns `None` if they are malformed or hold no live entry.
     pub(super) fn load(id: StreamId, data: Vec<u8>) -> Option<Block> {
-        let mut block = Block { id, data: Arc::new(data), live: 0 };
-        let mut walk = listpack::elements(&block.data)?;
-        let (live, deleted) = (walk.integer()?, walk.integer()?);
-        block.live = u32::try_from(live).ok().filter(|live| *live > 0)?;
-        let mut entries = block.try_entries()?;
+        let mut rest = listpack::elements(&data)?;
+        let (live, deleted) = (rest.integer()?, rest.integer()?);
+        let fields = usize::try_from(rest.integer()?).ok()?;
+        for _ in 0..fields {
+            rest.next()?;
+        }
+        rest.integer().filter(|end| *end == 0)?;
         let (mut seen_live, mut seen_deleted, mut last) = (0, 0, None);
-        for entry in entries.by_ref() {
+        while !rest.is_done() {
+            let (entry, is_deleted) = check_entry(&mut rest, id, fields)?;
             // An id that is less than the block's wraps around and is not greater than the one before.
-            if entry.id < id || last.is_some_and(|last| last >= entry.id) {
+            if entry < id || last.is_some_and(|last| last >= entry) {
                 return None;
             }
-            last = Some(entry.id);
-            if entry.deleted {
+            last = Some(entry);
+            if is_deleted {
                 seen_deleted += 1;
             } else {
                 seen_live += 1;
             }
         }
-        (entries.rest.is_done() && seen_live == live && seen_deleted == deleted).then_some(block)
+        if seen_live != live || seen_deleted != deleted {
+            return None;
+        }
+        let live = u32::try_from(live).ok().filter(|live| *live > 0)?;
+        Some(Block { id, data: Arc::new(data), live })
     }
 
     /// The listpack.
@@ -143,7 +107,7 @@ impl Block {
 
     /// Adds an entry, whose id is greater than the others'.
     pub(super) fn push(&mut self, id: StreamId, pairs: &[&[u8]]) {
-        let same = self.has_fields(pairs);
+        let same = self.entries().has_fields(pairs);
         let (ms, seq) = (id.ms - self.id.ms, id.seq.wrapping_sub(self.id.seq));
         let data = Arc::make_mut(&mut self.data);
         // Left to itself, the buffer would double. Its spare capacity is not accounted.
@@ -166,8 +130,7 @@ impl Block {
 
     /// Marks an entry as deleted, unless it is the last live one. Returns whether it did.
     pub(super) fn delete(&mut self, id: StreamId) -> bool {
-        let found = self.entries().find(|entry| entry.id == id).filter(|entry| !entry.deleted);
-        let Some(at) = found.map(|entry| entry.at).filter(|_| self.live > 1) else { return false };
+        let Some(at) = self.get(id).map(|entry| entry.at).filter(|_| self.live > 1) else { return false };
         self.mark_deleted(&[at]);
         true
     }
@@ -177,21 +140,15 @@ impl Block {
         let spare = self.live() - 1;
         let live = self.entries().filter(|entry| !entry.deleted);
         let marked: Vec<usize> =
-            live.take_while(|entry| more(entry.id)).map(|entry| entry.at).take(spare).collect();
+            live.take_while(|entry| more(entry.id())).map(|entry| entry.at).take(spare).collect();
         self.mark_deleted(&marked);
         marked.len()
     }
 
     /// Drops the deleted entries after the last live one.
     pub(super) fn truncate_deleted_tail(&mut self) {
-        let (mut forgotten, mut end) = (0, 0);
-        let mut entries = self.entries();
-        while let Some(entry) = entries.next() {
-            forgotten = if entry.deleted { forgotten + 1 } else { 0 };
-            if !entry.deleted {
-                end = entries.rest.at();
-            }
-        }
+        let tail = self.entries().rev().take_while(|entry| entry.deleted);
+        let (forgotten, end) = tail.fold((0, 0), |(count, _), entry| (count + 1, entry.at));
         if forgotten > 0 {
             let deleted = self.deleted() - forgotten;
             listpack::truncate(Arc::make_mut(&mut self.data), end);
@@ -201,39 +158,27 @@ impl Block {
 
     /// Every entry, the deleted ones included.
     pub(super) fn entries(&self) -> Entries<'_> {
-        self.try_entries().expect("blocks are checked when they are loaded")
+        Entries::new(self.id, &self.data)
+    }
+
+    /// The live entry of this id.
+    pub(super) fn get(&self, id: StreamId) -> Option<StreamEntry<'_>> {
+        self.entries().split(id).1.next().filter(|entry| entry.id() == id && !entry.deleted)
     }
 
     /// The first entry alive.
     pub(super) fn first_live(&self) -> StreamId {
-        self.entries().find(|entry| !entry.deleted).expect("a block has a live entry").id
+        self.entries().find(|entry| !entry.deleted).expect("a block has a live entry").id()
     }
 
     /// The last entry, alive or not.
     pub(super) fn last_id(&self) -> StreamId {
-        self.entries().last().expect("a block has entries").id
+        self.entries().next_back().expect("a block has entries").id()
     }
 
     /// The last entry alive.
     pub(super) fn last_live(&self) -> StreamId {
-        self.entries().filter(|entry| !entry.deleted).last().expect("a block has a live entry").id
-    }
-
-    fn try_entries(&self) -> Option<Entries<'_>> {
-        let mut rest = listpack::elements(&self.data)?;
-        rest.nth(1)?;
-        let fields = usize::try_from(rest.integer()?).ok()?;
-        let master = rest;
-        if fields > 0 {
-            rest.nth(fields - 1)?;
-        }
-        (rest.integer()? == 0).then_some(Entries { block: self.id, master, fields, rest })
-    }
-
-    fn has_fields(&self, pairs: &[&[u8]]) -> bool {
-        let Entries { mut master, fields, .. } = self.entries();
-        let same = |field: &&[u8]| master.next().is_some_and(|known| known.is(field));
-        fields == pairs.len() / 2 && pairs.iter().step_by(2).all(same)
+        self.entries().rfind(|entry| !entry.deleted).expect("a block has a live entry").id()
     }
 
     fn deleted(&self) -> u32 {
@@ -285,62 +230,24 @@ fn push_entry(pack: &mut Vec<u8>, (ms, seq): (u64, u64), pairs: &[&[u8]], same_f
     }
 }
 
-/// Iterates over the entries of a block, and ends at the first corrupt one.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Entries<'a> {
-    block: StreamId,
-    master: Elements<'a>,
-    fields: usize,
-    rest: Elements<'a>,
-}
-
-impl<'a> Entries<'a> {
-    fn read(
-        rest: &mut Elements<'a>,
-        block: StreamId,
-        master: Elements<'a>,
-        fields: usize,
-    ) -> Option<StreamEntry<'a>> {
-        let at = rest.at();
-        let flags = rest.integer().filter(|flags| (0..=SAME_FIELDS | DELETED).contains(flags))?;
-        // `mark_deleted` relies on this: rewriting the flags must not move the bytes after them.
-        if rest.at() - at != FLAGS_BYTES {
-            return None;
-        }
-        let (ms, seq) = (rest.integer()? as u64, rest.integer()? as u64);
-        let id = StreamId::new(block.ms.wrapping_add(ms), block.seq.wrapping_add(seq));
-        let same = flags & SAME_FIELDS != 0;
-        let len = if same { fields } else { usize::try_from(rest.integer()?).ok()? };
-        let body = *rest;
-        let (mut passed, elements) = if same {
-            (len, len.checked_add(3)?)
-        } else {
-            let both = len.checked_mul(2)?;
-            (both, both.checked_add(4)?)
-        };
-        while passed > 0 {
-            rest.next()?;
-            passed -= 1;
-        }
-        let counted = usize::try_from(rest.integer()?).ok()?;
-        let fields = same.then_some(master);
-        let entry = StreamEntry { id, deleted: flags & DELETED != 0, at, len, fields, body };
-        (counted == elements).then_some(entry)
+/// Validates the next entry of untrusted bytes. Returns its id, and whether it is deleted.
+fn check_entry(rest: &mut Elements<'_>, block: StreamId, fields: usize) -> Option<(StreamId, bool)> {
+    let at = rest.at();
+    let flags = rest.integer().filter(|flags| (0..=SAME_FIELDS | DELETED).contains(flags))?;
+    // `mark_deleted` relies on this: rewriting the flags must not move the bytes after them.
+    if rest.at() - at != FLAGS_BYTES {
+        return None;
     }
-}
-
-impl<'a> Iterator for Entries<'a> {
-    type Item = StreamEntry<'a>;
-
-    fn next(&mut self) -> Option<StreamEntry<'a>> {
-        let Entries { block, master, fields, rest } = self;
-        Entries::read(rest, *block, *master, *fields)
+    let (ms, seq) = (rest.integer()? as u64, rest.integer()? as u64);
+    let id = StreamId::new(block.ms.wrapping_add(ms), block.seq.wrapping_add(seq));
+    let (items, elements) = if flags & SAME_FIELDS != 0 {
+        (fields, fields.checked_add(3)?)
+    } else {
+        let both = usize::try_from(rest.integer()?).ok()?.checked_mul(2)?;
+        (both, both.checked_add(4)?)
+    };
+    for _ in 0..items {
+        rest.next()?;
     }
-}
-
-impl StreamEntry<'_> {
-    /// Whether the entry was deleted.
-    pub(super) fn is_deleted(&self) -> bool {
-        self.deleted
-    }
+    (usize::try_from(rest.integer()?).ok()? == elements).then_some((id, flags & DELETED != 0))
 }

@@ -1,6 +1,7 @@
 //! A stream's entries: blocks in id order, plus the ids and counters that outlive deleted entries.
 
-use super::block::{Block, StreamEntry};
+use super::block::Block;
+use super::cursor::{Entries, StreamEntry};
 use super::{StreamId, StreamLimits};
 use crate::CowTree;
 use crate::compact::{Compact, Progress, Step};
@@ -65,14 +66,23 @@ impl StreamEntries {
 
     /// The entry of this id.
     pub fn get(&self, id: StreamId) -> Option<StreamEntry<'_>> {
-        let block = self.blocks.get(self.block_of(id))?;
-        block.entries().find(|entry| entry.id() == id).filter(|entry| !entry.is_deleted())
+        self.blocks.last_where(|block| block.id <= id)?.get(id)
+    }
+
+    /// Whether there is an entry with a greater id.
+    pub fn has_after(&self, id: StreamId) -> bool {
+        self.last_id > id && self.top_id().is_some_and(|top| top > id)
+    }
+
+    /// Returns a cursor for looking up many ids.
+    pub fn lookup(&self) -> StreamLookup<'_> {
+        StreamLookup { entries: self, ids: StreamId::MIN..StreamId::MIN, rest: Entries::default() }
     }
 
     /// The entries from `start` to `end`, both included, from either end.
     pub fn range(&self, start: StreamId, end: StreamId) -> StreamRange<'_> {
         let blocks = if start > end { 0..0 } else { self.block_of(start)..self.blocks_up_to(end) };
-        StreamRange { entries: self, start, end, blocks, front: None, back: None }
+        StreamRange { entries: self, start, end, blocks, current: Entries::default() }
     }
 
     /// Appends an entry of alternating fields and values. The caller has checked that the id is greater than the last,
@@ -221,9 +231,8 @@ pub struct StreamRange<'a> {
     end: StreamId,
     /// The blocks not yet visited.
     blocks: std::ops::Range<usize>,
-    front: Option<super::block::Entries<'a>>,
-    /// For reverse iteration: the current block's entries, collected front to back.
-    back: Option<Vec<StreamEntry<'a>>>,
+    /// The rest of the block that was visited last.
+    current: Entries<'a>,
 }
 
 impl<'a> Iterator for StreamRange<'a> {
@@ -231,16 +240,11 @@ impl<'a> Iterator for StreamRange<'a> {
 
     fn next(&mut self) -> Option<StreamEntry<'a>> {
         loop {
-            if let Some(front) = &mut self.front {
-                let (start, end) = (self.start, self.end);
-                match front.find(|entry| entry.id() >= start && !entry.is_deleted()) {
-                    Some(entry) if entry.id() > end => return None,
-                    Some(entry) => return Some(entry),
-                    None => self.front = None,
-                }
+            if let Some(entry) = self.current.find(|entry| !entry.deleted) {
+                return (entry.id() <= self.end).then_some(entry);
             }
             let block = self.entries.blocks.get(self.blocks.next()?)?;
-            self.front = Some(block.entries());
+            self.current = block.entries().split(self.start).1;
         }
     }
 }
@@ -249,14 +253,43 @@ impl<'a> StreamRange<'a> {
     /// Returns the last entry not yet returned. Do not mix it with `next` on one range.
     pub fn next_back(&mut self) -> Option<StreamEntry<'a>> {
         loop {
-            if let Some(entry) = self.back.as_mut().and_then(Vec::pop) {
-                return Some(entry);
+            if let Some(entry) = self.current.rfind(|entry| !entry.deleted) {
+                return (entry.id() >= self.start).then_some(entry);
             }
-            let block = self.entries.blocks.get(self.blocks.next_back()?)?;
-            let within = |entry: &StreamEntry<'_>| {
-                !entry.is_deleted() && (self.start..=self.end).contains(&entry.id())
-            };
-            self.back = Some(block.entries().filter(within).collect());
+            let all = self.entries.blocks.get(self.blocks.next_back()?)?.entries();
+            self.current = self.end.next().map_or(all, |after| all.split(after).0);
+        }
+    }
+}
+
+/// Looks up entries by id. Ascending ids take one pass over each block.
+#[derive(Clone, Debug)]
+pub struct StreamLookup<'a> {
+    entries: &'a StreamEntries,
+    /// The ids for which `rest` has all entries: from the last lookup to the next block.
+    ids: std::ops::Range<StreamId>,
+    rest: Entries<'a>,
+}
+
+impl<'a> StreamLookup<'a> {
+    /// As [`StreamEntries::get`].
+    pub fn get(&mut self, id: StreamId) -> Option<StreamEntry<'a>> {
+        if !self.ids.contains(&id) {
+            let (blocks, at) = (&self.entries.blocks, self.entries.block_of(id));
+            self.rest = blocks.get(at)?.entries().split(id).1;
+            self.ids.end = blocks.get(at + 1).map_or(StreamId::MAX, |next| next.id);
+        }
+        self.ids.start = id.next().unwrap_or(StreamId::MAX);
+        loop {
+            let before = self.rest;
+            let entry = self.rest.next()?;
+            if entry.id() == id {
+                return (!entry.deleted).then_some(entry);
+            }
+            if entry.id() > id {
+                self.rest = before;
+                return None;
+            }
         }
     }
 }

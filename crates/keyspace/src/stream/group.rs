@@ -133,6 +133,11 @@ impl Group {
         self.state.entries_read
     }
 
+    /// Whether the stream has entries that the group has not delivered.
+    pub fn has_new(&self, entries: &StreamEntries) -> bool {
+        entries.has_after(self.last_id())
+    }
+
     /// Returns the number of entries not yet delivered, if that can be determined.
     pub fn lag(&self, entries: &StreamEntries) -> Option<i64> {
         let State { last_id, entries_read, .. } = &*self.state;
@@ -151,7 +156,7 @@ impl Group {
 
     /// The pending entry of an id.
     pub fn pending(&self, id: StreamId) -> Option<&Pending> {
-        self.state.pending.get(self.pending_index(id)).filter(|pending| pending.id == id)
+        self.state.pending.last_where(|pending| pending.id <= id).filter(|pending| pending.id == id)
     }
 
     /// The pending entries from an id on.
@@ -176,7 +181,10 @@ impl Group {
 
     /// The consumer of a name.
     pub fn consumer(&self, name: &[u8]) -> Option<&Consumer> {
-        self.state.consumers.get(self.consumer_index(name)).filter(|consumer| *consumer.name == *name)
+        self.state
+            .consumers
+            .last_where(|consumer| *consumer.name <= *name)
+            .filter(|consumer| *consumer.name == *name)
     }
 
     /// Sets the last delivered id and the count of entries read.

@@ -4,6 +4,7 @@
 
 mod block;
 mod builder;
+mod cursor;
 mod entries;
 mod group;
 mod id;
@@ -14,9 +15,9 @@ mod trim;
 use crate::CowTree;
 use crate::compact::{Compact, Progress, Step};
 
-pub use block::StreamEntry;
 pub use builder::StreamBuilder;
-pub use entries::{StreamEntries, StreamRange};
+pub use cursor::StreamEntry;
+pub use entries::{StreamEntries, StreamLookup, StreamRange};
 pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
 pub(crate) use pieces::{StreamDecoder, StreamPosition, StreamWalk};
@@ -83,7 +84,7 @@ impl StreamValue {
 
     /// The group of a name.
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(self.group_index(name)).filter(|group| **group.name() == *name)
+        self.groups.last_where(|group| **group.name() <= *name).filter(|group| **group.name() == *name)
     }
 
     /// Adds a group; false if there is one of its name.

@@ -59,10 +59,31 @@ fn check(stream: &StreamValue, model: &Model) {
     assert_eq!(entries.len(), model.len());
     assert_eq!(entries.first_id(), model.keys().next().copied().unwrap_or_default());
     assert_eq!(entries.top_id(), model.keys().last().copied());
+    check_searches(entries, model);
     let again = reload(stream);
     assert_eq!(contents(again.entries()), *model);
     assert_eq!(again.heap_bytes(), stream.heap_bytes());
     assert_eq!(again.entries().first_id(), entries.first_id());
+}
+
+/// Searches for every id and its neighbours, in each way.
+fn check_searches(entries: &StreamEntries, model: &Model) {
+    let near = model.keys().flat_map(|id| [id.previous(), Some(*id), id.next()]).flatten();
+    let ids: Vec<StreamId> = [StreamId::MIN].into_iter().chain(near).chain([StreamId::MAX]).collect();
+    let mut lookup = entries.lookup();
+    for &id in ids.iter().chain(ids.iter().step_by(5)).chain(ids.iter().rev()) {
+        assert_eq!(lookup.get(id).as_ref().map(pairs_of).as_ref(), model.get(&id), "{id}");
+    }
+    for id in ids {
+        assert_eq!(entries.get(id).as_ref().map(pairs_of).as_ref(), model.get(&id), "{id}");
+        assert_eq!(entries.has_after(id), model.keys().next_back().is_some_and(|top| *top > id), "{id}");
+        let found = [entries.range(id, StreamId::MAX).next(), entries.range(StreamId::MIN, id).next_back()];
+        let expected = [model.range(id..).next(), model.range(..=id).next_back()];
+        assert_eq!(
+            found.map(|entry| entry.map(|entry| (entry.id(), pairs_of(&entry)))),
+            expected.map(|entry| entry.map(|(id, pairs)| (*id, pairs.clone()))),
+        );
+    }
 }
 
 #[test]
