@@ -124,5 +124,8 @@ levels! {
         MOVED_COUNTER;
         /// Scripts of `EVAL` have a cache of their own, and do not evict those of `SCRIPT LOAD`.
         EVAL_CACHE;
+        /// A blocked `XREADGROUP` runs again only if its group has new entries or is gone, so other changes of the
+        /// stream leave its consumer's seen time as it is.
+        READY_GROUPS;
     }
 }

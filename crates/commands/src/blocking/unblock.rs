@@ -3,6 +3,7 @@
 //! A blocked request ends exactly once, with one reply or none. Serving a client can make another key ready (`BLMOVE`);
 //! [`Unblocker::serve_ready_keys`] handles that too before it returns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -98,6 +99,10 @@ impl<D: UnblockSink> Unblocker<'_, D> {
 
     fn serve_key(&mut self, db: DbIndex, key: &Arc<[u8]>) {
         for kind in BlockType::ALL {
+            if kind == BlockType::Group && self.state.feature_level >= State::READY_GROUPS {
+                self.serve_groups(db, key);
+                continue;
+            }
             let mut after = Ticket(0);
             while let Some(ticket) = self.state.waiters.next(db, key, kind, after) {
                 if !self.can_serve(db, key, kind) {
@@ -107,6 +112,28 @@ impl<D: UnblockSink> Unblocker<'_, D> {
                 after = ticket;
             }
         }
+    }
+
+    /// Serves the consumers of a stream in ticket order, but passes over a whole group once it has nothing to deliver.
+    /// Entries that become idle are left to the periodic retries.
+    fn serve_groups(&mut self, db: DbIndex, key: &Arc<[u8]>) {
+        let mut heads: BTreeMap<Ticket, Arc<[u8]>> =
+            self.state.waiters.first_of_groups(db, key).into_iter().collect();
+        while let Some((ticket, group)) = heads.pop_first() {
+            if self.can_serve_group(db, key, &group) {
+                self.retry(ticket);
+                heads.extend(
+                    self.state.waiters.next_of_group(db, key, &group, ticket).map(|next| (next, group)),
+                );
+            }
+        }
+    }
+
+    /// Whether a consumer group has new entries, or is gone.
+    fn can_serve_group(&self, db: DbIndex, key: &[u8], name: &[u8]) -> bool {
+        let entry = self.state.keyspace.db(db).get(key, self.state.clock);
+        let stream = entry.and_then(|entry| entry.value().as_stream());
+        stream.is_none_or(|stream| stream.group(name).is_none_or(|group| group.has_new(stream.entries())))
     }
 
     /// Whether the key's current value can unblock clients of this type.

@@ -10,7 +10,7 @@
 //! on cluster time. A capture takes constant time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use quorate_keyspace::{CowTree, DbIndex, Entry, Keyspace, Millis, TreeItem, Value};
@@ -19,7 +19,7 @@ use quorate_resp::Request;
 use super::codec::{put_bytes, put_len, put_time, take_array, take_bytes, take_len, take_time, take_u64};
 use super::{BlockType, Ticket};
 use crate::Args;
-use crate::streams::read::claim_min_idle;
+use crate::streams::read::{claim_min_idle, group_name};
 
 /// A blocked client's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,9 +46,17 @@ const SEARCHED_ARGUMENTS_MAX: usize = 512;
 impl Waiter {
     /// Returns the retry interval if time alone can satisfy the request.
     fn retry_interval_millis(&self) -> Option<i64> {
-        let args: Vec<&[u8]> = self.request.args().collect();
-        let idle = (self.kind == BlockType::Group).then(|| claim_min_idle(Args::new(&args))).flatten()?;
+        let idle = claim_min_idle(Args::new(&self.group_read_args()?))?;
         Some(idle.max(RETRY_INTERVAL_MILLIS_MIN))
+    }
+
+    /// Returns the consumer group if the request reads from one.
+    fn group(&self) -> Option<Arc<[u8]>> {
+        Some(group_name(Args::new(&self.group_read_args()?)).unwrap_or_default().into())
+    }
+
+    fn group_read_args(&self) -> Option<Vec<&[u8]>> {
+        (self.kind == BlockType::Group).then(|| self.request.args().collect())
     }
 }
 
@@ -61,12 +69,16 @@ pub(crate) struct QueuedWaiter {
 
 impl TreeItem for QueuedWaiter {}
 
+/// A blocked `XREADGROUP` under one of its keys: the database, the key, the group and the ticket.
+type GroupWaiter = (DbIndex, Arc<[u8]>, Arc<[u8]>, Ticket);
+
 /// All blocked requests.
 #[derive(Debug, Clone, Default)]
 pub struct Waiters {
     queue: CowTree<QueuedWaiter>,
     /// This and the following indexes are derived from `queue`.
     by_key: BTreeSet<(DbIndex, Arc<[u8]>, BlockType, Ticket)>,
+    by_group: BTreeSet<GroupWaiter>,
     by_deadline: BTreeSet<(Millis, Ticket)>,
     /// The next periodic retries. `retries` maps each ticket to its next retry and its interval.
     by_retry: BTreeSet<(Millis, Ticket)>,
@@ -145,13 +157,16 @@ impl Waiters {
 
     /// Adds a request that has just blocked or comes from a snapshot.
     pub(crate) fn add(&mut self, keyspace: &mut Keyspace, ticket: Ticket, waiter: Waiter, now: Millis) {
-        let db = waiter.db;
+        let (db, group) = (waiter.db, waiter.group());
         let mut is_new = true;
         for i in waiter.keys.clone() {
             let key = keyspace.db_mut(db).await_key(waiter.request.arg(i));
             if !self.by_key.insert((db, Arc::clone(&key), waiter.kind, ticket)) {
                 // The request names this key twice.
                 keyspace.db_mut(db).release_key(&key);
+            }
+            if let Some(group) = &group {
+                self.by_group.insert((db, key, Arc::clone(group), ticket));
             }
         }
         if let Some(deadline) = waiter.deadline {
@@ -170,10 +185,14 @@ impl Waiters {
         let index = self.position(ticket);
         self.queue.get(index).filter(|queued| queued.ticket == ticket)?;
         let waiter = self.queue.remove(index)?.waiter;
+        let group = waiter.group();
         for i in waiter.keys.clone() {
             let key: Arc<[u8]> = waiter.request.arg(i).into();
             if self.by_key.remove(&(waiter.db, Arc::clone(&key), waiter.kind, ticket)) {
                 keyspace.db_mut(waiter.db).release_key(&key);
+            }
+            if let Some(group) = &group {
+                self.by_group.remove(&(waiter.db, key, Arc::clone(group), ticket));
             }
         }
         if let Some(deadline) = waiter.deadline {
@@ -197,6 +216,38 @@ impl Waiters {
         let bound = |ticket| (db, Arc::clone(key), kind, ticket);
         let mut behind = self.by_key.range(bound(Ticket(after.0 + 1))..=bound(Ticket::LAST));
         behind.next().map(|(.., ticket)| *ticket)
+    }
+
+    /// Returns the first ticket of each consumer group that is blocked on this key.
+    pub(super) fn first_of_groups(&self, db: DbIndex, key: &Arc<[u8]>) -> Vec<(Ticket, Arc<[u8]>)> {
+        let first = self.group_waiter_from(db, key, Bound::Included((Arc::default(), Ticket(0))));
+        let next = |(_, group): &(Ticket, Arc<[u8]>)| {
+            self.group_waiter_from(db, key, Bound::Excluded((Arc::clone(group), Ticket::LAST)))
+        };
+        std::iter::successors(first, next).collect()
+    }
+
+    /// Returns the first ticket after `after` that is blocked on this key and group.
+    pub(super) fn next_of_group(
+        &self,
+        db: DbIndex,
+        key: &Arc<[u8]>,
+        group: &Arc<[u8]>,
+        after: Ticket,
+    ) -> Option<Ticket> {
+        let (ticket, found) = self.group_waiter_from(db, key, Bound::Excluded((Arc::clone(group), after)))?;
+        (found == *group).then_some(ticket)
+    }
+
+    fn group_waiter_from(
+        &self,
+        db: DbIndex,
+        key: &Arc<[u8]>,
+        start: Bound<(Arc<[u8]>, Ticket)>,
+    ) -> Option<(Ticket, Arc<[u8]>)> {
+        let start = start.map(|(group, ticket)| (db, Arc::clone(key), group, ticket));
+        let (found_db, found_key, group, ticket) = self.by_group.range((start, Bound::Unbounded)).next()?;
+        (*found_db == db && found_key == key).then(|| (*ticket, Arc::clone(group)))
     }
 
     fn position(&self, ticket: Ticket) -> usize {

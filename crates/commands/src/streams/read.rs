@@ -210,6 +210,11 @@ pub(crate) fn claim_min_idle(args: Args<'_>) -> Option<i64> {
     Options::parse(args, "xreadgroup").ok()?.claim
 }
 
+/// Returns the group of an `XREADGROUP`.
+pub(crate) fn group_name(args: Args<'_>) -> Option<&[u8]> {
+    Options::parse(args, "xreadgroup").ok()?.group.map(|(group, _)| group)
+}
+
 /// Whether an `XREAD` or `XREADGROUP` has the `BLOCK` option.
 pub(crate) fn has_block_option(args: Args<'_>) -> bool {
     let mut i = 1;

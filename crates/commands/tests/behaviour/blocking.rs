@@ -228,6 +228,64 @@ fn group_consumers_unblock_on_entries_and_on_deletion() {
 }
 
 #[test]
+fn an_entry_does_not_run_the_requests_of_idle_consumers() {
+    for (level, idle) in [(State::READY_GROUPS - 1, 0), (State::READY_GROUPS, 500)] {
+        let mut bench = Harness::new();
+        (bench.state.feature_level, bench.state.clock) = (level, Millis(1_000));
+        bench.check(&[
+            ("XGROUP CREATE s g $ MKSTREAM", ""),
+            ("a: XREADGROUP GROUP g a BLOCK 0 STREAMS s >", ""),
+            ("b: XREADGROUP GROUP g b BLOCK 0 STREAMS s >", ""),
+        ]);
+        bench.state.clock = Millis(1_500);
+        bench.check(&[("XADD s 1-1 f v", r#"a [["s", [["1-1", ["f", "v"]]]]]"#)]);
+        let consumers = bench.run("", "XINFO CONSUMERS s g");
+        let expected = format!(r#""b", "pending", (integer) 0, "idle", (integer) {idle},"#);
+        assert!(consumers.contains(&expected), "level {level}: {consumers}");
+    }
+}
+
+/// The older level runs every blocked request at every change, so it is the model.
+#[test]
+fn passing_over_idle_groups_changes_no_reply() {
+    let mut served = 0;
+    for seed in 0..20 {
+        let mut rng = Rng::from_u64(seed);
+        let (mut model, mut bench) = (Harness::new(), Harness::new());
+        for step in 1..300 {
+            let [key, other] = [(); 2].map(|()| ["s", "t", "u"][rng.index(3)]);
+            let (group, count) = (["g", "gg", "h"][rng.index(3)], 1 + rng.index(2));
+            let read = format!("XREADGROUP GROUP {group} c{step} COUNT {count} BLOCK 0 STREAMS");
+            let line = match rng.index(40) {
+                0..10 => format!("{read} {key} >"),
+                10..18 => format!("{read} {key} {other} > >"),
+                18..24 => format!("XADD {key} {step}-1 f v"),
+                24..28 => {
+                    let add = |seq| format!("redis.call('xadd','{key}','{step}-{seq}','f','v');");
+                    format!("EVAL {} 0", [1, 2, 3].map(add).concat())
+                }
+                28..36 => format!("XGROUP CREATE {key} {group} $ MKSTREAM"),
+                36 => format!("XTRIM {key} MAXLEN 1"),
+                37 => format!("XGROUP DESTROY {key} {group}"),
+                38 => format!("RENAME {key} {other}"),
+                _ => {
+                    bench.state = State::decode(bench.state.capture().encode()).expect("a whole snapshot");
+                    continue;
+                }
+            };
+            model.state.feature_level = State::READY_GROUPS - 1;
+            bench.state.feature_level = State::READY_GROUPS;
+            let client = format!("c{step}");
+            let [expected, found] =
+                [&mut model, &mut bench].map(|harness| (harness.run(&client, &line), harness.take_replies()));
+            assert_eq!(found, expected, "seed {seed}: {line}");
+            served += usize::from(!found.1.is_empty());
+        }
+    }
+    assert!(served > 200, "only {served} changes served a client");
+}
+
+#[test]
 fn a_blocked_consumer_claims_idle_entries() {
     let mut bench = Harness::new();
     bench.state.clock = Millis(10_000);
