@@ -25,13 +25,12 @@ pub(crate) fn pfdebug(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         () if args.is(1, "GETREG") => {
             let mut dense = sketch.to_owned();
             dense.make_dense()?;
-            let mut registers = Vec::new();
-            dense.runs(|_, longest| registers.push(longest))?;
+            let registers = super::dense::unpack(dense.body());
             if sparse {
                 write.put_sketch(key, dense);
             }
             reply.array(registers.len());
-            registers.into_iter().for_each(|longest| reply.integer(longest.into()));
+            registers.iter().for_each(|longest| reply.integer(i64::from(*longest)));
         }
         () if args.is(1, "DECODE") => {
             if !sparse {

@@ -53,6 +53,18 @@ impl Default for Histogram {
 }
 
 impl Histogram {
+    /// Counts all registers of a sketch.
+    pub(super) fn of(registers: &[u8; REGISTERS]) -> Histogram {
+        // Neighbours often have one value. With a table for each, an increment need not wait for the one before.
+        let mut tables = [[0u32; 64]; 4];
+        for four in registers.as_chunks::<4>().0 {
+            for (table, value) in tables.iter_mut().zip(four) {
+                table[usize::from(value & 0x3f)] += 1;
+            }
+        }
+        Histogram(std::array::from_fn(|value| tables.iter().map(|table| table[value]).sum()))
+    }
+
     /// Counts `registers` registers with this value.
     pub(super) fn add(&mut self, registers: usize, value: u8) {
         self.0[usize::from(value)] += registers as u32;

@@ -1,8 +1,9 @@
 //! HyperLogLog commands. The strings have Redis' dense and sparse formats, so values are portable.
 //!
 //! A client can write any bytes, so they are validated on every read. Unlike in Redis, `PFCOUNT` does not write the
-//! cached cardinality, but it trusts a valid one.
+//! cached cardinality, but it trusts a valid one. `counts` remembers its results outside the state.
 
+mod counts;
 mod debugging;
 mod dense;
 mod estimate;
@@ -70,10 +71,14 @@ pub(crate) fn pfadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 /// `PFCOUNT key [key ...]`
 pub(crate) fn pfcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let count = match args.from(1) {
-        [key] => match read.get(key).map(sketch_of).transpose()? {
-            Some(sketch) => {
+        [key] => match read.get(key) {
+            Some(entry) => {
+                let sketch = sketch_of(entry)?;
                 args.charge_bytes(sketch.byte_len());
-                sketch.count()?
+                match as_string(entry)? {
+                    StringValue::Raw(buffer) => counts::remembered(buffer, || sketch.count())?,
+                    StringValue::Int(_) | StringValue::Bytes(_) => sketch.count()?,
+                }
             }
             None => 0,
         },
@@ -108,9 +113,7 @@ pub(crate) fn pfmerge(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     if dense {
         merged.make_dense()?;
     }
-    for (index, longest) in registers.non_zero() {
-        merged.raise(index, longest, sparse_bytes_max)?;
-    }
+    merged.raise_to(&registers, sparse_bytes_max)?;
     merged.invalidate_cache();
     write.put_sketch(target, merged);
     write.notify(EventClass::String, "pfadd", target);

@@ -87,20 +87,12 @@ impl<B: AsRef<[u8]>> Sketch<B> {
             count.copy_from_slice(&header[HEADER_BYTES - 8..HEADER_BYTES]);
             return Ok(u64::from_le_bytes(count));
         }
-        let mut histogram = Histogram::default();
-        self.runs(|length, longest| histogram.add(length, longest))?;
-        Ok(histogram.count())
-    }
-
-    /// Visits all registers in order, as runs of one value.
-    pub(super) fn runs(&self, mut visit: impl FnMut(usize, u8)) -> Result<(), Error> {
-        match self.encoding {
-            Encoding::Dense => {
-                (0..REGISTERS).for_each(|index| visit(1, dense::get(self.body(), index)));
-                Ok(())
-            }
-            Encoding::Sparse => sparse::runs(self.body(), visit),
+        if self.encoding == Encoding::Dense {
+            return Ok(Histogram::of(&dense::unpack(self.body())).count());
         }
+        let mut histogram = Histogram::default();
+        sparse::runs(self.body(), |length, longest| histogram.add(length, longest))?;
+        Ok(histogram.count())
     }
 }
 
@@ -121,12 +113,7 @@ impl Sketch<Vec<u8>> {
     }
 
     /// Raises a register to `longest` and returns whether it was lower.
-    pub(super) fn raise(
-        &mut self,
-        index: usize,
-        longest: u8,
-        sparse_bytes_max: usize,
-    ) -> Result<bool, Error> {
+    fn raise(&mut self, index: usize, longest: u8, sparse_bytes_max: usize) -> Result<bool, Error> {
         if self.encoding == Encoding::Sparse {
             match sparse::raise(&mut self.bytes, index, longest, sparse_bytes_max)? {
                 sparse::Raised::No => return Ok(false),
@@ -140,6 +127,18 @@ impl Sketch<Vec<u8>> {
             dense::set(body, index, longest);
         }
         Ok(changed)
+    }
+
+    /// Raises the registers to those of a union that includes this sketch.
+    pub(super) fn raise_to(&mut self, union: &Registers, sparse_bytes_max: usize) -> Result<(), Error> {
+        let mut registers = union.non_zero();
+        // The bytes of a sparse sketch depend on the order of its updates, which is Redis'.
+        while self.encoding == Encoding::Sparse {
+            let Some((index, longest)) = registers.next() else { return Ok(()) };
+            self.raise(index, longest, sparse_bytes_max)?;
+        }
+        dense::pack(&union.0, &mut self.bytes[HEADER_BYTES..]);
+        Ok(())
     }
 
     pub(super) fn make_dense(&mut self) -> Result<(), Error> {
@@ -177,23 +176,29 @@ impl Default for Registers {
 
 impl Registers {
     pub(super) fn merge<B: AsRef<[u8]>>(&mut self, sketch: &Sketch<B>) -> Result<(), Error> {
+        if sketch.encoding == Encoding::Dense {
+            for (register, longest) in self.0.iter_mut().zip(&dense::unpack(sketch.body())) {
+                *register = (*longest).max(*register);
+            }
+            return Ok(());
+        }
         let mut index = 0;
-        sketch.runs(|length, longest| {
-            for register in &mut self.0[index..index + length] {
-                *register = longest.max(*register);
+        sparse::runs(sketch.body(), |length, longest| {
+            if longest > 0 {
+                for register in &mut self.0[index..index + length] {
+                    *register = longest.max(*register);
+                }
             }
             index += length;
         })
     }
 
     pub(super) fn count(&self) -> u64 {
-        let mut histogram = Histogram::default();
-        self.0.iter().for_each(|longest| histogram.add(1, *longest));
-        histogram.count()
+        Histogram::of(&self.0).count()
     }
 
     /// Iterates over the index and value of each non-zero register.
-    pub(super) fn non_zero(&self) -> impl Iterator<Item = (usize, u8)> {
+    fn non_zero(&self) -> impl Iterator<Item = (usize, u8)> {
         self.0.iter().copied().enumerate().filter(|(_, longest)| *longest > 0)
     }
 }
