@@ -63,7 +63,7 @@ pub use hash::{HashEncoding, HashIter, HashLimits, HashRanks, HashValue, LiveHas
 pub use ids::{DATABASES, DATABASES_MAX, DbIndex, Millis, Version};
 pub use item::Item;
 pub use keyspace::{Expired, ExpiredFields, Garbage, Keyspace};
-pub use list::{End, ListBackIter, ListEncoding, ListIter, ListLimit, ListValue};
+pub use list::{End, ListBackIter, ListBuilder, ListEncoding, ListIter, ListLimit, ListValue};
 pub use rng::Rng;
 pub use seed::Seed;
 pub use set::{SetEncoding, SetIter, SetLimits, SetProbe, SetValue};

@@ -1,6 +1,6 @@
 //! Loads RDB values of every encoding.
 
-use quorate_keyspace::{End, HashValue, ListLimit, ListValue, Millis, SetValue, SortedSetValue, Value};
+use quorate_keyspace::{HashValue, ListBuilder, ListLimit, Millis, SetValue, SortedSetValue, Value};
 
 use super::kind::*;
 use super::packed::{self, Visit};
@@ -34,10 +34,9 @@ pub fn load(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result
 
 fn list(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     let limit = ListLimit::from_setting(shape.settings.list_max_listpack_size());
-    let (mut list, budget) = (ListValue::new(), reader.budget());
+    let (mut list, budget) = (ListBuilder::new(limit), reader.budget());
     let mut push = |element: &[u8]| {
-        list.convert_for(&[element], limit);
-        list.push(End::Tail, element, limit);
+        list.push(element);
         budget.check(list.heap_bytes())
     };
     match kind {
@@ -62,6 +61,7 @@ fn list(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Val
             }
         }
     }
+    let list = list.finish();
     if list.is_empty() { Err(Error::Corrupt("a list")) } else { Ok(Value::list(list)) }
 }
 

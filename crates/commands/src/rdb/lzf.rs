@@ -30,9 +30,11 @@ pub(super) fn decompress(mut input: &[u8], len: usize) -> Option<Vec<u8>> {
             input = rest;
             let back = (usize::from(control & 0x1f) << 8 | usize::from(low)) + 1;
             let start = out.len().checked_sub(back)?;
-            // The source may overlap the bytes being written.
-            for at in start..start + count {
-                out.push(out[at]);
+            // The source may overlap the bytes being written, which then repeat it.
+            while count > 0 {
+                let step = count.min(out.len() - start);
+                out.extend_from_within(start..start + step);
+                count -= step;
             }
         }
         if out.len() > len {
@@ -52,6 +54,7 @@ mod tests {
     fn literals_and_references() {
         assert_eq!(decompress(b"\x02abc", 3).as_deref(), Some(&b"abc"[..]));
         assert_eq!(decompress(b"\x02abc\x20\x02", 6).as_deref(), Some(&b"abcabc"[..]));
+        assert_eq!(decompress(b"\x02abc\xc0\x02", 11).as_deref(), Some(&b"abcabcabcab"[..]));
         // A run: one byte, and references to the byte before.
         let run = decompress(b"\x00x\xe0\xff\x00", 265).expect("a run");
         assert!(run.len() == 265 && run.iter().all(|byte| *byte == b'x'));

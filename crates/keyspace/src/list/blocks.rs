@@ -42,7 +42,7 @@ pub(crate) struct Blocks {
 }
 
 /// The overhead of a block: its allocations and its slot in the tree.
-const BLOCK_BYTES: usize = 72;
+pub(super) const BLOCK_BYTES: usize = 72;
 /// Redis' estimate of an entry's overhead.
 const ENTRY_BYTES_GUESS: usize = 8;
 
@@ -326,7 +326,7 @@ impl Compact for Blocks {
 }
 
 /// Whether a block may take another element.
-fn can_fit(pack: &Listpack, element: &[u8], limit: ListLimit) -> bool {
+pub(super) fn can_fit(pack: &Listpack, element: &[u8], limit: ListLimit) -> bool {
     !limit.is_exceeded(pack.redis_bytes() + element.len() + ENTRY_BYTES_GUESS, pack.len() + 1)
 }
 

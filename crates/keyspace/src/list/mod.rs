@@ -3,10 +3,12 @@
 //! Removing a range returns the removed blocks, so that the caller can free them on another thread.
 
 mod blocks;
+mod builder;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use blocks::{Block, Blocks};
+pub use builder::ListBuilder;
 
 use crate::compact::{Compact, Progress, Step};
 use crate::cow_tree::TreeIter;
