@@ -75,6 +75,25 @@ impl From<i64> for LongDouble {
 }
 
 fn parse_magnitude(text: &str) -> Option<X87DoubleExtended> {
+    parse_short_decimal(text).or_else(|| parse_any(text))
+}
+
+/// Parses up to 19 digits with an optional point. The digits and the power of ten are both exact, so their quotient is
+/// correctly rounded, as is the result of the much slower [`parse_any`].
+fn parse_short_decimal(text: &str) -> Option<X87DoubleExtended> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    if !(1..=19).contains(&(whole.len() + fraction.len())) {
+        return None;
+    }
+    let mut digits = whole.chars().chain(fraction.chars());
+    let number =
+        digits.try_fold(0, |number: u128, digit| Some(10 * number + u128::from(digit.to_digit(10)?)))?;
+    let [number, scale] =
+        [number, 10_u128.pow(fraction.len() as u32)].map(|exact| X87DoubleExtended::from_u128(exact).value);
+    Some(if fraction.is_empty() { number } else { (number / scale).value })
+}
+
+fn parse_any(text: &str) -> Option<X87DoubleExtended> {
     if text.eq_ignore_ascii_case("inf") || text.eq_ignore_ascii_case("infinity") {
         return Some(X87DoubleExtended::INFINITY);
     }
@@ -225,6 +244,21 @@ mod tests {
                 LongDouble::parse(text.as_bytes()).unwrap_or_else(|| panic!("{text} is a number"))
             });
             assert_eq!(stored.add(increment).to_text(), *reply);
+        }
+    }
+
+    #[test]
+    fn short_decimals_are_parsed_like_all_others() {
+        let mut rng = quorate_keyspace::Rng::from_u64(1);
+        for _ in 0..20_000 {
+            let mut text: String =
+                (0..=rng.index(19)).map(|_| char::from(b'0' + rng.index(10) as u8)).collect();
+            if rng.index(8) > 0 {
+                text.insert(rng.index(text.len() + 1), '.');
+            }
+            let [short, any] =
+                [parse_short_decimal(&text), parse_any(&text)].map(|number| number.map(Float::to_bits));
+            assert_eq!(short, any, "{text}");
         }
     }
 
