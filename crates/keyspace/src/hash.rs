@@ -17,7 +17,7 @@ use timed_pack::{TimedIter, TimedPack};
 pub(crate) use timed_table::TimedTable;
 
 use crate::blob::UNSHARED_BYTES_MAX;
-use crate::packed::{self, Packed, PackedIter};
+use crate::packed::{self, Packed, PackedIter, is_same};
 use crate::small::{MutableForm, Repr};
 use crate::{Blob, CowMap, CursorFormat, Millis, Seed, size_class};
 
@@ -129,10 +129,10 @@ impl HashValue {
     /// The value of a field that is stored.
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
         match self.view() {
-            View::Packed(mut pairs) => pairs.find(|(name, _)| *name == field).map(|(_, value)| value),
+            View::Packed(mut pairs) => pairs.find(|(name, _)| is_same(name, field)).map(|(_, value)| value),
             View::Table(table) => table.map.get(field).map(Blob::as_bytes),
             View::TimedPack(mut records) => {
-                records.find(|record| record.field == field).map(|record| record.value)
+                records.find(|record| is_same(record.field, field)).map(|record| record.value)
             }
             View::TimedTable(timed) => timed.table.map.get(field).map(Blob::as_bytes),
         }
@@ -202,7 +202,7 @@ impl HashValue {
     pub fn expires(&self, field: &[u8]) -> Option<Option<Millis>> {
         match self.view() {
             View::TimedPack(mut records) => {
-                records.find(|record| record.field == field).map(|record| record.expires)
+                records.find(|record| is_same(record.field, field)).map(|record| record.expires)
             }
             View::TimedTable(timed) => timed.table.map.get(field).map(|_| timed.expires(field)),
             View::Packed(_) | View::Table(_) => self.contains(field).then_some(None),

@@ -5,6 +5,7 @@ use std::fmt;
 use itoa::Buffer;
 
 use crate::Blob;
+use crate::packed::is_same;
 use crate::string::canonical_integer;
 
 /// An element of a list, a set or a stream's block. Two items are equal where their texts are.
@@ -68,7 +69,7 @@ impl PartialEq for Item<'_> {
     fn eq(&self, other: &Item<'_>) -> bool {
         match (self, other) {
             (Item::Int(a), Item::Int(b)) => a == b,
-            (Item::Bytes(a), Item::Bytes(b)) => a == b,
+            (Item::Bytes(a), Item::Bytes(b)) => is_same(a, b),
             (Item::Int(number), Item::Bytes(bytes)) | (Item::Bytes(bytes), Item::Int(number)) => {
                 canonical_integer(bytes) == Some(*number)
             }

@@ -94,7 +94,7 @@ impl Packed {
             let found = pairs.take_one()?;
             let value_start = total - pairs.rest.len();
             pairs.take_one()?;
-            if found == field {
+            if is_same(found, field) {
                 return Some(PairSpan { start, value_start, end: total - pairs.rest.len() });
             }
         }
@@ -122,6 +122,7 @@ impl<'a> PackedIter<'a> {
         PackedIter { rest: data }
     }
 
+    #[inline(always)]
     fn take_one(&mut self) -> Option<&'a [u8]> {
         let (bytes, rest) = split_one(self.rest)?;
         self.rest = rest;
@@ -132,6 +133,7 @@ impl<'a> PackedIter<'a> {
 impl<'a> Iterator for PackedIter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         Some((self.take_one()?, self.take_one()?))
     }
@@ -162,7 +164,21 @@ pub(crate) fn encoded_bytes(len: usize) -> usize {
 }
 
 /// Splits off one length-prefixed string. Returns `None` if it is incomplete or the length is invalid.
+#[inline(always)]
 pub(crate) fn split_one(data: &[u8]) -> Option<(&[u8], &[u8])> {
+    match data {
+        [len @ 0..0x80, rest @ ..] => rest.split_at_checked(usize::from(*len)),
+        _ => split_long(data),
+    }
+}
+
+/// Compares two fields or members. Those of one length tend to share a prefix and to differ at the end.
+#[inline(always)]
+pub(crate) fn is_same(a: &[u8], b: &[u8]) -> bool {
+    a.len() == b.len() && a.last() == b.last() && a == b
+}
+
+fn split_long(data: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut len = 0u64;
     for (i, &byte) in data.iter().enumerate().take(LENGTH_BYTES_MAX) {
         len |= u64::from(byte & 0x7f) << (7 * i);

@@ -112,6 +112,7 @@ impl<'a> Elements<'a> {
 impl<'a> Iterator for Elements<'a> {
     type Item = Item<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
         let rest = self.bytes.get(self.at..self.bytes.len().checked_sub(1)?)?;
         let (element, len) = entry::read(rest)?;

@@ -157,6 +157,7 @@ impl<'a> HashIter<'a> {
 impl<'a> Iterator for HashIter<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Pairs::Packed(pairs) => pairs.next(),

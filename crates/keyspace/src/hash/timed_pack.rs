@@ -10,7 +10,7 @@
 
 use super::FIELD_EXPIRY_MAX;
 use crate::compact::{Compact, Progress, Step};
-use crate::packed::{Packed, push, split_one};
+use crate::packed::{Packed, is_same, push, split_one};
 use crate::{Millis, size_class};
 
 /// A list of records, searched linearly.
@@ -88,7 +88,7 @@ impl TimedPack {
     }
 
     pub(super) fn get(&self, field: &[u8]) -> Option<Record<'_>> {
-        self.iter().find(|record| record.field == field)
+        self.iter().find(|record| is_same(record.field, field))
     }
 
     pub(super) fn first_expiry(&self) -> Option<Millis> {
@@ -154,7 +154,7 @@ impl TimedPack {
         loop {
             let start = self.data.len() - records.rest.len();
             let record = records.next()?;
-            if record.field == field {
+            if is_same(record.field, field) {
                 return Some(RecordSpan { record, start, end: self.data.len() - records.rest.len() });
             }
         }
@@ -194,6 +194,7 @@ impl<'a> Record<'a> {
     }
 
     /// Splits off the first record. Returns `None` if it is incomplete or malformed.
+    #[inline(always)]
     pub(crate) fn split(data: &'a [u8]) -> Option<(Record<'a>, &'a [u8])> {
         let (field, rest) = split_one(data)?;
         let (value, rest) = split_one(rest)?;

@@ -16,6 +16,7 @@
 //! form that holds them; all else is bytes.
 
 use crate::Item;
+use crate::packed::is_same;
 
 const STRING_6_BITS: u8 = 0x80;
 const INT_13_BITS: u8 = 0xc0;
@@ -49,7 +50,7 @@ impl Head {
     }
 
     /// Returns `None` if the bytes do not start with a valid header. The content may be missing.
-    #[inline]
+    #[inline(always)]
     fn read(data: &[u8]) -> Option<Head> {
         let head = |kind, head_bytes, content_bytes| Some(Head { kind, head_bytes, content_bytes });
         let first = *data.first()?;
@@ -70,7 +71,7 @@ impl Head {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn item<'a>(&self, data: &'a [u8]) -> Item<'a> {
         let content = &data[self.head_bytes..self.bytes()];
         match self.kind {
@@ -107,8 +108,7 @@ impl<'a> Needle<'a> {
         entry.len() == self.entry_bytes
             && match (first(entry).0, self.item) {
                 (Item::Int(a), Item::Int(b)) => a == b,
-                // Elements of one length tend to share a prefix and to differ at the end.
-                (Item::Bytes(a), Item::Bytes(b)) => a.last() == b.last() && a == b,
+                (Item::Bytes(a), Item::Bytes(b)) => is_same(a, b),
                 _ => false,
             }
     }
@@ -116,6 +116,7 @@ impl<'a> Needle<'a> {
 
 /// Parses the first entry of untrusted bytes, and returns it with its length. Returns `None` if it is incomplete or its
 /// back length is wrong.
+#[inline(always)]
 pub(crate) fn read(data: &[u8]) -> Option<(Item<'_>, usize)> {
     let head = Head::read(data)?;
     let bytes = head.bytes();
@@ -269,7 +270,11 @@ fn push_back_len(out: &mut Vec<u8>, len: usize) {
     }
 }
 
+#[inline]
 fn is_back_len(bytes: &[u8], len: usize) -> bool {
+    if let [byte @ 0..0x80] = bytes {
+        return usize::from(*byte) == len;
+    }
     let (mut read, mut followed) = (0usize, false);
     for &byte in bytes {
         if (byte & 0x80 != 0) != followed {

@@ -311,6 +311,16 @@ impl<'a> Iterator for ListpackIter<'a> {
         self.rest = &self.rest[len..];
         Some(item)
     }
+
+    fn nth(&mut self, n: usize) -> Option<Item<'a>> {
+        for _ in 0..n {
+            if self.rest.is_empty() {
+                break;
+            }
+            self.skip_front();
+        }
+        self.next()
+    }
 }
 
 impl<'a> DoubleEndedIterator for ListpackIter<'a> {

@@ -201,7 +201,8 @@ impl SortedSetValue {
         SortedSetIter(match self.view() {
             // Collect them, because the packed encoding can only be read forwards.
             View::Packed(members) => {
-                let found: Vec<_> = members.skip(ranks.start).take(ranks.len()).collect();
+                let mut found = Vec::with_capacity(ranks.len().min(self.len()));
+                found.extend(members.skip(ranks.start).take(ranks.len()));
                 IterRepr::Packed(found.into_iter())
             }
             View::Tree(tree) => IterRepr::Tree(tree.order.range(ranks)),
@@ -401,6 +402,7 @@ impl Tree {
 }
 
 /// The order of a sorted set.
+#[inline]
 pub(crate) fn compare((score, member): (f64, &[u8]), (other, name): (f64, &[u8])) -> Ordering {
     score.partial_cmp(&other).expect("a score is a number").then_with(|| member.cmp(name))
 }
@@ -440,6 +442,7 @@ enum IterRepr<'a> {
 impl<'a> Iterator for SortedSetIter<'a> {
     type Item = (&'a [u8], f64);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             IterRepr::Packed(members) => members.next(),
@@ -456,6 +459,7 @@ impl<'a> Iterator for SortedSetIter<'a> {
 }
 
 impl DoubleEndedIterator for SortedSetIter<'_> {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             IterRepr::Packed(members) => members.next_back(),

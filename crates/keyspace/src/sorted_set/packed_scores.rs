@@ -56,17 +56,19 @@ impl PackedScores {
     /// Loads untrusted bytes. Returns `None` if they are malformed, unsorted or empty. A member that appears with two
     /// scores is not detected: the check would cost more than the rest of loading.
     pub(crate) fn from_data(data: Vec<u8>) -> Option<PackedScores> {
-        let mut members = PackedScoresIter::new(&data);
+        let mut rest = &data[..];
         let mut last: Option<(&[u8], f64)> = None;
         let mut count = 0u32;
-        for (member, score) in members.by_ref() {
+        while !rest.is_empty() {
+            let (member, score, after) = split_scored(rest)?;
+            rest = after;
             if last.is_some_and(|(name, other)| compare((other, name), (score, member)) != Ordering::Less) {
                 return None;
             }
             last = Some((member, score));
             count = count.checked_add(1)?;
         }
-        (count > 0 && members.rest.is_empty()).then_some(PackedScores { members: count, data })
+        (count > 0).then_some(PackedScores { members: count, data })
     }
 
     pub(crate) fn find(&self, member: &[u8]) -> Option<MemberSpan> {
@@ -137,7 +139,7 @@ impl Compact for PackedScores {
 /// Longest score: its count and all bytes.
 const SCORE_BYTES_MAX: usize = 9;
 
-/// Iterates over the scored members. It accepts untrusted bytes, and ends at the first malformed member.
+/// Iterates over valid scored members.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedScoresIter<'a> {
     rest: &'a [u8],
@@ -155,7 +157,7 @@ impl<'a> PackedScoresIter<'a> {
         loop {
             let start = total - self.rest.len();
             let (name, score) = self.next()?;
-            if name == member {
+            if packed::is_same(name, member) {
                 return Some(MemberSpan { rank, score, bytes: start..total - self.rest.len() });
             }
             rank += 1;
@@ -166,8 +168,9 @@ impl<'a> PackedScoresIter<'a> {
 impl<'a> Iterator for PackedScoresIter<'a> {
     type Item = (&'a [u8], f64);
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
-        let (member, score, rest) = split_scored(self.rest)?;
+        let (member, score, rest) = split_unchecked(self.rest)?;
         self.rest = rest;
         Some((member, score))
     }
@@ -193,15 +196,21 @@ fn score_bytes(score: f64) -> usize {
 
 /// Splits off the first scored member. Returns `None` if it is incomplete or malformed.
 pub(crate) fn split_scored(data: &[u8]) -> Option<(&[u8], f64, &[u8])> {
-    let (&count, rest) = data.split_first()?;
-    let (significant, rest) = rest.split_at_checked(usize::from(count))?;
-    let mut bytes = [0; 8];
-    bytes.get_mut(..significant.len())?.copy_from_slice(significant);
-    let score = f64::from_bits(u64::from_be_bytes(bytes));
+    let (member, score, rest) = split_unchecked(data)?;
     // One score has one form, so that equal sets have equal bytes.
-    if score.is_nan() || score_bytes(score) != significant.len() {
-        return None;
-    }
+    (!score.is_nan() && score_bytes(score) == usize::from(data[0])).then_some((member, score, rest))
+}
+
+/// Like [`split_scored`], but accepts any score. A caller that ignores the score does not pay for decoding it.
+#[inline(always)]
+fn split_unchecked(data: &[u8]) -> Option<(&[u8], f64, &[u8])> {
+    let (&count, scored) = data.split_first()?;
+    let (significant, rest) = scored.split_at_checked(usize::from(count))?;
+    let bits = match scored.first_chunk() {
+        // One load is faster than a copy of variable length.
+        Some(word) => u64::from_be_bytes(*word) & !u64::MAX.unbounded_shr(8 * u32::from(count)),
+        None => significant.iter().rev().fold(0, |bits, byte| bits >> 8 | u64::from(*byte) << 56),
+    };
     let (member, rest) = packed::split_one(rest)?;
-    Some((member, score, rest))
+    Some((member, f64::from_bits(bits), rest))
 }
