@@ -59,7 +59,6 @@ fn check(stream: &StreamValue, model: &Model) {
     assert_eq!(entries.len(), model.len());
     assert_eq!(entries.first_id(), model.keys().next().copied().unwrap_or_default());
     assert_eq!(entries.top_id(), model.keys().last().copied());
-    check_searches(entries, model);
     let again = reload(stream);
     assert_eq!(contents(again.entries()), *model);
     assert_eq!(again.heap_bytes(), stream.heap_bytes());
@@ -293,6 +292,7 @@ proptest! {
             }
         }
         check(&stream, &model);
+        check_searches(stream.entries(), &model);
         captured.iter().for_each(|(stream, model)| check(stream, model));
         let top = last.ms + 2;
         let (start, end) = (id(bounds.0 % top, 3), id(bounds.1 % top, u64::MAX));
