@@ -2,12 +2,13 @@
 
 import pathlib
 import time
+from collections.abc import Iterator
 
 from harness import TIMEOUT, Failed
 
 # The thread that fills new log segments with zeros. Linux keeps 15 bytes of a name.
 SEGMENT_THREAD = "quorate-segment"
-POLL_INTERVAL = 0.0003
+BACKOFF_MIN, BACKOFF_MAX = 0.0002, 0.02
 
 
 class CpuClock:
@@ -35,14 +36,22 @@ class CpuClock:
         Linux adds a running thread's time only at each tick. Waiting also charges background work, such as freeing a
         value, to the calls that caused it.
         """
-        deadline = time.monotonic() + TIMEOUT
-        while time.monotonic() < deadline:
+        for _ in attempts(f"the threads in {self.tasks} to sleep"):
             if not self.is_busy():
                 excluded, total = self.excluded_seconds(), time.clock_gettime(self.clock_id)
                 if excluded == self.excluded_seconds():
-                    return total - excluded
-            time.sleep(POLL_INTERVAL)
-        raise Failed(f"a thread in {self.tasks} is still running after {TIMEOUT} s without requests")
+                    break
+        return total - excluded
+
+
+def attempts(what: str) -> Iterator[None]:
+    """Paces a polling loop more finely than `until`, which would add minutes to a run."""
+    deadline, backoff = time.monotonic() + TIMEOUT, BACKOFF_MIN
+    while time.monotonic() < deadline:
+        yield
+        time.sleep(backoff)
+        backoff = min(2 * backoff, BACKOFF_MAX)
+    raise Failed(f"timed out after {TIMEOUT} s waiting for {what}")
 
 
 def read(path: pathlib.Path) -> str:

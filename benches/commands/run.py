@@ -99,10 +99,11 @@ def coverage_problems(node: Server) -> list[str]:
 def run_shape(ours: Stage, theirs: Stage, shape: Shape, result: Result | None) -> None:
     with Runner(ours, shape, shape.calls) as node, Runner(theirs, shape, shape.stand_in or shape.calls) as reference:
         if result:
-            node.calibrate()
-            reference.calibrate()
+            our_errors, their_errors = ours.errors(), theirs.errors()
             for _ in range(SAMPLES):
                 result.add(ours.scope.n, node.sample(), reference.sample())
+            node.verify_samples(our_errors)
+            reference.verify_samples(their_errors)
 
 
 def run(contenders: Contenders, selection: Selection, results: dict[str, Result] | None) -> list[str]:

@@ -10,8 +10,8 @@ from shapes import COUNTER, EMPTY, Call, Shape
 from stage import Stage, encoded, exchange
 
 SAMPLE_SECONDS = 0.01
-# Calls that wait, for an fsync or a timer, would take long to use that much CPU time.
-SAMPLE_ELAPSED_SECONDS_MAX = 0.2
+# Calls that wait for a timer would take long to use that much CPU time.
+SAMPLE_ELAPSED_SECONDS_MAX = 3
 PIPELINE_CALLS, PIPELINE_BYTES_MAX = 1000, 4 << 20
 NUMBERS = itertools.count(10 ** (len(COUNTER) - 1))
 
@@ -30,7 +30,7 @@ def is_expected(call: Call, reply: Any) -> bool:
 
 
 class Runner:
-    """A context manager with the shape's connection. It verifies a cycle at the start, and another at the end."""
+    """A context manager with the shape's connection. It starts by verifying the replies of one cycle."""
 
     def __init__(self, stage: Stage, shape: Shape, template: str):
         self.stage, self.shape, self.server = stage, shape, stage.server
@@ -40,9 +40,7 @@ class Runner:
         self.calls = stage.scope.calls(template)
         self.cycle = encoded(self.calls)
         self.is_numbered = "{i}" in template
-        self.cycles_max = shape.cycles_max(stage.scope.n) if shape.cycles_max else math.inf
-        self.cycles = 1
-        self.errors = stage.errors()
+        self.cycles = shape.burst or 1
         self.client = Client(self.server.port, timeout=TIMEOUT)
 
     def __enter__(self) -> Self:
@@ -54,13 +52,8 @@ class Runner:
             raise
         return self
 
-    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
-        with self.client:
-            if error:
-                return
-            self.verify()
-        if all(call.expected in ("", EMPTY) for call in self.calls) and self.stage.errors() > self.errors:
-            raise Failed(f"{self.server.name} rejected some of the repeated calls")
+    def __exit__(self, *_: object) -> None:
+        self.client.close()
 
     def requests(self, cycles: int) -> bytes:
         if not self.is_numbered:
@@ -93,16 +86,18 @@ class Runner:
         self.stage.restore_clients()
         return seconds
 
-    def calibrate(self) -> None:
-        """Finds the number of cycles in a sample. This also warms the server up."""
-        while self.cycles < self.cycles_max:
-            began = time.monotonic()
-            share = max(self.run() / SAMPLE_SECONDS, (time.monotonic() - began) / SAMPLE_ELAPSED_SECONDS_MAX)
-            is_known = share > 0.25
-            self.cycles = int(min(math.ceil(self.cycles / max(share, 0.02)), self.cycles_max))
-            if is_known:
-                return
-
     def sample(self) -> float:
-        """The CPU time per call, in µs."""
-        return self.run() * 1e6 / (self.cycles * len(self.calls))
+        """The CPU time per call, in µs. A run that is too short to hide its fixed costs is repeated with more cycles."""
+        while True:
+            began = time.monotonic()
+            seconds = self.run()
+            share = max(seconds / SAMPLE_SECONDS, (time.monotonic() - began) / SAMPLE_ELAPSED_SECONDS_MAX)
+            if share > 0.6 or self.shape.burst:
+                return seconds * 1e6 / (self.cycles * len(self.calls))
+            self.cycles = math.ceil(self.cycles / max(share, 0.005))
+
+    def verify_samples(self, errors_before: int) -> None:
+        """The samples' replies were not parsed. Fails if one was an error, or if the cycles have used up their data."""
+        self.verify()
+        if all(call.expected in ("", EMPTY) for call in self.calls) and self.stage.errors() > errors_before:
+            raise Failed(f"{self.server.name} rejected some of the repeated calls")

@@ -123,7 +123,7 @@ CLUSTER = Scene(
 
 
 def serves_one(calls: str) -> Shape:
-    return Shape(calls, cycles_max=lambda n: n // 2)
+    return Shape(calls, burst=50)
 
 
 def blocked(name: str, data: str, blocking: str, *shapes: Shape | str) -> Scene:
@@ -139,7 +139,7 @@ BLOCKED_CLIENTS = [
     blocked("BRPOP on n lists", "", "BRPOP list:{j} common 0", serves_one("LPUSH common x"), "SWAPDB 1 2"),
     blocked("BLMOVE", "", "BLMOVE list active RIGHT LEFT 1000", serves_one("LPUSH list x; DEL active -> empty")),
     blocked("BZPOPMIN", "", "BZPOPMIN zset 0", serves_one("ZADD zset 1 x{i}")),
-    blocked("XREAD", ENTRIES, "XREAD BLOCK 0 STREAMS stream $", Shape(ADD, cycles_max=lambda n: 1)),
+    blocked("XREAD", ENTRIES, "XREAD BLOCK 0 STREAMS stream $", Shape(ADD, burst=1)),
     blocked(
         "XREADGROUP",
         f"{ENTRIES}; XGROUP CREATE stream group $",
@@ -153,7 +153,7 @@ BLOCKED_CLIENTS = [
         "XREADGROUP of n groups",
         f"{ENTRIES}; each XGROUP CREATE stream group:{{j}} $",
         f"XREADGROUP GROUP group:{{j}} consumer {CONSUME}",
-        Shape(ADD, cycles_max=lambda n: 1),
+        Shape(ADD, burst=1),
     ),
 ]
 
@@ -165,7 +165,7 @@ SUBSCRIBERS = [
         [
             *BYSTANDERS,
             CONNECT,
-            "PUBLISH common message",
+            Shape("PUBLISH common message", burst=20),
             "PUBLISH channel:1 message",
             "PUBLISH missing message -> empty",
             "SPUBLISH shard:1 message",
@@ -213,7 +213,7 @@ OBSERVERS = [
         "n tracked prefixes",
         CLIENTS,
         DATA,
-        [*BYSTANDERS, "SET prefix:1:key value", "SET common:key value"],
+        [*BYSTANDERS, "SET prefix:1:key value", Shape("SET common:key value", burst=20)],
         clients="HELLO 3; CLIENT TRACKING ON BCAST PREFIX prefix:{j}: PREFIX common:",
     ),
     Scene(

@@ -90,8 +90,8 @@ class Shape:
     stand_in: str = ""
     # Whether the scene's data has to be loaded again afterwards.
     alters_data: bool = False
-    # Of n. Limits a sample to the cycles that still find blocked clients.
-    cycles_max: Callable[[int], int] | None = None
+    # A fixed number of cycles per sample, for calls that use up blocked clients, or whose messages share packets.
+    burst: int = 0
     # Whether each cycle has a connection of its own, which its last call closes.
     reconnects: bool = False
 

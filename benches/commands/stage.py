@@ -3,10 +3,9 @@
 import contextlib
 import select
 import socket
-import time
 from typing import Self
 
-from clock import POLL_INTERVAL, CpuClock
+from clock import CpuClock, attempts
 from harness import TIMEOUT, Client, Failed, encode
 from shapes import Call, Scene, Scope
 
@@ -120,10 +119,8 @@ class Stage:
             self.server.control("SET", "barrier", 1)
 
     def wait_for(self, counter: str, count: int) -> None:
-        deadline = time.monotonic() + TIMEOUT
-        while (found := self.server.info("clients", counter)) != count:
-            if time.monotonic() > deadline:
-                raise Failed(f"{self.server.name} has {found} {counter} in {self.scene.name}: expected {count}")
-            time.sleep(10 * POLL_INTERVAL)
-            if count == len(self.clients):
+        for _ in attempts(f"{self.server.name} to have {count} {counter} in the scene: {self.scene.name}"):
+            if self.server.info("clients", counter) == count:
+                return
+            if counter == "blocked_clients":
                 self.drain_clients()
