@@ -13,12 +13,12 @@ A full run takes about three CPU minutes. It exits with 1 if a shape is missing 
 """
 
 import argparse
-import contextlib
 import pathlib
 import re
 import resource
 import subprocess
 import sys
+from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / name) for name in ("benches", "tests")]
@@ -36,6 +36,7 @@ SAMPLES = 3
 CHECK_SIZE = 10
 COMMON_FLAGS = ("--enable-debug-command", "local")
 DATABASES = "256"
+FAILURES = (Failed, ErrorReply, OSError)
 
 # Scenes, each with some of its shapes.
 Selection = list[tuple[Scene, list[Shape]]]
@@ -106,25 +107,31 @@ def run_shape(ours: Stage, theirs: Stage, shape: Shape, result: Result | None) -
             reference.verify_samples(their_errors)
 
 
+def run_shapes(ours: Stage, theirs: Stage, shapes: list[Shape], results: dict[str, Result] | None) -> Iterator[str]:
+    for shape in shapes:
+        name = title(ours.scene, shape)
+        try:
+            run_shape(ours, theirs, shape, None if results is None else results.setdefault(name, Result(name)))
+        except FAILURES as error:
+            ours.is_altered = theirs.is_altered = True
+            yield f"{name}, with n = {ours.scope.n}: {error}"
+
+
 def run(contenders: Contenders, selection: Selection, results: dict[str, Result] | None) -> list[str]:
     """Adds samples to `results`, or without them only verifies the shapes. Returns the failures."""
-    problems = []
+    problems: list[str] = []
     for scene, shapes in selection:
-        servers = [contenders.get(name, scene.is_cluster) for name in ("Quorate", scene.reference)]
+        node, reference = (contenders.get(name, scene.is_cluster) for name in ("Quorate", scene.reference))
         if results is not None:
-            print(f"{scene.name}: {len(shapes)} shapes", file=sys.stderr)
+            print(f"measuring {len(shapes)} of: {scene.name}", file=sys.stderr)
         for n in [CHECK_SIZE] if results is None else scene.sizes:
-            with contextlib.ExitStack() as stack:
-                ours, theirs = (stack.enter_context(Stage(each, scene, n, contenders.target_port)) for each in servers)
-                for shape in shapes:
-                    name = title(scene, shape)
-                    result = None if results is None else results.setdefault(name, Result(name))
-                    try:
-                        run_shape(ours, theirs, shape, result)
-                    except (Failed, ErrorReply, OSError) as error:
-                        contenders.testbed.check()
-                        problems.append(f"{name}, with n = {n}: {error}")
-                        ours.is_altered = theirs.is_altered = True
+            port = contenders.target_port
+            try:
+                with Stage(node, scene, n, port) as ours, Stage(reference, scene, n, port) as theirs:
+                    problems += run_shapes(ours, theirs, shapes, results)
+            except FAILURES as error:
+                contenders.testbed.check()
+                problems.append(f"{scene.name}, with n = {n}: {error}")
     return problems
 
 

@@ -65,16 +65,11 @@ class Stage:
         self.clients: dict[int, tuple[socket.socket, bytes]] = {}
 
     def __enter__(self) -> Self:
-        control = self.server.control
-        for name, value in self.scene.settings.items():
-            self.cleanup.callback(control, "CONFIG", "SET", *control("CONFIG", "GET", name))
-            control("CONFIG", "SET", name, value)
-        errors = self.errors()
-        self.load()
-        if self.scene.clients or self.scene.blocking:
-            self.connect_clients()
-        if self.errors() > errors:
-            raise Failed(f"{self.server.name} rejected a call that sets up the scene: {self.scene.name}")
+        try:
+            self.set_up()
+        except BaseException:
+            self.cleanup.close()
+            raise
         return self
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
@@ -84,6 +79,18 @@ class Stage:
 
     def errors(self) -> int:
         return self.server.info("stats", "total_error_replies")
+
+    def set_up(self) -> None:
+        control = self.server.control
+        for name, value in self.scene.settings.items():
+            self.cleanup.callback(control, "CONFIG", "SET", *control("CONFIG", "GET", name))
+            control("CONFIG", "SET", name, value)
+        errors = self.errors()
+        self.load()
+        if self.scene.clients or self.scene.blocking:
+            self.connect_clients()
+        if self.errors() > errors:
+            raise Failed(f"{self.server.name} rejected a call that sets up the scene")
 
     def load(self) -> None:
         control = self.server.control
@@ -119,7 +126,7 @@ class Stage:
             self.server.control("SET", "barrier", 1)
 
     def wait_for(self, counter: str, count: int) -> None:
-        for _ in attempts(f"{self.server.name} to have {count} {counter} in the scene: {self.scene.name}"):
+        for _ in attempts(f"{self.server.name} to have {count} {counter}"):
             if self.server.info("clients", counter) == count:
                 return
             if counter == "blocked_clients":
