@@ -8,6 +8,10 @@ check:
 check-all:
     .ci/run --all
 
+# The release check, for at most this many minutes. Repeat it to resume.
+check-release minutes:
+    .ci/release --minutes {{minutes}}
+
 # The tests alone.
 test:
     cargo test --workspace --locked

@@ -1,0 +1,61 @@
+"""The record: the latest result of each check, by name. It is committed, so a fresh clone resumes from it."""
+
+import dataclasses
+import json
+
+from plan import ROOT, Plan
+from sources import RECORD, Sources
+
+PASSED, FAILED, NOT_RUN, INCOMPLETE = "passed", "failed", "not run", "incomplete"
+# The states of a check that has no result for the current sources.
+MISSING, OUTDATED = "missing", "outdated"
+
+
+@dataclasses.dataclass
+class Entry:
+    """One run of a check."""
+
+    # PASSED, FAILED, NOT_RUN for status 77, or INCOMPLETE if it passed but left out some of its checks.
+    result: str
+    commit: str
+    # The start, in UTC.
+    date: str
+    seconds: int
+    command: str
+    machine: str
+    # The end of the output.
+    summary: list[str]
+    # What could not run, and why.
+    not_run: list[str]
+    hash: str = ""
+    # Earlier failures with the same hash, so that repeating a check does not hide that it is flaky.
+    failures: list[dict[str, object]] = dataclasses.field(default_factory=list)
+
+
+class Record:
+    """The record's file, and the state of each check for the given sources."""
+
+    def __init__(self, plan: Plan, sources: Sources) -> None:
+        self.file = ROOT / RECORD
+        self.hashes = {name: sources.hash(check, plan.commands(check)) for name, check in plan.checks.items()}
+        stored = json.loads(self.file.read_text()) if self.file.exists() else {}
+        self.entries = {name: Entry(**entry) for name, entry in stored.items()}
+
+    def state(self, name: str) -> str:
+        """The check's result for the current sources, or MISSING or OUTDATED."""
+        if name not in self.entries:
+            return MISSING
+        return self.entries[name].result if self.entries[name].hash == self.hashes[name] else OUTDATED
+
+    def add(self, name: str, entry: Entry) -> None:
+        """Replaces a check's result, and writes the file atomically."""
+        if self.state(name) not in (MISSING, OUTDATED):
+            last = self.entries[name]
+            failure = {"date": last.date, "command": last.command, "summary": last.summary}
+            entry.failures = last.failures + ([failure] if last.result == FAILED else [])
+        entry.hash = self.hashes[name]
+        self.entries[name] = entry
+        stored = {name: dataclasses.asdict(self.entries[name]) for name in self.hashes if name in self.entries}
+        new = self.file.with_suffix(".new")
+        new.write_text(json.dumps(stored, indent=1, ensure_ascii=False) + "\n")
+        new.replace(self.file)

@@ -1,0 +1,215 @@
+"""Tests of `.ci/release` and `.ci/steps`, with fake steps in a temporary repository, and of the real list of steps."""
+
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+
+from plan import ROOT
+from sources import RULES, compile_patterns
+
+HEAD = """#!/usr/bin/env bash
+set -euo pipefail
+cd "$(dirname "$0")/.."
+case "$*" in "") all=false ;; *) all=true ;; esac
+if [ "$*" = --list ]; then . .ci/list; else . .ci/steps; fi
+"""
+# A fake step notes that it ran, and then runs target/NAME.sh if the test has written one.
+FAKE = """#!/bin/sh
+echo "$1" >>target/ran
+echo "output of $1"
+[ ! -e "target/$1.sh" ] || . "target/$1.sh"
+"""
+# `tests/chaos/hour` depends on the binary, and `fake` on everything.
+STEPS = """
+require format 60 ./fake format
+require build 60 ./fake build
+needs build
+AGAIN=no parallel suite 60 ./fake suite
+wait
+AGAIN=yes retry suite 60 ./fake retry
+check faults 600 tests/chaos/hour faults
+"""
+ALL = ["format", "build", "suite", "faults"]
+
+
+class Repository(unittest.TestCase):
+    def setUp(self) -> None:
+        self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "first"
+        shutil.copytree(ROOT / ".ci", self.root / ".ci", ignore=shutil.ignore_patterns("record.json", "__pycache__"))
+        self.write({"target/ran": "", ".gitignore": "/target\n", "fake": FAKE, "tests/chaos/hour": FAKE})
+        self.git("init")
+        self.commit({".ci/run": HEAD + STEPS, "crates/a/src/lib.rs": "", "docs/page.md": ""})
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / name).write_text(text)
+            (self.root / name).chmod(0o755)
+
+    def git(self, *arguments: str) -> str:
+        command = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", *arguments]
+        environment = {"PATH": os.environ["PATH"]}
+        return subprocess.check_output(command, cwd=self.root, env=environment, text=True, stderr=subprocess.STDOUT)
+
+    def commit(self, files: dict[str, str]) -> None:
+        self.write(files)
+        self.git("add", "--all")
+        self.git("commit", "--message", "a change")
+
+    def expect(self, status: int, ran: list[str], *command: str) -> str:
+        """Runs a command, and checks its exit status and the steps that it has run. Returns its output."""
+        self.write({"target/ran": ""})
+        environment = os.environ | {"QUORATE_SEED": "17"}
+        done = subprocess.run(command, cwd=self.root, env=environment, capture_output=True, text=True, check=False)
+        output = done.stdout + done.stderr
+        self.assertEqual((done.returncode, (self.root / "target/ran").read_text().split()), (status, ran), output)
+        return output
+
+    def release(self, status: int, ran: list[str], *flags: str, minutes: float = 60) -> str:
+        return self.expect(status, ran, sys.executable, ".ci/release", "--minutes", str(minutes), *flags)
+
+    def record(self) -> dict[str, dict]:
+        return json.loads((self.root / ".ci/record.json").read_text())
+
+
+class Release(Repository):
+    def test_a_fresh_clone_resumes_from_the_committed_record(self) -> None:
+        self.write({"target/suite.sh": 'echo "seed ${QUORATE_SEED:-unset}, again $AGAIN"'})
+        self.release(75, ["format", "build", "suite"], minutes=4)
+        entry = self.record()["suite"]
+        self.assertEqual(
+            [entry[field] for field in ("result", "commit", "command", "summary")],
+            [
+                "passed",
+                self.git("rev-parse", "HEAD").strip(),
+                "AGAIN=no ./fake suite",
+                ["output of suite", "seed unset, again no"],
+            ],
+        )
+        self.commit({})
+        self.git("clone", ".", "../second")
+        self.root = self.root.with_name("second")
+        self.expect(75, [], sys.executable, ".ci/release", "--status")
+        self.release(0, ["build", "faults"])
+        self.release(0, [])
+
+    def test_a_change_outdates_only_the_steps_that_depend_on_it(self) -> None:
+        self.release(0, ALL)
+        self.commit({"docs/page.md": "new", "crates/a/tests/a.rs": "", "tests/chaos/run": ""})
+        self.release(0, ["format", "build", "suite"])
+        for change in (
+            {"docs/runbook.md": "compiled in"},
+            {"crates/a/src/lib.rs": "new"},
+            {".ci/run": HEAD + STEPS.replace("./fake build", "./fake build --release")},
+        ):
+            self.commit(change)
+            self.release(75, ["build", "faults"], "--only", "faults")
+
+    def test_a_failure_stays_in_the_record(self) -> None:
+        self.write({"target/suite.sh": "exit 3", "target/retry.sh": "exit 4"})
+        self.release(1, ["format", "build", "suite", "retry", "faults"])
+        self.release(1, [])
+        self.write({"target/retry.sh": ""})
+        self.assertIn("earlier failures on these sources: 3", self.release(0, ["build", "suite", "retry"], "--again"))
+        self.assertEqual(self.record()["suite"]["failures"][0]["summary"][-1], "failed with status 3")
+
+    def test_no_step_runs_without_its_preparation(self) -> None:
+        self.commit({".ci/run": HEAD + STEPS.replace("require build", "check build")})
+        self.write({"target/build.sh": "exit 1"})
+        self.release(1, ["format", "build"])
+        self.assertEqual(list(self.record()), ["format"])
+
+    def test_a_step_that_exceeds_its_timeout_fails(self) -> None:
+        self.commit({".ci/run": HEAD + "check slow 1 sleep 600"})
+        self.assertIn("timed out", self.release(1, []))
+
+    def test_the_time_limit_stops_a_step_without_a_result(self) -> None:
+        self.commit({".ci/run": HEAD + "check slow 600 true"})
+        self.release(0, [])
+        self.commit({".ci/run": HEAD + "check slow 600 sleep 600"})
+        before = self.record()
+        self.release(75, [], minutes=0.01)
+        self.assertEqual(self.record(), before)
+
+    def test_a_signal_stops_a_step_without_a_result(self) -> None:
+        self.write({"target/faults.sh": "trap 'exit 0' TERM; touch target/waiting; while :; do sleep 0.1; done"})
+        command = [sys.executable, ".ci/release", "--minutes", "60"]
+        with subprocess.Popen(command, cwd=self.root, stdout=subprocess.DEVNULL) as process:
+            try:
+                while process.poll() is None and not (self.root / "target/waiting").exists():
+                    time.sleep(0.02)
+                self.assertIn("another release check", self.release(2, []))
+            finally:
+                process.terminate()
+        self.assertEqual((process.returncode, list(self.record())), (75, ["format", "suite"]))
+
+    def test_results_of_edited_sources_are_not_recorded(self) -> None:
+        self.write({"target/suite.sh": "echo edited >docs/page.md"})
+        self.release(75, ALL)
+        self.assertEqual(list(self.record()), ["format", "faults"])
+        self.assertIn("docs/page.md", self.release(2, []))
+        self.commit({"crates/a/src/lib.rs": "new"})
+        self.write({"target/build.sh": "echo edited >crates/a/src/lib.rs"})
+        self.release(75, ["format", "build"])
+
+    def test_what_cannot_run_fails_a_release_but_not_the_gate(self) -> None:
+        # The gate writes a step's log in the background.
+        logged = '[ ! -d target/ci ] || until grep -qs "no " "target/ci/$1.log"; do sleep 0.02; done'
+        self.write({"target/suite.sh": f"echo 'NOT RUN: a test: no root'; {logged}"})
+        self.write({"target/faults.sh": f"echo no tool; {logged}; exit 77"})
+        output = self.release(77, ALL)
+        self.assertRegex(output, r"incomplete +suite .*\n +not run: a test: no root\n")
+        self.assertRegex(output, r"not run +faults .*\n +not run: no tool\n")
+        self.assertIn("=== SKIPPED\nfaults: no tool\na test: no root\n", self.expect(0, ALL, ".ci/run"))
+        self.expect(77, ALL, ".ci/run", "--all")
+        self.write({"target/suite.sh": "", "target/faults.sh": ""})
+        self.release(0, ["build", "suite", "faults"], "--again")
+
+
+class Gate(Repository):
+    def test_a_retry_decides_the_result(self) -> None:
+        self.assertNotIn("SKIPPED", self.expect(0, ALL, ".ci/run"))
+        ran = ["format", "build", "suite", "retry", "faults"]
+        self.write({"target/suite.sh": "exit 1"})
+        self.expect(0, ran, ".ci/run")
+        self.write({"target/retry.sh": "exit 1", "target/faults.sh": "exit 77"})
+        self.assertIn("=== FAILED\nsuite: failed tests, alone\n", self.expect(1, ran, ".ci/run", "--all"))
+
+
+class RealSteps(Repository):
+    def test_the_list_is_valid_and_runs_nothing(self) -> None:
+        self.commit(
+            {name: (ROOT / name).read_text() for name in (".ci/run", "fuzz/run", "fuzz/fuzz_targets/parser.rs")}
+        )
+        output = self.expect(75, [], sys.executable, ".ci/release", "--status")
+        names = re.findall(r"^missing +(.*) \(", output, re.MULTILINE)
+        self.assertEqual((names[0], names[-1]), ("format", "an hour of faults: level memory"))
+        parsers = (ROOT / "fuzz/fuzz_targets/parser.rs").read_text().count("::fuzzing::")
+        self.assertEqual(sum(name.startswith("guided fuzzing: ") for name in names), parsers)
+
+
+class RealSources(unittest.TestCase):
+    def test_every_pattern_matches_a_file(self) -> None:
+        patterns = {pattern for table in RULES.values() for patterns in table.values() for pattern in patterns}
+        self.assertEqual([p for p in patterns if p[0] != "@" and not any(ROOT.glob(p.removeprefix("!")))], [])
+
+    def test_the_binary_depends_on_every_file_that_is_compiled_into_it(self) -> None:
+        is_source = compile_patterns(["@binary"])
+        included = set()
+        for file in ROOT.glob("crates/*/src/**/*.rs"):
+            for path in re.findall(r'(?:include(?:_str|_bytes)?!\(\s*|#\[path = )"([^"]+)"', file.read_text()):
+                included.add(str((file.parent / path).resolve().relative_to(ROOT)))
+        self.assertIn("docs/runbook.md", included)
+        # Only tests include kept.rs.
+        self.assertEqual({path for path in included if not is_source(path)}, {"tests/released/kept.rs"})
+
+
+if __name__ == "__main__":
+    unittest.main()
