@@ -1,0 +1,52 @@
+# Calls .ci/run for each change, and .ci/release every night.
+# This workflow has been checked with actionlint, but has never run.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    # The suites need Debian, and root with the right to mount and to create namespaces.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The suites build released versions from the history.
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: |
+          git config --system --add safe.directory "$PWD"
+          rustup component add clippy rustfmt
+          tests/packages python3
+
+      - if: github.event_name != 'schedule'
+        run: .ci/run
+
+      # The check takes longer than a job may, so each night resumes from the last one's record.
+      - if: github.event_name == 'schedule'
+        uses: actions/cache/restore@v4
+        with:
+          path: .ci/record.json
+          key: record-${{ github.run_id }}
+          restore-keys: record-
+      - if: github.event_name == 'schedule'
+        run: .ci/release --minutes 340 --again
+      - if: always() && github.event_name == 'schedule'
+        uses: actions/cache/save@v4
+        with:
+          path: .ci/record.json
+          key: record-${{ github.run_id }}
