@@ -66,13 +66,13 @@ pub use keyspace::{Expired, ExpiredFields, Garbage, Keyspace};
 pub use list::{End, ListBackIter, ListEncoding, ListIter, ListLimit, ListValue};
 pub use rng::Rng;
 pub use seed::Seed;
-pub use set::{SetEncoding, SetIter, SetLimits, SetValue};
+pub use set::{SetEncoding, SetIter, SetLimits, SetProbe, SetValue};
 pub use snapshot::{Drain, Snapshot};
 pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{
     Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMessage, ProducerRetention, Producers,
-    StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamRange, StreamValue, Trim,
-    TrimTo, Trimmed,
+    StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamLookup, StreamRange,
+    StreamValue, Trim, TrimTo, Trimmed,
 };
 pub use string::{StringEncoding, StringValue};
 pub use value::{Entry, Value};
