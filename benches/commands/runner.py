@@ -41,6 +41,7 @@ class Runner:
         self.cycle = encoded(self.calls)
         self.is_numbered = "{i}" in template
         self.cycles = shape.burst or 1
+        self.served = shape.serves(stage.scope.n)
         self.client = Client(self.server.port, timeout=TIMEOUT)
 
     def __enter__(self) -> Self:
@@ -68,6 +69,7 @@ class Runner:
         if self.shape.reconnects:
             self.client.close()
             self.client = Client(self.server.port, timeout=TIMEOUT)
+        self.stage.wait_until_served(self.served)
         self.stage.restore_clients()
 
     def run(self) -> float:
@@ -82,6 +84,7 @@ class Runner:
         else:
             for done in range(0, self.cycles, depth):
                 exchange(self.client.socket, self.requests(min(depth, self.cycles - done)))
+        self.stage.wait_until_served(self.served * self.cycles)
         seconds = self.server.clock.seconds() - before
         self.stage.restore_clients()
         return seconds

@@ -123,15 +123,16 @@ CLUSTER = Scene(
 
 
 def serves_one(calls: str) -> Shape:
-    return Shape(calls, burst=50)
+    return Shape(calls, burst=25, serves=lambda n: 1)
 
 
-def blocked(name: str, data: str, blocking: str, *shapes: Shape | str) -> Scene:
-    return Scene(f"n clients in {name}", CLIENTS, f"{DATA}; {data}", [*BYSTANDERS, *shapes], blocking=blocking)
+def blocked(name: str, data: str, blocking: str, *shapes: Shape | str, sizes: tuple[int, int] = (50, 500)) -> Scene:
+    return Scene(f"n clients in {name}", sizes, f"{DATA}; {data}", [*BYSTANDERS, *shapes], blocking=blocking)
 
 
 ENTRIES = "each XADD stream {j}-1 field value"
 ADD = "XADD stream MAXLEN ~ {n} * field value"
+SERVES_ALL = Shape(ADD, burst=1, serves=lambda n: n)
 CONSUME = "COUNT 1 BLOCK 0 STREAMS stream >"
 
 BLOCKED_CLIENTS = [
@@ -139,12 +140,13 @@ BLOCKED_CLIENTS = [
     blocked("BRPOP on n lists", "", "BRPOP list:{j} common 0", serves_one("LPUSH common x"), "SWAPDB 1 2"),
     blocked("BLMOVE", "", "BLMOVE list active RIGHT LEFT 1000", serves_one("LPUSH list x; DEL active -> empty")),
     blocked("BZPOPMIN", "", "BZPOPMIN zset 0", serves_one("ZADD zset 1 x{i}")),
-    blocked("XREAD", ENTRIES, "XREAD BLOCK 0 STREAMS stream $", Shape(ADD, burst=1)),
+    blocked("XREAD", ENTRIES, "XREAD BLOCK 0 STREAMS stream $", SERVES_ALL),
     blocked(
         "XREADGROUP",
         f"{ENTRIES}; XGROUP CREATE stream group $",
         f"XREADGROUP GROUP group consumer:{{j}} {CONSUME}",
         serves_one(ADD),
+        "XREADGROUP GROUP group poller COUNT 1 STREAMS stream > -> empty",
         "XACK stream group 0-1 -> empty",
         "XTRIM stream MINID 0 -> empty",
         "XGROUP CREATECONSUMER stream group new; XGROUP DELCONSUMER stream group new -> empty",
@@ -153,7 +155,8 @@ BLOCKED_CLIENTS = [
         "XREADGROUP of n groups",
         f"{ENTRIES}; each XGROUP CREATE stream group:{{j}} $",
         f"XREADGROUP GROUP group:{{j}} consumer {CONSUME}",
-        Shape(ADD, burst=1),
+        SERVES_ALL,
+        sizes=(20, 200),
     ),
 ]
 

@@ -92,6 +92,8 @@ class Shape:
     alters_data: bool = False
     # A fixed number of cycles per sample, for calls that use up blocked clients, or whose messages share packets.
     burst: int = 0
+    # Of n: how many blocked clients a cycle serves.
+    serves: Callable[[int], int] = lambda n: 0
     # Whether each cycle has a connection of its own, which its last call closes.
     reconnects: bool = False
 

@@ -108,26 +108,31 @@ class Stage:
         for client, blocking in self.clients.values():
             exchange(client, b"")
             client.sendall(blocking)
-        self.restore_clients()
+        if self.scene.blocking:
+            self.wait_until_blocked()
 
-    def drain_clients(self) -> None:
+    def wait_until_served(self, count: int) -> None:
+        for _ in attempts(f"{self.server.name} to serve {count} blocked clients"):
+            if len(self.poller.poll(0)) >= count:
+                return
+
+    def restore_clients(self) -> None:
         """Discards what the other clients have received. Those that were served block again."""
-        for descriptor, _ in self.poller.poll(0):
+        ready = self.poller.poll(0)
+        for descriptor, _ in ready:
             client, blocking = self.clients[descriptor]
             if not client.recv_into(BUFFER):
                 raise Failed(f"{self.server.name} closed the connection of another client")
             client.sendall(blocking)
+        if ready and self.scene.blocking:
+            self.wait_until_blocked()
 
-    def restore_clients(self) -> None:
-        self.drain_clients()
-        if self.scene.blocking:
-            self.wait_for("blocked_clients", len(self.clients))
-            # A write that follows the blocking calls in the log.
-            self.server.control("SET", "barrier", 1)
+    def wait_until_blocked(self) -> None:
+        self.wait_for("blocked_clients", len(self.clients))
+        # A write that follows the blocking calls in the log.
+        self.server.control("SET", "barrier", 1)
 
     def wait_for(self, counter: str, count: int) -> None:
         for _ in attempts(f"{self.server.name} to have {count} {counter}"):
             if self.server.info("clients", counter) == count:
                 return
-            if counter == "blocked_clients":
-                self.drain_clients()
