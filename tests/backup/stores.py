@@ -1,4 +1,4 @@
-"""The stores of an archive, for the suite and for benches/backup. Each can fail and recover."""
+"""The stores of an archive. Each can fail and recover."""
 
 import os
 import pathlib

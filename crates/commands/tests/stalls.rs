@@ -1,6 +1,6 @@
 //! Writes during a snapshot must not copy a huge value, and deletions must not free one on the apply thread.
 //!
-//! These tests measure allocated and freed bytes. `benches/stalls/run` prints times.
+//! These tests measure allocated and freed bytes.
 
 use quorate_conformance::measured::Measured;
 use quorate_keyspace::{Garbage, Millis, Rng};
