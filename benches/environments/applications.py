@@ -24,6 +24,7 @@ PACKAGES = pathlib.Path(os.environ.get("QUORATE_CACHE", ROOT / "target")) / "ben
 WARM_UP = 0.1
 CONTENDERS = 8
 CACHED_KEYS = 5000
+BACKLOG_JOBS_PER_SECOND = 2500
 SESSIONS, SESSION_BYTES, REQUESTS_PER_CHANGE = 1000, 512, 10
 
 RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
@@ -184,12 +185,31 @@ class Application:
         return self.program(PACKAGES / "venv/bin/python", "-B", HERE / "celery_tasks.py")
 
     def bullmq(self, concurrency: str) -> list[float]:
-        if not (PACKAGES / "node_modules/bullmq").is_dir():
-            subprocess.run(["npm", "install", "--prefix", PACKAGES, "--silent", "--no-audit", "bullmq@5"], check=True)
-        # Node looks for modules beside the file that imports them.
-        return self.program("node", shutil.copy(HERE / "bullmq_jobs.mjs", PACKAGES), concurrency)
+        return self.program("node", with_bullmq("bullmq_jobs.mjs"), concurrency)
+
+    def bullmq_backlog(self) -> list[float]:
+        """The number of jobs is fixed, so `seconds` becomes the time that they took."""
+        jobs = round(self.seconds * BACKLOG_JOBS_PER_SECOND)
+        backlog("add", self.port, jobs)
+        waits = backlog("drain", self.other, jobs)
+        self.seconds = max(waits)
+        return waits
 
     def program(self, *command: object) -> list[float]:
-        line = [str(part) for part in (*command, self.port, self.other, self.seconds)]
-        latencies: list[float] = json.loads(subprocess.check_output(line))
-        return latencies
+        return latencies_from(*command, self.port, self.other, self.seconds)
+
+
+def latencies_from(*command: object) -> list[float]:
+    latencies: list[float] = json.loads(subprocess.check_output([str(part) for part in command]))
+    return latencies
+
+
+def with_bullmq(script: str) -> str:
+    """Installs BullMQ, and returns a copy of the script beside it, where Node looks for modules."""
+    if not (PACKAGES / "node_modules/bullmq").is_dir():
+        subprocess.run(["npm", "install", "--prefix", PACKAGES, "--silent", "--no-audit", "bullmq@5"], check=True)
+    return str(shutil.copy(HERE / script, PACKAGES))
+
+
+def backlog(action: str, port: int, jobs: int) -> list[float]:
+    return latencies_from("node", with_bullmq("bullmq_backlog.mjs"), action, port, jobs)

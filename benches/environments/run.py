@@ -8,10 +8,11 @@
 
 In each environment, these servers run side by side and are measured in turn, with `quorate bench` and with applications:
 
-    redis   a primary and two asynchronous replicas, appendfsync everysec
-    disk    three nodes of Quorate with the default settings
-    memory  the same with `acknowledge = memory` and lease reads
-    before  like disk, with the binary given by --before; skips the NodeAPI profiles
+    redis          a primary and two asynchronous replicas, appendfsync everysec
+    disk           three nodes of Quorate with the default settings
+    memory         the same with `acknowledge = memory` and lease reads
+    before         like disk, with the binary given by --before; skips the NodeAPI profiles
+    before-memory  like memory, with that binary
 
 Prints a table per environment. The default run takes about 20 minutes. It fails if a
 server bypasses the emulated latency, or if level `memory` commits nothing from memory. Needs redis-server, a C
@@ -86,8 +87,8 @@ def start(name: str, conditions: Conditions, options: argparse.Namespace) -> Con
         conditions.check_relayed([port])
         contender = Contender(name, port, port + 1, port)
     else:
-        binary = options.before if name == "before" else options.quorate
-        level, flags = ("memory", ["--read-mode", "lease"]) if name == "memory" else ("disk", [])
+        binary = options.before if name.startswith("before") else options.quorate
+        level, flags = ("memory", ["--read-mode", "lease"]) if name.endswith("memory") else ("disk", [])
         contender = Contender(name, cluster=conditions.cluster(binary, port, *flags, name=name, level=level))
         contender.find_leader()
     bench(options.quorate, contender.leader, "--prefill", "--keys", str(KEYS), "-n", "1")
@@ -99,7 +100,7 @@ def check_fsync_delay(contender: Contender, conditions: Conditions, quorate: str
     floor = conditions.environment.fsync_floor_us()
     if contender.name == "redis":
         call(contender.leader, "CONFIG", "SET", "appendfsync", "always")
-    then = ["--then", "WAITAOF 1 0 0"] if contender.name == "memory" else []
+    then = ["--then", "WAITAOF 1 0 0"] if contender.name.endswith("memory") else []
     result = bench(quorate, contender.leader, "--mix", "set", "--keys", str(KEYS), "-c", "1", "-n", "50", *then)
     if contender.name == "redis":
         call(contender.leader, "CONFIG", "SET", "appendfsync", "everysec")
@@ -113,7 +114,7 @@ def measure_application(contender: Contender, workload: Workload, relay_offset: 
     application = Application(contender.port(workload.client, relay_offset), contender.other, seconds)
     latencies = sorted(application.run(workload.options))
     p50, p99 = statistics.median(latencies), latencies[len(latencies) * 99 // 100]
-    sample = {"rate": len(latencies) / seconds, "p50": p50 * 1e6, "p99": p99 * 1e6}
+    sample = {"rate": len(latencies) / application.seconds, "p50": p50 * 1e6, "p99": p99 * 1e6}
     return sample | {name: count - before[name] for name, count in contender.counters().items()}
 
 
@@ -179,7 +180,7 @@ def run_environment(name: str, workloads: list[Workload], options: argparse.Name
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quorate", default="target/dist/quorate", metavar="BINARY")
-    parser.add_argument("--before", metavar="BINARY", help="an older binary to compare the defaults with")
+    parser.add_argument("--before", metavar="BINARY", help="an older binary to compare with")
     parser.add_argument("--environments", nargs="+", choices=ENVIRONMENTS, default=list(ENVIRONMENTS))
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=["redis", "disk", "memory"])
     parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="workloads whose name contains one")
@@ -194,9 +195,10 @@ def parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds < 0.01:
         parser.error("expected at least 1 round, of at least 0.01 seconds")
-    if "before" in options.servers and not options.before:
-        parser.error("the server `before` needs --before")
-    options.servers = list(dict.fromkeys(options.servers + (["before"] if options.before else [])))
+    has_before = any(server.startswith("before") for server in options.servers)
+    if has_before and not options.before:
+        parser.error("the servers `before` and `before-memory` need --before")
+    options.servers = list(dict.fromkeys(options.servers + (["before"] if options.before and not has_before else [])))
     return options
 
 

@@ -3,7 +3,13 @@
 from dataclasses import dataclass
 
 # The column title of each server.
-SERVERS = {"redis": "HA Redis", "disk": "defaults", "memory": "memory, lease", "before": "defaults, before"}
+SERVERS = {
+    "redis": "HA Redis",
+    "disk": "defaults",
+    "memory": "memory, lease",
+    "before": "defaults, before",
+    "before-memory": "memory, lease, before",
+}
 KEYS = 10_000
 BACKGROUND_RATE = 1000
 
@@ -73,4 +79,5 @@ WORKLOADS = [
     application("Celery task", "celery"),
     application("BullMQ job", "bullmq 1"),
     application("50 BullMQ jobs at a time", "bullmq 50", "rate"),
+    application("BullMQ backlog", "bullmq_backlog", "rate"),
 ]
