@@ -63,16 +63,16 @@ pub use hash::{HashEncoding, HashIter, HashLimits, HashRanks, HashValue, LiveHas
 pub use ids::{DATABASES, DATABASES_MAX, DbIndex, Millis, Version};
 pub use item::Item;
 pub use keyspace::{Expired, ExpiredFields, Garbage, Keyspace};
-pub use list::{End, ListBackIter, ListEncoding, ListIter, ListLimit, ListValue};
+pub use list::{End, ListBackIter, ListBuilder, ListEncoding, ListIter, ListLimit, ListValue};
 pub use rng::Rng;
 pub use seed::Seed;
-pub use set::{SetEncoding, SetIter, SetLimits, SetValue};
+pub use set::{SetEncoding, SetIter, SetLimits, SetProbe, SetValue};
 pub use snapshot::{Drain, Snapshot};
 pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{
     Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMessage, ProducerRetention, Producers,
-    StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamRange, StreamValue, Trim,
-    TrimTo, Trimmed,
+    StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamLookup, StreamRange,
+    StreamValue, Trim, TrimTo, Trimmed,
 };
 pub use string::{StringEncoding, StringValue};
 pub use value::{Entry, Value};

@@ -65,6 +65,26 @@ fn check(stream: &StreamValue, model: &Model) {
     assert_eq!(again.entries().first_id(), entries.first_id());
 }
 
+/// Searches for every id and its neighbours, in each way.
+fn check_searches(entries: &StreamEntries, model: &Model) {
+    let near = model.keys().flat_map(|id| [id.previous(), Some(*id), id.next()]).flatten();
+    let ids: Vec<StreamId> = [StreamId::MIN].into_iter().chain(near).chain([StreamId::MAX]).collect();
+    let mut lookup = entries.lookup();
+    for &id in ids.iter().chain(ids.iter().step_by(5)).chain(ids.iter().rev()) {
+        assert_eq!(lookup.get(id).as_ref().map(pairs_of).as_ref(), model.get(&id), "{id}");
+    }
+    for id in ids {
+        assert_eq!(entries.get(id).as_ref().map(pairs_of).as_ref(), model.get(&id), "{id}");
+        assert_eq!(entries.has_after(id), model.keys().next_back().is_some_and(|top| *top > id), "{id}");
+        let found = [entries.range(id, StreamId::MAX).next(), entries.range(StreamId::MIN, id).next_back()];
+        let expected = [model.range(id..).next(), model.range(..=id).next_back()];
+        assert_eq!(
+            found.map(|entry| entry.map(|entry| (entry.id(), pairs_of(&entry)))),
+            expected.map(|entry| entry.map(|(id, pairs)| (*id, pairs.clone()))),
+        );
+    }
+}
+
 #[test]
 fn the_bytes_of_a_block_are_those_of_redis() {
     let mut entries = StreamEntries::default();
@@ -272,6 +292,7 @@ proptest! {
             }
         }
         check(&stream, &model);
+        check_searches(stream.entries(), &model);
         captured.iter().for_each(|(stream, model)| check(stream, model));
         let top = last.ms + 2;
         let (start, end) = (id(bounds.0 % top, 3), id(bounds.1 % top, u64::MAX));
