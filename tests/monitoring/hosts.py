@@ -103,7 +103,7 @@ class Host:
         """Runs one command, or else those in `lines`."""
         environment = os.environ | {"REDISCLI_AUTH": PASSWORD.read_text()}
         command = ["redis-cli", "-e", "-h", self.address, *map(str, arguments)]
-        return subprocess.run(command, env=environment, input=lines, stdout=subprocess.PIPE, text=True, check=True).stdout
+        return subprocess.check_output(command, env=environment, input=lines, text=True)
 
 
 def wait_until_ready(hosts: list[Host]) -> None:
