@@ -35,15 +35,17 @@ class Workload:
 
 
 def workloads(quorate: str, seconds: float, sha: str) -> Iterator[Workload]:
+    duration = f"{round(seconds * 1000)}ms"
+
     def generated(name: str, *flags: str) -> Workload:
-        def run(port: int, milliseconds: int = round(seconds * 1000)) -> int:
-            total = bench(quorate, port, "--keys", str(KEYS), "-d", f"{milliseconds}ms", *flags)["total"]
+        def run(port: int, *limit: str) -> int:
+            total = bench(quorate, port, "--keys", str(KEYS), *limit, *flags)["total"]
             if total["errors"] or total["unknown"] or not total["ok"]:
                 sys.exit(f"{name}: requests to port {port} failed")
             return int(total["ok"])
 
         # At level `memory`, the first writes after a pause are committed from disk.
-        return Workload(name, lambda port: run(port, 100), run)
+        return Workload(name, lambda port: run(port, "-n", "2000"), lambda port: run(port, "-d", duration))
 
     yield generated("SET, 200 connections", "--mix", "set", "-c", "200")
     yield generated("SET, 50 connections, pipeline 16", "--mix", "set", "-c", "50", "-p", "16")
