@@ -14,11 +14,14 @@ import sys
 import threading
 import time
 
+import cause_cases
+import host_cases
 import remedies
-from cause_cases import CAUSES, Cause
+from cause_cases import Cause
 from common import start_cluster
 from harness import UNAVAILABLE, Failed, Node, Servers, until
 
+CAUSES = host_cases.CAUSES | cause_cases.CAUSES
 # The time in which the doctor must name a cause, and must fall silent after its repair.
 REPORT_TIMEOUT = 60
 POLL_INTERVAL = 1
@@ -48,6 +51,8 @@ def follow_remedy(cause: Cause) -> list[str]:
     for words in remedies.commands(
         cause.reported["remedy"], {"FILE": str(cause.directory / "backup")} | dict(cause.placeholders)
     ):
+        if cause.alternative and " ".join(words).startswith(cause.alternative):
+            continue
         cause.run_command(words)
         followed.append(" ".join(words))
         if cause.fix and followed[-1].startswith(cause.fix):

@@ -99,15 +99,21 @@ class Host:
         environment = os.environ | {"QUORATE_URL": self.url, "QUORATE_TOKEN_FILE": str(ADMIN_TOKEN)}
         return subprocess.run([QUORATE, *arguments], env=environment, capture_output=True, text=True, check=False)
 
-    def redis(self, *arguments):
+    def redis(self, *arguments, lines=""):
+        """Runs one command, or else those in `lines`."""
         environment = os.environ | {"REDISCLI_AUTH": PASSWORD.read_text()}
         command = ["redis-cli", "-e", "-h", self.address, *map(str, arguments)]
-        return subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
+        return subprocess.run(command, env=environment, input=lines, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def wait_until_ready(hosts: list[Host]) -> None:
+    until("the nodes to be ready", lambda: all(host.get("/readyz") is not None for host in hosts))
 
 
 class Cluster:
     def __init__(self, subnet):
-        self.hosts = [Host(subnet, number) for number in (1, 2, 3)]
+        self.subnet, self.hosts = subnet, [Host(subnet, number) for number in (1, 2, 3)]
+        self.observer, self.victim = self.hosts[0], self.hosts[2]
         self.load = None
 
     def start(self):
@@ -119,7 +125,7 @@ class Cluster:
             leader.cli("cluster", "transfer", str(leader.number))
             return (leader.get("/v1/node") or {}).get("leader") == leader.number
 
-        until("all nodes to be ready", lambda: all(host.get("/readyz") is not None for host in self.hosts))
+        wait_until_ready(self.hosts)
         until(f"node {leader.number} to lead", leads)
 
     def start_load(self, rate):
