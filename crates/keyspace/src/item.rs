@@ -5,6 +5,7 @@ use std::fmt;
 use itoa::Buffer;
 
 use crate::Blob;
+use crate::packed::is_same;
 use crate::string::canonical_integer;
 
 /// An element of a list, a set or a stream's block. Two items are equal where their texts are.
@@ -18,6 +19,7 @@ pub enum Item<'a> {
 
 impl<'a> Item<'a> {
     /// Creates an element: an integer if the bytes are the canonical text of one.
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Item<'a> {
         match canonical_integer(bytes) {
             Some(number) => Item::Int(number),
@@ -26,6 +28,7 @@ impl<'a> Item<'a> {
     }
 
     /// Its text, rendered into `digits` if need be.
+    #[inline]
     pub fn text<'b>(self, digits: &'b mut Buffer) -> &'b [u8]
     where
         'a: 'b,
@@ -47,6 +50,7 @@ impl<'a> Item<'a> {
     }
 
     /// Returns the integer, if the text is the canonical form of one.
+    #[inline]
     pub fn integer(self) -> Option<i64> {
         match self {
             Item::Int(number) => Some(number),
@@ -61,10 +65,11 @@ impl<'a> Item<'a> {
 }
 
 impl PartialEq for Item<'_> {
+    #[inline]
     fn eq(&self, other: &Item<'_>) -> bool {
         match (self, other) {
             (Item::Int(a), Item::Int(b)) => a == b,
-            (Item::Bytes(a), Item::Bytes(b)) => a == b,
+            (Item::Bytes(a), Item::Bytes(b)) => is_same(a, b),
             (Item::Int(number), Item::Bytes(bytes)) | (Item::Bytes(bytes), Item::Int(number)) => {
                 canonical_integer(bytes) == Some(*number)
             }
