@@ -9,7 +9,7 @@ Calls are pipelined, 1,000 at a time. A result is the least of three samples of 
 the reference. Shapes that miss a target get three more samples at the end. The node's time excludes the thread that
 fills new log segments with zeros, which is reported separately. Redis never rewrites its file.
 
-A full run takes about three CPU minutes. It exits with 1 if a shape is missing or fails, or if a target is missed.
+It exits with 1 if a shape is missing or fails, or if a target is missed.
 """
 
 import argparse
