@@ -9,6 +9,7 @@ UNMEASURED = {
     "save": "writes a snapshot, which benches/snapshots measures",
     "bgsave": "writes a snapshot, and Redis does so in another process",
     "bgrewriteaof": "writes a snapshot, and Redis does so in another process",
+    "script|debug": "is rejected by Redis in a pipeline",
     "pfselftest": "is a test of the server's own code, which takes seconds",
 }
 
@@ -241,7 +242,6 @@ SCRIPTS = Scene(
         "EVAL_RO {reading} 1 key",
         "SCRIPT LOAD {counting}",
         "SCRIPT EXISTS {counting_sha}",
-        "SCRIPT DEBUG NO",
         "SCRIPT KILL -> NOTBUSY",
         "INFO memory",
         Shape("EVAL return({i}) 0", alters_data=True),
