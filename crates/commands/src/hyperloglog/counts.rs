@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn a_count_is_reused_until_the_bytes_change() {
         let mut rng = quorate_keyspace::Rng::from_u64(1);
-        let mut buffers = vec![Arc::new(vec![0]); 8];
+        let mut buffers: [_; 8] = std::array::from_fn(|_| Arc::new(vec![0]));
         for _ in 0..10_000 {
             let (at, other) = (rng.index(8), rng.index(8));
             match rng.index(3) {
