@@ -2,6 +2,8 @@
 //!
 //! Each measurement has a jemalloc arena of its own, so that other threads do not affect it.
 
+use std::io::Write as _;
+
 use quorate_conformance::measured::Measured;
 use quorate_keyspace::{Compaction, Rng};
 use tikv_jemalloc_ctl::{Access, AsName, epoch};
@@ -85,8 +87,11 @@ impl Arena {
     }
 
     fn statistic(&self, name: &str) -> usize {
+        // Another test may refresh the statistics before they are read, so the name must not be an allocation.
+        let mut key = [0; 64];
+        write!(&mut key[..], "stats.arenas.{}.{name}", self.0).expect("the name fits");
         epoch::advance().expect("the allocator keeps statistics");
-        format!("stats.arenas.{}.{name}\0", self.0).name().read().expect("the statistic exists")
+        key[..].name().read().expect("the statistic exists")
     }
 
     /// The bytes in allocations that share their pages.
