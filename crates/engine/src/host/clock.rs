@@ -66,6 +66,8 @@ pub struct SharedClock {
 struct Sample {
     /// The other node's wall clock minus our monotonic time, in milliseconds.
     offset: i64,
+    /// The most that the offset can be wrong: half the round trip.
+    error: i64,
     taken: Instant,
 }
 
@@ -92,7 +94,7 @@ impl SharedClock {
         let mut samples = self.samples.lock();
         // A host that lost its disk returns under a new id, with the same clock.
         samples.retain(|other, _| rules::number_of(*other) != rules::number_of(node));
-        samples.insert(node, Sample { offset, taken: Instant::now() });
+        samples.insert(node, Sample { offset, error: half, taken: Instant::now() });
         drop(samples);
         self.sampled.notify_waiters();
     }
@@ -135,10 +137,14 @@ impl SharedClock {
 
     /// Returns the other voters' clocks, extrapolated from the fresh samples.
     fn others(&self) -> BTreeMap<NodeId, Millis> {
+        self.others_by(|sample| sample.offset)
+    }
+
+    fn others_by(&self, offset: impl Fn(&Sample) -> i64) -> BTreeMap<NodeId, Millis> {
         let monotonic = self.monotonic();
         let samples = self.samples.lock();
         let fresh = samples.iter().filter(|(_, sample)| sample.taken.elapsed() < SAMPLE_AGE_MAX);
-        fresh.map(|(node, sample)| (*node, Millis(monotonic.saturating_add(sample.offset)))).collect()
+        fresh.map(|(node, sample)| (*node, Millis(monotonic.saturating_add(offset(sample))))).collect()
     }
 
     /// How many milliseconds each known clock is ahead of `time`, this node's own among them.
@@ -151,7 +157,17 @@ impl SharedClock {
     /// Returns the lower and upper median of the known clocks. While fewer clocks are wrong than right, the true time
     /// lies between them.
     pub(crate) fn median_range(&self) -> (Millis, Millis) {
-        let mut clocks: Vec<Millis> = self.others().into_values().collect();
+        self.medians_with(self.others())
+    }
+
+    /// Returns a time that the median clock has certainly reached, however unevenly the samples' requests and replies
+    /// were delayed.
+    pub(crate) fn median_at_least(&self) -> Millis {
+        self.medians_with(self.others_by(|sample| sample.offset.saturating_sub(sample.error))).0
+    }
+
+    fn medians_with(&self, others: BTreeMap<NodeId, Millis>) -> (Millis, Millis) {
+        let mut clocks: Vec<Millis> = others.into_values().collect();
         clocks.push(self.wall.now());
         clocks.sort_unstable();
         (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2])

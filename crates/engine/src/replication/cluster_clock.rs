@@ -335,7 +335,7 @@ impl ClusterClock {
         let _one_is_missing = tokio::time::timeout_at(soon, self.wall.until_certain(all, near)).await;
         let mut clock = self.lower_bound;
         // The newest timestamp may have just arrived, whatever this node's uptime.
-        clock.raise(applied.max(self.wall.median_range().0));
+        clock.raise(applied.max(self.wall.median_at_least()));
         self.state.lock().clock.get_or_insert(clock);
     }
 

@@ -418,6 +418,19 @@ async fn after_a_full_stop_time_goes_on_from_the_real_time() {
     }
 }
 
+/// The leader's own clock is wrong, so the median is one of the samples.
+#[tokio::test(start_paused = true)]
+async fn a_delayed_clock_request_does_not_make_time_jump_ahead() {
+    let mut cluster = Cluster::new([DAY, 0, 0], Millis(EPOCH - 1_000));
+    cluster.timestamped = LeaderId { term: 5, node: 2 };
+    cluster.leader = cluster.timestamped;
+    for node in [2, 3] {
+        cluster.of(1).wall.sample(NodeId(node), cluster.of(node).wall.wall(), Duration::from_millis(600));
+    }
+    cluster.led_by(1).await;
+    assert!((-150..=1).contains(&cluster.ahead()), "it is {} ms ahead", cluster.ahead());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_their_timestamps() {
     let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
