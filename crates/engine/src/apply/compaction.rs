@@ -44,6 +44,10 @@ struct Progress {
     initial: (u64, u64),
     /// The fragmentation that a pass could not lower, perhaps because writes left new holes behind it.
     remaining_bytes: u64,
+    /// Whether `pass` began while there were few writes.
+    began_quiet: bool,
+    /// The fragmentation that such a pass could not lower.
+    quiet_remaining_bytes: u64,
     /// The fragmentation that a pass without concurrent writes could not lower. It is not in the keyspace.
     immovable_bytes: u64,
 }
@@ -53,17 +57,20 @@ impl Progress {
     fn is_worthwhile(&mut self, stats: ProcessMemory, applied: u64, urgency: Urgency) -> bool {
         let fragmented = stats.fragmented_bytes();
         self.remaining_bytes = self.remaining_bytes.min(fragmented);
+        self.quiet_remaining_bytes = self.quiet_remaining_bytes.min(fragmented);
         self.immovable_bytes = self.immovable_bytes.min(fragmented);
         if self.pass.is_some() {
             return true;
         }
         let (kept, divisor) = match urgency {
             Urgency::Busy => (self.remaining_bytes, 10),
-            Urgency::Quiet | Urgency::Soon => (self.remaining_bytes, 64),
+            Urgency::Soon => (self.remaining_bytes, 64),
+            // The writes that defeated the last pass may have ended.
+            Urgency::Quiet => (self.quiet_remaining_bytes, 64),
             // Writes are paused, so this pass can succeed where the last one failed.
             Urgency::Full => (self.immovable_bytes, 64),
         };
-        self.initial = (fragmented, applied);
+        (self.initial, self.began_quiet) = ((fragmented, applied), urgency == Urgency::Quiet);
         fragmented > kept + (stats.allocated_bytes / divisor).max(FRAGMENTED_BYTES_MIN)
     }
 
@@ -73,6 +80,9 @@ impl Progress {
         let (initial_bytes, initial_applied) = self.initial;
         if left_bytes > initial_bytes / 4 * 3 {
             self.remaining_bytes = left_bytes;
+            if self.began_quiet {
+                self.quiet_remaining_bytes = left_bytes;
+            }
             if applied == initial_applied {
                 self.immovable_bytes = left_bytes;
             }
@@ -140,5 +150,22 @@ mod tests {
         // Without writes it has gained nothing either, so another pause would be in vain.
         progress.finish(stats.fragmented_bytes(), 5000);
         assert!(!progress.is_worthwhile(stats, 5001, Urgency::Full));
+    }
+
+    #[test]
+    fn a_pass_that_writes_have_undone_is_repeated_once_they_end() {
+        let stats = ProcessMemory {
+            allocated_bytes: 800 << 20,
+            active_bytes: 1000 << 20,
+            ..ProcessMemory::default()
+        };
+        let mut progress = Progress::default();
+        assert!(progress.is_worthwhile(stats, 1, Urgency::Busy));
+        progress.finish(stats.fragmented_bytes(), 5000);
+        assert!(!progress.is_worthwhile(stats, 6000, Urgency::Busy));
+        assert!(progress.is_worthwhile(stats, 6000, Urgency::Quiet));
+        // A trickle of writes does not make it run for ever.
+        progress.finish(stats.fragmented_bytes(), 6010);
+        assert!(!progress.is_worthwhile(stats, 6020, Urgency::Quiet));
     }
 }
