@@ -3,11 +3,11 @@
 //! A blocked request ends exactly once, with one reply or none. Serving a client can make another key ready (`BLMOVE`);
 //! [`Unblocker::serve_ready_keys`] handles that too before it returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_keyspace::{DbIndex, Millis, Rng, Value, Version};
+use quorate_keyspace::{DbIndex, Millis, Rng, Scope, Value, Version};
 use quorate_resp::{Protocol, Reply};
 
 use super::{BlockState, BlockType, PendingDelivery, Ticket, Waiter};
@@ -125,7 +125,38 @@ impl<D: UnblockSink> Unblocker<'_, D> {
                 heads.extend(
                     self.state.waiters.next_of_group(db, key, &group, ticket).map(|next| (next, group)),
                 );
+            } else {
+                self.pass_over(db, key, &group, ticket);
             }
+        }
+    }
+
+    /// Has the effect of retrying a group's consumers, from the ticket `first` on, when they would find nothing: each
+    /// counts as seen in all of its streams, so that its `idle` time restarts.
+    fn pass_over(&mut self, db: DbIndex, key: &Arc<[u8]>, group: &Arc<[u8]>, first: Ticket) {
+        let State { waiters, keyspace, clock, .. } = &mut *self.state;
+        let mut by_stream: BTreeMap<&[u8], Vec<(Ticket, &[u8])>> = BTreeMap::new();
+        for (ticket, consumer) in waiters.consumers(db, key, group, first).skip(1) {
+            for stream in consumer.streams() {
+                by_stream.entry(stream).or_default().push((ticket, &consumer.name));
+            }
+        }
+        // A retry reports the changed keys, and creates its consumer again if that was deleted.
+        let mut retried = BTreeSet::from([first]);
+        let db = keyspace.db_mut(db);
+        for (key, consumers) in by_stream {
+            let entry = db.get(key, *clock).filter(|entry| entry.value().as_stream().is_some());
+            let Some(version) = entry.map(quorate_keyspace::Entry::version) else { continue };
+            let mut entry =
+                db.get_mut_without_wakeup(key, Scope::Value, *clock, version).expect("the stream was found");
+            let stream = entry.value_mut().as_stream_mut().expect("the type was checked");
+            stream.change_group(group, |_, group| {
+                let deleted = consumers.iter().filter(|(_, name)| !group.mark_seen(name, *clock));
+                retried.extend(deleted.map(|(ticket, _)| *ticket));
+            });
+        }
+        for ticket in retried {
+            self.retry(ticket);
         }
     }
 

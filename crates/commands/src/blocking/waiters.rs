@@ -19,7 +19,7 @@ use quorate_resp::Request;
 use super::codec::{put_bytes, put_len, put_time, take_array, take_bytes, take_len, take_time, take_u64};
 use super::{BlockType, Ticket};
 use crate::Args;
-use crate::streams::read::{claim_min_idle, group_name};
+use crate::streams::read::{claim_min_idle, group_and_consumer};
 
 /// A blocked client's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,9 +50,11 @@ impl Waiter {
         Some(idle.max(RETRY_INTERVAL_MILLIS_MIN))
     }
 
-    /// Returns the consumer group if the request reads from one.
-    fn group(&self) -> Option<Arc<[u8]>> {
-        Some(group_name(Args::new(&self.group_read_args()?)).unwrap_or_default().into())
+    /// Returns the group and the consumer if the request reads from a group.
+    fn consumer(&self) -> Option<[Arc<[u8]>; 2]> {
+        let args = self.group_read_args()?;
+        let (group, consumer) = group_and_consumer(Args::new(&args)).unwrap_or_default();
+        Some([group.into(), consumer.into()])
     }
 
     fn group_read_args(&self) -> Option<Vec<&[u8]>> {
@@ -72,13 +74,26 @@ impl TreeItem for QueuedWaiter {}
 /// A blocked `XREADGROUP` under one of its keys: the database, the key, the group and the ticket.
 type GroupWaiter = (DbIndex, Arc<[u8]>, Arc<[u8]>, Ticket);
 
+/// A consumer that is blocked in `XREADGROUP`.
+#[derive(Debug, Clone)]
+pub(super) struct BlockedConsumer {
+    pub(super) name: Arc<[u8]>,
+    waiter: Arc<Waiter>,
+}
+
+impl BlockedConsumer {
+    pub(super) fn streams(&self) -> impl Iterator<Item = &[u8]> {
+        self.waiter.keys.clone().map(|i| self.waiter.request.arg(i))
+    }
+}
+
 /// All blocked requests.
 #[derive(Debug, Clone, Default)]
 pub struct Waiters {
     queue: CowTree<QueuedWaiter>,
     /// This and the following indexes are derived from `queue`.
     by_key: BTreeSet<(DbIndex, Arc<[u8]>, BlockType, Ticket)>,
-    by_group: BTreeSet<GroupWaiter>,
+    by_group: BTreeMap<GroupWaiter, BlockedConsumer>,
     by_deadline: BTreeSet<(Millis, Ticket)>,
     /// The next periodic retries. `retries` maps each ticket to its next retry and its interval.
     by_retry: BTreeSet<(Millis, Ticket)>,
@@ -157,7 +172,7 @@ impl Waiters {
 
     /// Adds a request that has just blocked or comes from a snapshot.
     pub(crate) fn add(&mut self, keyspace: &mut Keyspace, ticket: Ticket, waiter: Waiter, now: Millis) {
-        let (db, group) = (waiter.db, waiter.group());
+        let (db, consumer, waiter) = (waiter.db, waiter.consumer(), Arc::new(waiter));
         let mut is_new = true;
         for i in waiter.keys.clone() {
             let key = keyspace.db_mut(db).await_key(waiter.request.arg(i));
@@ -165,8 +180,9 @@ impl Waiters {
                 // The request names this key twice.
                 keyspace.db_mut(db).release_key(&key);
             }
-            if let Some(group) = &group {
-                self.by_group.insert((db, key, Arc::clone(group), ticket));
+            if let Some([group, name]) = consumer.clone() {
+                let consumer = BlockedConsumer { name, waiter: Arc::clone(&waiter) };
+                self.by_group.insert((db, key, group, ticket), consumer);
             }
         }
         if let Some(deadline) = waiter.deadline {
@@ -178,20 +194,20 @@ impl Waiters {
         let index = self.position(ticket);
         is_new &= self.queue.get(index).is_none_or(|queued| queued.ticket != ticket);
         assert!(is_new, "a ticket is issued only once");
-        self.queue.insert(index, QueuedWaiter { ticket, waiter: Arc::new(waiter) });
+        self.queue.insert(index, QueuedWaiter { ticket, waiter });
     }
 
     pub(super) fn remove(&mut self, keyspace: &mut Keyspace, ticket: Ticket) -> Option<Arc<Waiter>> {
         let index = self.position(ticket);
         self.queue.get(index).filter(|queued| queued.ticket == ticket)?;
         let waiter = self.queue.remove(index)?.waiter;
-        let group = waiter.group();
+        let consumer = waiter.consumer();
         for i in waiter.keys.clone() {
             let key: Arc<[u8]> = waiter.request.arg(i).into();
             if self.by_key.remove(&(waiter.db, Arc::clone(&key), waiter.kind, ticket)) {
                 keyspace.db_mut(waiter.db).release_key(&key);
             }
-            if let Some(group) = &group {
+            if let Some([group, _]) = &consumer {
                 self.by_group.remove(&(waiter.db, key, Arc::clone(group), ticket));
             }
         }
@@ -239,6 +255,19 @@ impl Waiters {
         (found == *group).then_some(ticket)
     }
 
+    /// Iterates over the consumers that are blocked on this key and group, from the ticket `first` on.
+    pub(super) fn consumers(
+        &self,
+        db: DbIndex,
+        key: &Arc<[u8]>,
+        group: &Arc<[u8]>,
+        first: Ticket,
+    ) -> impl Iterator<Item = (Ticket, &BlockedConsumer)> {
+        let bound = |ticket| (db, Arc::clone(key), Arc::clone(group), ticket);
+        let range = self.by_group.range(bound(first)..=bound(Ticket::LAST));
+        range.map(|((.., ticket), consumer)| (*ticket, consumer))
+    }
+
     fn group_waiter_from(
         &self,
         db: DbIndex,
@@ -246,7 +275,8 @@ impl Waiters {
         start: Bound<(Arc<[u8]>, Ticket)>,
     ) -> Option<(Ticket, Arc<[u8]>)> {
         let start = start.map(|(group, ticket)| (db, Arc::clone(key), group, ticket));
-        let (found_db, found_key, group, ticket) = self.by_group.range((start, Bound::Unbounded)).next()?;
+        let ((found_db, found_key, group, ticket), _) =
+            self.by_group.range((start, Bound::Unbounded)).next()?;
         (*found_db == db && found_key == key).then(|| (*ticket, Arc::clone(group)))
     }
 

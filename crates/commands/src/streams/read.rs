@@ -210,9 +210,9 @@ pub(crate) fn claim_min_idle(args: Args<'_>) -> Option<i64> {
     Options::parse(args, "xreadgroup").ok()?.claim
 }
 
-/// Returns the group of an `XREADGROUP`.
-pub(crate) fn group_name(args: Args<'_>) -> Option<&[u8]> {
-    Options::parse(args, "xreadgroup").ok()?.group.map(|(group, _)| group)
+/// Returns the group and the consumer of an `XREADGROUP`.
+pub(crate) fn group_and_consumer(args: Args<'_>) -> Option<(&[u8], &[u8])> {
+    Options::parse(args, "xreadgroup").ok()?.group
 }
 
 /// Whether an `XREAD` or `XREADGROUP` has the `BLOCK` option.

@@ -228,20 +228,20 @@ fn group_consumers_unblock_on_entries_and_on_deletion() {
 }
 
 #[test]
-fn an_entry_does_not_run_the_requests_of_idle_consumers() {
-    for (level, idle) in [(State::READY_GROUPS - 1, 0), (State::READY_GROUPS, 500)] {
+fn an_entry_for_one_consumer_resets_the_idle_time_of_all_blocked_ones() {
+    for level in [State::READY_GROUPS - 1, State::READY_GROUPS] {
         let mut bench = Harness::new();
         (bench.state.feature_level, bench.state.clock) = (level, Millis(1_000));
         bench.check(&[
             ("XGROUP CREATE s g $ MKSTREAM", ""),
             ("a: XREADGROUP GROUP g a BLOCK 0 STREAMS s >", ""),
             ("b: XREADGROUP GROUP g b BLOCK 0 STREAMS s >", ""),
+            ("c: XREADGROUP GROUP g c BLOCK 0 STREAMS s >", ""),
         ]);
         bench.state.clock = Millis(1_500);
         bench.check(&[("XADD s 1-1 f v", r#"a [["s", [["1-1", ["f", "v"]]]]]"#)]);
         let consumers = bench.run("", "XINFO CONSUMERS s g");
-        let expected = format!(r#""b", "pending", (integer) 0, "idle", (integer) {idle},"#);
-        assert!(consumers.contains(&expected), "level {level}: {consumers}");
+        assert_eq!(consumers.matches(r#""idle", (integer) 0,"#).count(), 3, "level {level}: {consumers}");
     }
 }
 
@@ -252,11 +252,11 @@ fn passing_over_idle_groups_changes_no_reply() {
     for seed in 0..20 {
         let mut rng = Rng::from_u64(seed);
         let (mut model, mut bench) = (Harness::new(), Harness::new());
-        for step in 1..300 {
+        for step in 1..360_usize {
             let [key, other] = [(); 2].map(|()| ["s", "t", "u"][rng.index(3)]);
             let (group, count) = (["g", "gg", "h"][rng.index(3)], 1 + rng.index(2));
             let read = format!("XREADGROUP GROUP {group} c{step} COUNT {count} BLOCK 0 STREAMS");
-            let line = match rng.index(40) {
+            let line = match rng.index(48) {
                 0..10 => format!("{read} {key} >"),
                 10..18 => format!("{read} {key} {other} > >"),
                 18..24 => format!("XADD {key} {step}-1 f v"),
@@ -268,6 +268,8 @@ fn passing_over_idle_groups_changes_no_reply() {
                 36 => format!("XTRIM {key} MAXLEN 1"),
                 37 => format!("XGROUP DESTROY {key} {group}"),
                 38 => format!("RENAME {key} {other}"),
+                39..45 => format!("XINFO CONSUMERS {key} {group}"),
+                45..47 => format!("XGROUP DELCONSUMER {key} {group} c{}", step - rng.index(step.min(20))),
                 _ => {
                     bench.state = State::decode(bench.state.capture().encode()).expect("a whole snapshot");
                     continue;
@@ -275,6 +277,7 @@ fn passing_over_idle_groups_changes_no_reply() {
             };
             model.state.feature_level = State::READY_GROUPS - 1;
             bench.state.feature_level = State::READY_GROUPS;
+            [model.state.clock, bench.state.clock] = [Millis(step as i64); 2];
             let client = format!("c{step}");
             let [expected, found] =
                 [&mut model, &mut bench].map(|harness| (harness.run(&client, &line), harness.take_replies()));

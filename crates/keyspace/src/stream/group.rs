@@ -217,9 +217,11 @@ impl Group {
         true
     }
 
-    /// Updates the seen time of an existing consumer.
-    pub fn mark_seen(&mut self, name: &[u8], now: Millis) {
-        self.change_consumer(name, |consumer| consumer.seen = now);
+    /// Updates the seen time of a consumer; false if there is none of this name.
+    pub fn mark_seen(&mut self, name: &[u8], now: Millis) -> bool {
+        let at = self.consumer_index(name);
+        self.consumer_at(at).is_some_and(|consumer| *consumer.name == *name)
+            && self.state().consumers.update(at, |consumer| consumer.seen = now).is_some()
     }
 
     /// Updates the active time of an existing consumer.
