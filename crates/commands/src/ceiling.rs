@@ -30,9 +30,9 @@ const LARGE_MARGIN_BYTES: usize = 16 << 20;
 const RESERVE_BYTES_MIN: usize = 8 << 20;
 
 const VOTER_DOWN: &str = "OOM command not allowed when it would exceed the memory of the voters that are up: start the \
-     stopped voter, or delete data";
+     stopped voter, or run quorate backup and delete data";
 const PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
-     uses it, then delete data or give the voters more memory";
+     uses it, then give the voters more memory, or run quorate backup and delete data";
 
 /// The limits that follow from the voters' memory. The node sets them before each entry; a capture does not hold them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

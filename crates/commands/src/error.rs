@@ -1,6 +1,6 @@
 //! Command errors, with Redis' messages. `Display` gives the reply line without the leading `-`.
 //!
-//! A message that a script can see may change only through [`Error::reworded`].
+//! A message that a script can see may change only through [`Error::reworded`] or [`Error::for_script`].
 
 use std::borrow::Cow;
 
@@ -61,8 +61,8 @@ pub enum Error {
     OutOfMemory,
     /// The command needs more memory than the voters have left.
     #[error(
-        "OOM command not allowed when it would exceed the cluster's memory ceiling: request less at a time, delete data, \
-         or give the voters more memory"
+        "OOM command not allowed when it would exceed the cluster's memory ceiling: request less at a time, give the \
+         voters more memory, or run quorate backup and delete data"
     )]
     MemoryCeiling,
     /// Any other text, with its code in front.
@@ -90,5 +90,16 @@ impl Error {
     /// stay the same on replay and in a mixed-version cluster.
     pub(crate) fn reworded(feature_level: u32, old: impl Into<String>, new: impl Into<String>) -> Error {
         Error::text(if feature_level < State::REWORDED_ERRORS { old.into() } else { new.into() })
+    }
+
+    /// This error as a script sees it at a feature level; see [`Error::reworded`].
+    pub(crate) fn for_script(&self, feature_level: u32) -> Cow<'_, Error> {
+        match self {
+            Error::MemoryCeiling if feature_level < State::BACKUP_ADVICE => Cow::Owned(Error::text(
+                "OOM command not allowed when it would exceed the cluster's memory ceiling: request less at a time, \
+                 delete data, or give the voters more memory",
+            )),
+            _ => Cow::Borrowed(self),
+        }
     }
 }

@@ -124,8 +124,10 @@ levels! {
         MOVED_COUNTER;
         /// Scripts of `EVAL` have a cache of their own, and do not evict those of `SCRIPT LOAD`.
         EVAL_CACHE;
-        /// A blocked `XREADGROUP` runs again only if its group has new entries or is gone, so other changes of the
-        /// stream leave its consumer's seen time as it is.
+        /// When a stream changes, a group without new entries runs only one blocked `XREADGROUP` again. Its other
+        /// consumers just get a new seen time.
         READY_GROUPS;
+        /// The memory ceiling's error, as a script gets it, advises a backup before deletions.
+        BACKUP_ADVICE;
     }
 }

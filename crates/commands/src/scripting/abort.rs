@@ -62,7 +62,8 @@ pub(super) fn report(
     effect: Effect,
 ) -> Error {
     const SPLIT: &str = "Split the work into several calls";
-    const CEILING: &str = "Process less at a time, delete data, or give the voters more memory";
+    const CEILING: &str =
+        "Process less at a time, give the voters more memory, or run quorate backup and delete data";
     if let Some(node) = node {
         node.script_aborted();
     }

@@ -9,7 +9,7 @@ use quorate_script::{Abort, Flag as ScriptFlag, Flags, Host, Input, Limits, LogL
 
 use super::abort::{self, Checkpoint, Effect};
 use super::meter::Meter;
-use super::replies::{Replies, error_value, notification_bytes};
+use super::replies::{Replies, notification_bytes};
 use super::stats::ScriptStats;
 use super::{cost, info, session};
 use crate::{
@@ -177,7 +177,8 @@ impl Host for WriteHost<'_, '_> {
         let command = match callable(args, self.rules, self.write.state.feature_level) {
             Ok(command) => command,
             Err((command, error)) => {
-                let rejection = self.stats.rejected(command, &error);
+                let rejection =
+                    self.stats.rejected(command, &error.for_script(self.write.state.feature_level));
                 if error == Error::MemoryCeiling {
                     self.hit_limit(error);
                 }
@@ -208,7 +209,7 @@ impl Host for WriteHost<'_, '_> {
                     write.run(command, args, reply).inspect(|()| *has_written |= command.is_write())
                 }
             });
-            answer.unwrap_or_else(|error| error_value(failure.insert(error)))
+            answer.unwrap_or_else(|error| replies.error_value(failure.insert(error)))
         });
         self.work = WorkDone::of(self.write.state, &meter, estimate);
         let is_limit = |error: &Error| {
@@ -282,7 +283,9 @@ impl Host for ReadHost<'_> {
         let ReadHost { read, rules, stats, replies, .. } = self;
         let command = match callable(args, *rules, read.state.feature_level) {
             Ok(command) => command,
-            Err((command, error)) => return stats.rejected(command, &error),
+            Err((command, error)) => {
+                return stats.rejected(command, &error.for_script(read.state.feature_level));
+            }
         };
         if let Err(denied) = permitted(read.state, read.user, command, args) {
             return stats.denied(read.user, denied, command, args);
@@ -302,7 +305,7 @@ impl Host for ReadHost<'_> {
                 Route::Write(_) if crate::try_no_op(read, command, args, reply) => Ok(()),
                 Route::Write(_) | Route::Container | Route::Unsupported => Err(Error::text(READ_ONLY)),
             });
-            answer.unwrap_or_else(|error| error_value(&error))
+            answer.unwrap_or_else(|error| replies.error_value(&error))
         });
         self.work = WorkDone::of(self.read.state, &meter, estimate);
         value

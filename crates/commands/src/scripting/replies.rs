@@ -20,7 +20,7 @@ const COPIED_BYTES_MAX: usize = 16 << 10;
 /// The reply buffer for a script's commands, and the script's memory accounting.
 pub(super) struct Replies {
     reply: Reply,
-    keeps_replies: bool,
+    feature_level: u32,
     retained_bytes: usize,
     /// The accounted size of the Lua heap and the current command's arguments.
     pub(super) heap_bytes: usize,
@@ -28,8 +28,8 @@ pub(super) struct Replies {
 
 impl Replies {
     pub(super) fn new(state: &State) -> Replies {
-        let keeps_replies = state.feature_level < State::SCRIPT_ROLLBACK;
-        Replies { reply: Reply::new(Protocol::Resp2), keeps_replies, retained_bytes: 0, heap_bytes: 0 }
+        let feature_level = state.feature_level;
+        Replies { reply: Reply::new(Protocol::Resp2), feature_level, retained_bytes: 0, heap_bytes: 0 }
     }
 
     /// Counts memory that stays allocated until the script ends.
@@ -38,7 +38,7 @@ impl Replies {
     }
 
     fn retain_reply(&mut self, bytes: usize) {
-        if self.keeps_replies {
+        if self.feature_level < State::SCRIPT_ROLLBACK {
             self.retain(RECORD_BYTES + bytes);
         }
     }
@@ -84,14 +84,14 @@ impl Replies {
             }
         };
         self.reply = Reply::new(Protocol::Resp2);
-        self.retain_reply(error.to_string().len());
+        self.retain_reply(error.for_script(self.feature_level).to_string().len());
         Err(error)
     }
-}
 
-/// An error as a script gets it.
-pub(super) fn error_value(error: &Error) -> Value {
-    Value::Error(Bytes::from(error.to_string()))
+    /// An error as the script gets it.
+    pub(super) fn error_value(&self, error: &Error) -> Value {
+        Value::Error(Bytes::from(error.for_script(self.feature_level).to_string()))
+    }
 }
 
 /// The memory of the Pub/Sub message or the keyspace events of a write, which is held until the entry is applied. It

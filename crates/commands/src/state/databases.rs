@@ -33,7 +33,8 @@ impl State {
         match with_keys.chain(with_clients).chain(with_deliveries).max() {
             Some(db) if db.index() >= count => {
                 let reason = format!(
-                    "database {db} has keys or blocked clients; flush it and disconnect its clients first"
+                    "database {db} has keys or blocked clients; disconnect its clients, and move its keys or run quorate \
+                     backup and flush it"
                 );
                 Err(rejected(b"databases", reason))
             }

@@ -285,6 +285,18 @@ fn the_memory_limits_abort_a_script_that_has_written_even_if_it_catches_errors()
     }
 }
 
+/// A script can store the text of an error, so older logs must replay with the older one.
+#[test]
+fn the_advice_to_back_up_waits_for_its_feature_level() {
+    for level in [State::BACKUP_ADVICE - 1, State::BACKUP_ADVICE] {
+        let mut node = Node::new();
+        (node.state.feature_level, node.state.memory) = (level, MemoryCeiling::new(&[128 << 20], 0));
+        let seen = eval(&mut node, "return redis.pcall('SETRANGE', 'large', 4e8, 'x').err");
+        assert!(seen.contains("delete data"), "{seen}");
+        assert_eq!(seen.contains("quorate backup"), level == State::BACKUP_ADVICE, "{seen}");
+    }
+}
+
 /// Removed values stay allocated for a rollback, so their memory is not free yet.
 #[test]
 fn a_script_cannot_reuse_the_memory_of_what_it_removes() {
