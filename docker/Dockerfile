@@ -39,13 +39,15 @@ ENTRYPOINT ["quorate"]
 CMD ["serve"]
 
 FROM ${BUILD_BASE} AS build
-# make is needed to build the bundled jemalloc.
+# make is needed to build the bundled jemalloc, and Python to write the third-party notices and the SBOM.
 RUN apt-get update -qq \
- && apt-get install -y -qq --no-install-recommends make \
+ && apt-get install -y -qq --no-install-recommends make python3 \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 RUN cargo build --profile dist --locked -p quorate-cli
+RUN python3 -B packaging/notices /licenses && install -m 644 LICENSE-* /licenses
 
 FROM runtime
 COPY --from=build --chown=0:0 /src/target/dist/quorate /usr/local/bin/quorate
+COPY --from=build --chown=0:0 /licenses /usr/share/licenses/quorate

@@ -4,8 +4,8 @@
 #       The build context is a directory with the package, from packaging/build-release or packaging/build-deb.
 #       If it has several versions, select one with --build-arg VERSION=0.5.0.
 #
-# The image holds the binary, its C libraries, CA certificates and /bin/sh. It has no other tool and no package
-# manager. BuildKit is not required.
+# The image holds the binary, its C libraries, CA certificates, /bin/sh and their licences. It has no other tool and
+# no package manager. BuildKit is not required.
 ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS files
@@ -13,7 +13,8 @@ RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
  || { apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates; }
 ARG VERSION=*
 COPY quorate_${VERSION}_*.deb /packages/
-# Installing the package checks that the base image has the C library that the binary needs.
+# Installing the package checks that the base image has the C library that the binary needs. Scanners read the
+# origin of the base image's files from os-release and status.d.
 RUN set -e; \
     set -- /packages/*_"$(dpkg --print-architecture)".deb; \
     [ $# -eq 1 ] || { echo "found $*: select one with --build-arg VERSION=..." >&2; exit 1; }; \
@@ -21,8 +22,14 @@ RUN set -e; \
     for file in /usr/bin/quorate /bin/sh $(ldd /usr/bin/quorate /bin/sh | grep -o '\s/[^ ]*'); do \
         install -D -m 755 "$file" "/image$file"; \
     done; \
-    for file in /etc/ssl/certs/ca-certificates.crt /usr/share/doc/quorate/copyright; do \
+    for file in /etc/ssl/certs/ca-certificates.crt /etc/os-release /usr/share/licenses/quorate/* /usr/share/common-licenses/*; do \
         [ ! -e "$file" ] || install -D -m 644 "$file" "/image$file"; \
+    done; \
+    install -d /image/var/lib/dpkg/status.d; \
+    for package in quorate libc6 libgcc-s1 dash ca-certificates; do \
+        file=/usr/share/doc/$package/copyright; \
+        [ ! -e "$file" ] || install -D -m 644 "$file" "/image$file"; \
+        if status=$(dpkg --status $package 2>/dev/null); then printf '%s\n' "$status" >/image/var/lib/dpkg/status.d/$package; fi; \
     done; \
     echo 'quorate:x:6379:6379::/var/lib/quorate:/bin/sh' >/image/etc/passwd; \
     echo 'quorate:x:6379:' >/image/etc/group; \

@@ -34,7 +34,7 @@ install -d %{buildroot}/usr/share/bash-completion/completions %{buildroot}/usr/s
 %{program} completions bash >%{buildroot}/usr/share/bash-completion/completions/quorate
 %{program} completions zsh >%{buildroot}/usr/share/zsh/site-functions/_quorate
 %{program} completions fish >%{buildroot}/usr/share/fish/vendor_completions.d/quorate.fish
-install -D -m 644 -t %{buildroot}/usr/share/licenses/quorate %{source}/LICENSE-APACHE %{source}/LICENSE-MIT
+%{source}/packaging/install-notices %{buildroot}/usr/share/licenses/quorate %{version}
 
 %pre
 getent group quorate >/dev/null || groupadd --system quorate

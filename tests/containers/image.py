@@ -5,6 +5,7 @@ As a program, it writes the small image to an archive, for tests/kubernetes/run.
 
 import argparse
 import pathlib
+import re
 import shutil
 import tempfile
 import time
@@ -12,11 +13,12 @@ import time
 from daemon import Daemon, ask, docker, run
 from resp import Failed, expect
 
-DOCKER = pathlib.Path(__file__).resolve().parents[2] / "docker"
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+DOCKER = ROOT / "docker"
 BASE = "quorate-suite-base"
 NAME = "quorate-suite"
 BUILD_SECONDS_MAX = 60
-# C libraries, the shell and the CA certificates.
+# C libraries, the shell, the CA certificates and the licences.
 OVERHEAD_BYTES_MAX = 6 << 20
 
 
@@ -37,8 +39,48 @@ def import_base(archive):
         build_with(files, f"--tag={BASE}")
 
 
+def extract(name: str, source: str, directory: str) -> pathlib.Path:
+    """Copies a directory out of an image."""
+    container = docker("create", "--network=none", name, "unused")
+    docker("cp", f"{container}:{source}", directory)
+    docker("rm", "--volumes", container)
+    return pathlib.Path(directory, pathlib.Path(source).name)
+
+
+def check_notices(name: str, quorate: pathlib.Path) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        run(ROOT / "tests/packaging/notices", quorate, extract(name, "/usr/share/licenses/quorate", directory))
+
+
+def check_system_licences(name: str) -> None:
+    """The small image names the packages that it has files of, and has their licences."""
+    files = ["/usr/share/common-licenses/LGPL-2.1", "/etc/os-release"]
+    for package in ("libc6", "libgcc-s1", "dash"):
+        files += [f"/usr/share/doc/{package}/copyright", f"/var/lib/dpkg/status.d/{package}"]
+    script = 'for file; do [ -s "$file" ] || echo "$file"; done'
+    missing = docker("run", "--rm", "--network=none", "--entrypoint=/bin/sh", name, "-c", script, "sh", *files)
+    expect("the missing files", "", missing)
+
+
+def check_context(quorate: pathlib.Path) -> None:
+    """The build from source needs a registry. Its context must have the embedded files, and give the notices."""
+    name = f"{NAME}-context"
+    with tempfile.TemporaryDirectory() as directory:
+        dockerfile = pathlib.Path(directory, "Dockerfile")
+        dockerfile.write_text("FROM scratch\nCOPY . /src\n")
+        docker("build", "--network=none", f"--file={dockerfile}", f"--tag={name}", ROOT, seconds=300)
+        context = extract(name, "/src", directory)
+        for source in context.glob("crates/*/src/**/*.rs"):
+            for file in re.findall(r'include_(?:str|bytes)!\("(.*?)"\)', source.read_text()):
+                if not (source.parent / file).exists():
+                    raise Failed(f"{source.relative_to(context)} includes {file}, which .dockerignore excludes")
+        run("python3", "-B", context / "packaging/notices", context / "licenses", seconds=300)
+        run("install", "-m", "644", *context.glob("LICENSE-*"), context / "licenses")
+        run(ROOT / "tests/packaging/notices", quorate, context / "licenses")
+
+
 def check_prebuilt(quorate):
-    """The Debian-based image runs the binary."""
+    """The Debian-based image runs the binary, and has the notices if they are next to the binary."""
     runtime, name = f"{NAME}-runtime", f"{NAME}-prebuilt"
     build_with(
         {"Dockerfile": DOCKER / "Dockerfile"},
@@ -49,6 +91,11 @@ def check_prebuilt(quorate):
     files = {"Dockerfile": DOCKER / "prebuilt.Dockerfile", "quorate": quorate}
     build_with(files, f"--build-arg=RUNTIME={runtime}", f"--tag={name}")
     expect("the binary's name", "quorate", docker("run", "--rm", "--network=none", name, "--version").split()[0])
+    with tempfile.TemporaryDirectory() as directory:
+        run(ROOT / "packaging/install-notices", directory, seconds=300)
+        files.update((path.name, path) for path in pathlib.Path(directory).iterdir())
+        build_with(files, f"--build-arg=RUNTIME={runtime}", f"--tag={name}")
+    check_notices(name, quorate)
 
 
 def build(package, name):

@@ -386,7 +386,10 @@ def main() -> int:
     with Daemon(args.work):
         image.import_base(args.base)
         image.check_prebuilt(args.quorate)
+        image.check_context(args.quorate)
         image.build(args.package, image.NAME)
+        image.check_notices(image.NAME, args.quorate)
+        image.check_system_licences(image.NAME)
         with Cluster(REPOSITORY / "docker/compose.yaml", image.NAME, args.work) as cluster:
             passed, failed = carry_out(chosen, cluster)
     if failed:
