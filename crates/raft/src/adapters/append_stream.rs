@@ -171,6 +171,9 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
     }
 
     async fn send(&mut self, mut request: Request) -> Result<(), CallError> {
+        assert_eq!(types::vote(&request.vote), self.vote, "a stream serves one leader");
+        assert!(self.vote.committed, "only an elected leader replicates");
+        assert!(self.window.is_open(), "the window bounds the entries that are only in memory");
         let Client { network, target, activity, appending, .. } = &*self.client;
         self.last_sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let id = u64::from(self.stream) << 32 | u64::from(self.sent);
@@ -227,7 +230,10 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
 
     /// Reports the released entries that the follower holds as acknowledged.
     fn report_release(&mut self, released: u64) -> StreamItem {
-        self.reported = released.min(self.held);
+        let index = released.min(self.held);
+        assert!(index > self.reported, "reports to openraft advance");
+        self.client.network.replication.durability.assert_knows_release(index);
+        self.reported = index;
         Ok(Ok(Some(types::o_log_id(LogId { leader: self.vote.leader, index: self.reported }))))
     }
 

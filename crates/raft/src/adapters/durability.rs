@@ -94,9 +94,11 @@ impl Durability {
     /// On the leader: changes the rule's state, and publishes what follows.
     pub(super) fn update(&self, change: impl FnOnce(&mut MemoryRule)) -> Option<Release> {
         let mut rule = self.rule.lock();
-        let before = rule.indexes();
+        let (leader, before) = (rule.leader(), rule.indexes());
         change(&mut rule);
         let (released, durable) = rule.indexes();
+        assert!((rule.leader(), released) >= (leader, before.0), "a leader never takes back a release");
+        assert!((rule.leader(), durable) >= (leader, before.1), "a leader's durable index never decreases");
         if (released, durable) == before {
             return None;
         }
@@ -131,6 +133,11 @@ impl Durability {
         }
     }
 
+    /// Must be called before openraft learns of a released entry.
+    pub(super) fn assert_knows_release(&self, index: u64) {
+        self.commit.lock().assert_knows_release(index);
+    }
+
     /// Returns the last entry that `node` has on disk, given the last one that openraft counts for it.
     pub(super) fn on_disk(&self, leader: LeaderId, node: NodeId, matched: Option<LogId>) -> Option<LogId> {
         let rule = self.rule.lock();
@@ -141,8 +148,13 @@ impl Durability {
 
     fn change_commit<T>(&self, change: impl FnOnce(&mut CommitIndex) -> T) -> T {
         let mut commit = self.commit.lock();
-        let before = commit.lagging();
+        let (committed, before) = (commit.committed(), commit.lagging());
         let result = change(&mut commit);
+        assert!(commit.committed() >= committed, "the commit index never decreases");
+        assert!(
+            commit.lagging().is_none_or(|after| Some(after) >= before),
+            "the durable commit index never decreases"
+        );
         let has_advanced = before.is_some() && commit.lagging() != before;
         drop(commit);
         if has_advanced {

@@ -214,6 +214,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         });
         let saved = saved.await.map_err(|_| io::Error::other("the log was closed"))?;
         saved.map_err(|error| self.storage.fail(Fault::new(error)))?;
+        assert!(
+            vote.committed || self.elections.votes.lock().embargo_end() == embargo_end,
+            "no promise is made while a vote for a candidate is pending"
+        );
         self.elections.vote_synced(vote, began.elapsed());
         self.storage.written.notify_waiters();
         Ok(())

@@ -49,7 +49,13 @@ impl CommitIndex {
         if index > self.volatile_end {
             self.durable = self.durable.max(index);
         }
+        assert!(index <= self.durable || self.lagging().is_some(), "only a commit in memory is not durable");
         index.min(self.durable)
+    }
+
+    /// Panics if a commit of the released entry at `index` would be taken for a durable one.
+    pub(crate) fn assert_knows_release(&self, index: u64) {
+        assert!(index <= self.volatile_end, "the commit index learns of a release before openraft does");
     }
 
     /// Returns the durable commit index, if it is below a commit by the memory rule.

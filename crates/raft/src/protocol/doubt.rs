@@ -60,7 +60,25 @@ pub(crate) struct Marker {
 impl Marker {
     pub(crate) fn new(was_found: bool, forced: Option<LeaderId>, vote_at_start: Option<LeaderId>) -> Self {
         let doubt = if was_found { Doubt::Unresolved } else { Doubt::Sure };
-        Self { is_present: was_found, doubt, last_wanted: None, vote_at_start, forced, stored_forced: forced }
+        let marker = Self {
+            is_present: was_found,
+            doubt,
+            last_wanted: None,
+            vote_at_start,
+            forced,
+            stored_forced: forced,
+        };
+        marker.assert_invariants();
+        marker
+    }
+
+    fn assert_invariants(&self) {
+        assert!(self.is_present || !self.is_kept(), "a node in doubt keeps its marker");
+        if self.doubt == Doubt::Sure {
+            assert_eq!(self.forced, None, "only a node in doubt names a forced election");
+        } else {
+            assert!(self.stored_forced <= self.forced, "a node in doubt forgets no forced election");
+        }
     }
 
     pub(crate) fn doubt(&self) -> Doubt {
@@ -69,6 +87,7 @@ impl Marker {
 
     pub(crate) fn end_doubt(&mut self) {
         (self.doubt, self.forced) = (Doubt::Sure, None);
+        self.assert_invariants();
     }
 
     pub(crate) fn forced(&self) -> Option<LeaderId> {
@@ -83,7 +102,10 @@ impl Marker {
         if self.forced <= self.vote_at_start {
             self.forced = self.forced.max(Some(candidate));
         }
-        self.stored_forced > self.vote_at_start || self.stored_forced >= Some(candidate)
+        self.assert_invariants();
+        let may_vote = self.stored_forced > self.vote_at_start || self.stored_forced >= Some(candidate);
+        assert!(may_vote || self.is_outdated(), "a vote waits only for a pending rewrite of the marker");
+        may_vote
     }
 
     /// Returns whether the file must be rewritten to name [`Self::forced`].
@@ -93,7 +115,12 @@ impl Marker {
 
     /// Records that the file is durable, and names this election.
     pub(crate) fn written(&mut self, forced: Option<LeaderId>) {
+        assert!(
+            self.doubt == Doubt::Sure || forced >= self.stored_forced,
+            "the stored election never goes back during doubt"
+        );
         (self.is_present, self.stored_forced) = (true, forced);
+        self.assert_invariants();
     }
 
     /// Returns false, and does nothing, if the node is not in doubt.
@@ -126,7 +153,9 @@ impl Marker {
 
     /// Stops counting receipts. Returns whether the caller must fsync the log and then remove the file.
     pub(crate) fn retire(&mut self) -> bool {
-        !self.is_kept() && std::mem::take(&mut self.is_present)
+        let is_retired = !self.is_kept() && std::mem::take(&mut self.is_present);
+        self.assert_invariants();
+        is_retired
     }
 
     fn is_kept(&self) -> bool {
@@ -179,6 +208,7 @@ impl Ballot {
 
     /// Records that `candidate` counts votes although no voter vouches for its log.
     pub(crate) fn count_unvouched(&mut self, candidate: LeaderId) {
+        assert!(candidate <= self.candidate, "votes are recorded before they count");
         if self.candidate == candidate {
             self.unvouched = Some(candidate);
         }
@@ -186,6 +216,10 @@ impl Ballot {
 
     /// Returns the latest unvouched election that the winner of `term` knows of.
     pub(crate) fn unvouched(&self, term: u64) -> Option<LeaderId> {
+        assert!(
+            self.unvouched <= Some(self.candidate),
+            "the winner's own report covers the unvouched election"
+        );
         self.unvouched.filter(|_| self.candidate.term == term)
     }
 

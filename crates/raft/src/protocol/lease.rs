@@ -64,6 +64,8 @@ use std::time::Duration;
 pub(crate) const VOTE_EMBARGO: Duration = Duration::from_millis(200);
 /// Shorter than the vote embargo by the bound on clock drift.
 pub(crate) const LEASE_DURATION: Duration = Duration::from_millis(VOTE_EMBARGO.as_millis() as u64 / 8 * 7);
+const _: () =
+    assert!(LEASE_DURATION.as_nanos() * 8 <= VOTE_EMBARGO.as_nanos() * 7, "a lease ends before the embargo");
 
 /// The leader's permission to serve reads locally for a limited time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

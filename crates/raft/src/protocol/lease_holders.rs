@@ -75,7 +75,16 @@ impl LeaseHolders {
                 _ => {}
             }
         }
-        expiry.map_or(Ok(()), Err)
+        if let Some(expiry) = expiry {
+            assert!(expiry > now, "an expired lease delays no commit");
+            return Err(expiry);
+        }
+        let has_entry = |follower: &Follower| follower.until.is_none() || follower.acknowledged >= index;
+        assert!(
+            self.followers.values().all(has_entry) || Mutation::ReaderOverlooked.is_on(),
+            "every lease holder has received an entry that counts"
+        );
+        Ok(())
     }
 
     /// Records that `node` has acknowledged the entries up to `index` to the leader with `vote`.
@@ -100,6 +109,7 @@ impl LeaseHolders {
 
     /// Grants a follower a lease, unless it lags or a membership change is in progress.
     pub(crate) fn grant(&mut self, vote: Vote, node: NodeId, now: Instant) -> bool {
+        assert!(vote.committed, "only an elected leader grants leases");
         if !self.enter_term(vote) {
             return false;
         }

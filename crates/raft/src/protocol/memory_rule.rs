@@ -93,6 +93,7 @@ impl MemoryRule {
 
     /// Sets the voters of the membership entry at `index`: none if it is joint, or if this node does not lead.
     pub(crate) fn set_voters(&mut self, leader: LeaderId, index: u64, voters: Vec<NodeId>, now: Instant) {
+        assert!(voters.is_sorted_by(|a, b| a < b), "no voter counts twice");
         if self.enter_term(leader) {
             (self.voters, self.voters_index) = (voters, index);
             self.advance(now);
@@ -126,6 +127,11 @@ impl MemoryRule {
         if what == Confirmation::Durable {
             progress.durable = progress.durable.max(Some(id));
         }
+        assert!(progress.held <= progress.received, "a node has received what it holds");
+        assert!(
+            progress.durable.is_none_or(|id| id.index <= progress.held),
+            "a node holds what it has on disk"
+        );
         self.advance(now);
     }
 
@@ -152,12 +158,28 @@ impl MemoryRule {
         let is_within_bound = self.exposed.front().is_none_or(|(_, at)| now - *at < MEMORY_COMMIT_BOUND)
             || Mutation::BoundIgnored.is_on();
         if held > self.released.max(self.durable) && is_within_bound && self.is_applicable() {
-            self.released = held;
-            self.exposed.push_back((held, now));
-            self.streak = (self.streak + 1) % STREAK_MAX;
+            self.release(held, now);
         } else if self.durable >= self.released + DISK_COMMITS_MAX {
             self.streak = 0;
         }
+        assert_eq!(
+            self.exposed.back().map(|(index, _)| *index),
+            (self.released > self.durable).then_some(self.released),
+            "a release is timed until it is on a majority of disks"
+        );
+    }
+
+    /// Commits the entries up to `index`. The assertions are the premises of the safety argument.
+    fn release(&mut self, index: u64, now: Instant) {
+        let is_held_by_all = self.of_voters(|node| node.held).all(|held| held >= index);
+        assert!(is_held_by_all || Mutation::MajorityOfReceipts.is_on(), "all voters hold a released entry");
+        assert!(self.voters.len() >= VOTERS_MIN, "a release needs three voters");
+        assert!(self.durable > 0, "a term's first commit is on a majority of disks");
+        assert!(self.durable >= self.membership_index, "a membership entry commits on a majority of disks");
+        assert!(index > self.released, "releases advance");
+        self.released = index;
+        self.exposed.push_back((index, now));
+        self.streak = (self.streak + 1) % STREAK_MAX;
     }
 
     fn has_current_voters(&self) -> bool {

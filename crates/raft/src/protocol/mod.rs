@@ -6,6 +6,10 @@
 //! Safety rests on [`votes`], [`read_index`], [`lease`] and [`lease_holders`], and with `acknowledge = memory` on
 //! [`memory_rule`], [`doubt`] and [`commit_index`]. The other modules only affect availability: they
 //! decide when to send heartbeats, and when to start an election or a snapshot.
+//!
+//! The safety arguments are asserted in release builds too, here and in the adapters. An assertion covers only this
+//! node's own bookkeeping: no client, peer or disk image may be able to make it false. It tolerates the mutation that
+//! violates it, so that the mutation still tests the simulation's checkers.
 
 pub(crate) mod commit_index;
 pub(crate) mod doubt;

@@ -37,6 +37,7 @@ impl Votes {
     /// for a leader that is already elected need not wait.
     #[must_use]
     pub(crate) fn submit(&mut self, vote: Vote) -> Option<Instant> {
+        assert!(self.submitted.is_none_or(|last| last.leader <= vote.leader), "votes never go back");
         self.submitted = Some(vote);
         self.embargo_end().filter(|_| !vote.committed)
     }

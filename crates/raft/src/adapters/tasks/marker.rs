@@ -88,6 +88,7 @@ async fn remove(raft: &Consensus, file: &UnsyncedMarker) {
         return;
     }
     raft.replication.save_committed(&raft.storage.log, raft.replication.committed());
+    assert!(!raft.replication.durability.marker.lock().counts(), "no receipt counts after the last fsync");
     let file = file.clone();
     // A marker that stays only makes the next start more cautious.
     if let Err(error) = blocking(raft.storage.executor, move || file.remove()).await {
