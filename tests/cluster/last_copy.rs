@@ -137,6 +137,13 @@ fn a_witness_of_lost_writes_names_recover_and_the_cluster_reports_it() {
         cluster.wait_logged(node, "the cluster has lost writes that another node has applied");
         assert_eq!(sample(&cluster, node, "quorate_members_with_lost_writes"), Some(1.0));
     }
+    for node in [rolled_back, lagging] {
+        cluster.kill(node);
+        cluster.start_node(node);
+        wait_until("a peer has repeated the notice", || {
+            sample(&cluster, node, "quorate_members_with_lost_writes") == Some(1.0)
+        });
+    }
     assert_eq!(finding(&cluster, lagging, "lost-writes-found", witness)["severity"], "critical");
 
     let file = cluster.dir().join("recovered");

@@ -5,7 +5,7 @@
 //!
 //! **The cluster has lost writes that this node has applied.** Raft stops, because the logs contradict each other. The
 //! node leaves its data directory as it is, and notifies its peers before it exits, at every start. They report the loss
-//! until that member runs again or is replaced.
+//! until that member runs again or is replaced, and repeat the notice to each other, so that it outlasts their restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +40,8 @@ struct Witness {
 pub(crate) struct LastCopy {
     missing_file: Mutex<Option<String>>,
     witnesses: Mutex<BTreeMap<u64, Witness>>,
+    /// The notices of witnesses that have rejoined, which a peer may still repeat.
+    outdated: Mutex<Vec<Witness>>,
     notified: OnceCell<()>,
 }
 
@@ -62,8 +64,8 @@ impl LastCopy {
     /// Takes a notice. `me` has logged its own error.
     pub(super) fn record_witness(&self, argument: Value, me: NodeId) {
         let witness = serde_json::from_value::<Witness>(argument).ok();
-        let Some(witness @ Witness { node, entry, .. }) = witness.filter(|witness| witness.node != me.0)
-        else {
+        let is_news = |witness: &Witness| witness.node != me.0 && !self.outdated.lock().contains(witness);
+        let Some(witness @ Witness { node, entry, .. }) = witness.filter(is_news) else {
             return;
         };
         if self.witnesses.lock().insert(node, witness).is_none() {
@@ -78,10 +80,11 @@ impl LastCopy {
 
     /// Takes a peer's report. A witness that is ready after a restart has the cluster's log.
     pub(super) fn record_report(&self, node: NodeId, report: &NodeReport) {
-        let has_rejoined = |witness: &Witness| {
-            witness.node == node.0 && report.ready && report.incarnation > witness.incarnation
-        };
-        self.witnesses.lock().retain(|_, witness| !has_rejoined(witness));
+        let has_rejoined = |witness: &Witness| report.ready && report.incarnation > witness.incarnation;
+        let mut witnesses = self.witnesses.lock();
+        if witnesses.get(&node.0).is_some_and(has_rejoined) {
+            self.outdated.lock().extend(witnesses.remove(&node.0));
+        }
     }
 }
 
@@ -92,13 +95,14 @@ impl Node {
     }
 }
 
-/// Checks that the data files exist, until the node stops.
-pub(super) async fn watch_files(inner: Arc<Inner>) {
+/// Checks that the data files exist, and repeats the notices of witnesses, until the node stops.
+pub(super) async fn watch(inner: Arc<Inner>) {
     let mut rounds = inner.peers.transport().ticker().every(CHECK_INTERVAL);
     let watching = async {
         loop {
             rounds.tick().await;
             check_files(&inner).await;
+            repeat_notices(&inner).await;
         }
     };
     inner.stop.run_until_cancelled(watching).await;
@@ -133,12 +137,23 @@ pub(super) async fn notify_peers_of_loss(inner: &Arc<Inner>) {
     let Some(running) = inner.running.get() else { return };
     let Some(entry) = running.raft.lost_entry() else { return };
     let (node, incarnation) = (running.identity.node.0, running.identity.incarnation);
-    let notice = serde_json::to_value(Witness { node, incarnation, entry: entry.index }).unwrap_or_default();
-    let me = Node { inner: inner.clone() };
-    let notify = || async move {
-        me.collect_reports::<()>(SECTION, notice, NOTICE_TIMEOUT).await;
-    };
-    inner.last_copy.notified.get_or_init(notify).await;
+    let witness = Witness { node, incarnation, entry: entry.index };
+    inner.last_copy.notified.get_or_init(|| send_notice(inner, witness)).await;
+}
+
+async fn repeat_notices(inner: &Arc<Inner>) {
+    let Some(running) = inner.running.get() else { return };
+    let witnesses: Vec<Witness> = inner.last_copy.witnesses.lock().values().copied().collect();
+    for witness in witnesses {
+        if running.raft.members().nodes.contains_key(&NodeId(witness.node)) {
+            send_notice(inner, witness).await;
+        }
+    }
+}
+
+async fn send_notice(inner: &Arc<Inner>, witness: Witness) {
+    let notice = serde_json::to_value(witness).unwrap_or_default();
+    Node { inner: inner.clone() }.collect_reports::<()>(SECTION, notice, NOTICE_TIMEOUT).await;
 }
 
 #[cfg(test)]
@@ -159,6 +174,7 @@ mod tests {
         known.record_report(NodeId(2), &report(6, false));
         assert_eq!(known.lost_writes(|_| true), [(2, 102), (3, 103)].into());
         known.record_report(NodeId(2), &report(6, true));
+        known.record_witness(json!({ "node": 2, "incarnation": 5, "entry": 102 }), NodeId(1));
         assert_eq!(known.lost_writes(|_| true), [(3, 103)].into());
         assert_eq!(known.lost_writes(|node| node != NodeId(3)), [].into());
     }

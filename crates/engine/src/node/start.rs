@@ -429,7 +429,7 @@ impl Startup {
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
         inner.tasks.spawn(durability::log_warnings(inner.clone()));
-        inner.tasks.spawn(last_copy::watch_files(inner.clone()));
+        inner.tasks.spawn(last_copy::watch(inner.clone()));
         inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
         // Address discovery is needed only until the node has caught up with a leader.
         let settling = inner.clone();
