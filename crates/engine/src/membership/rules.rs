@@ -76,7 +76,7 @@ pub(crate) fn is_removal_proven(members: &Members, me: NodeId, numbers: &BTreeSe
 pub(crate) fn without_quorum(what: &str) -> Refusal {
     let detail = format!(
         "{what}; check that a majority of the voters is running. If their disks are lost, no node can replace them: \
-         run quorate recover on a survivor"
+         run quorate doctor on a survivor, and save its data with quorate recover unless files are missing there"
     );
     reject(RefusalKind::Unavailable, detail)
 }

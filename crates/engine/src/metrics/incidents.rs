@@ -84,7 +84,7 @@ impl Outcomes {
                                    READONLY TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
     /// The most failures of one client that count in an interval. A client that retries in a tight loop would otherwise
     /// outweigh any healthy traffic.
-    pub const CLIENT_WEIGHT_MAX: u64 = 50;
+    pub const CLIENT_WEIGHT_MAX: u64 = 19;
     /// The cause of requests that wait for `CLIENT PAUSE … WRITE`.
     pub const WRITES_PAUSED: &str = "CLIENT PAUSE WRITE";
     /// The cause of requests that wait for `CLIENT PAUSE … ALL`.

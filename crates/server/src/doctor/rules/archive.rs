@@ -28,7 +28,10 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
 }
 
 fn ahead(status: &ArchiveStatus) -> Option<Finding> {
-    let id = &status.rolled_back.last()?.cluster;
+    let (ArchiveBranch { cluster: id, .. }, earlier) = status.rolled_back.split_last()?;
+    let earlier = earlier.iter().map(|ArchiveBranch { cluster, .. }| {
+        format!(" Decide on {cluster} first: it has other lost writes, which that restore leaves out and does not report.")
+    });
     let location = status.location.as_deref().unwrap_or_default();
     let branches = status.rolled_back.iter().map(|ArchiveBranch { cluster, last }| {
         format!(
@@ -44,8 +47,9 @@ fn ahead(status: &ArchiveStatus) -> Option<Finding> {
             .evidence(join(branches.chain(current), ". "))
             .remedy(format!(
                 "Get those writes back with `quorate restore {location} --cluster {id}`, on this cluster's hosts or on \
-                 a spare one. The subdirectory {id} is their only copy. To continue without them, move it out of the \
-                 archive, and check it there with `quorate verify LOCATION`."
+                 a spare one. The subdirectory {id} is their only copy. To continue without them, move it from the \
+                 archive into an empty directory, and check that with `quorate verify LOCATION`.{}",
+                earlier.collect::<String>()
             )),
     )
 }

@@ -119,6 +119,11 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
             .remedy("Check `peers` or `join`, and start the other nodes. To examine an existing cluster, query a member."),
         Outage::NoQuorum => {
             let reachable = facts.voters().filter(|(_, voter)| voter.is_reachable).count();
+            let save = if facts.checked().any(|(_, node)| node.missing_file.is_some()) {
+                "keep the survivors running, because data files are missing. Save the data with `quorate backup FILE`"
+            } else {
+                "stop the survivor with the longest log, save its data with `quorate recover DATA-DIR FILE`"
+            };
             finding(Kind::NoQuorum)
                 .evidence(format!(
                     "Node {} reaches {reachable} of {} voters, and a quorum needs {}",
@@ -126,12 +131,11 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
                     facts.voters().count(),
                     majority(facts)
                 ))
-                .remedy(
+                .remedy(format!(
                     "Start the unreachable voters, and check the network between the nodes. If they are running, \
                      this node is partitioned from them: query one of them. If their disks are lost, no node can \
-                     replace them: stop the survivor with the longest log, save its data with `quorate recover \
-                     DATA-DIR FILE`, and start a new cluster with `quorate restore FILE --stage`.",
-                )
+                     replace them: {save}, and start a new cluster with `quorate restore FILE --stage`."
+                ))
         }
         Outage::NoLeader => finding(Kind::NoLeader).evidence(reported).remedy(
             "Check that the voters reach each other in both directions, and that `election` is long enough for \

@@ -12,8 +12,12 @@ use crate::doctor::report::{Finding, Severity};
 use crate::doctor::table::Kind;
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
-    let findings = voters_in_doubt(facts).into_iter().chain(write_loss(facts));
-    findings.chain(lost_writes(facts)).chain(missing_files(facts)).collect()
+    voters_in_doubt(facts).into_iter().chain(write_loss(facts)).collect()
+}
+
+/// The findings that one node may hold the only copy of some writes.
+pub(super) fn last_copies(facts: &Facts) -> impl Iterator<Item = Finding> {
+    missing_files(facts).chain(lost_writes(facts))
 }
 
 fn lost_writes(facts: &Facts) -> impl Iterator<Item = Finding> {

@@ -40,6 +40,8 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
     findings.extend(durability::findings(facts));
     findings.extend(archive::findings(facts));
     findings.extend(configuration::findings(facts));
+    // They come first, because another remedy may restart or replace the node that has the only copy.
+    findings.splice(..0, durability::last_copies(facts));
 
     let tolerated = availability::failures_tolerated(facts);
     let unchecked = facts.reachable().filter(|(_, member)| member.facts.is_none());

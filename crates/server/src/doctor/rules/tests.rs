@@ -440,11 +440,12 @@ fn configuration() {
     );
 }
 
+fn archive(facts: &mut Facts, id: u64) -> &mut ArchiveStatus {
+    node(facts, id).archive.get_or_insert_default()
+}
+
 #[test]
 fn archives() {
-    fn archive(facts: &mut Facts, id: u64) -> &mut ArchiveStatus {
-        node(facts, id).archive.get_or_insert_default()
-    }
     fn gap(facts: &mut Facts, age_ms: i64) {
         archive(facts, 1).gaps = vec![ArchiveGap { first: 5, last: 9, time_ms: -age_ms }];
     }

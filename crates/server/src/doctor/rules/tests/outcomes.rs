@@ -27,9 +27,9 @@ fn clients_keep_trying_and_nearly_none_succeeds() {
         3,
         &[
             (|f| fail(f, &[1; 5], 0), "critical requests-failing"),
-            (|f| fail(f, &[9000; 5], 12), "critical requests-failing"),
-            // A client in a tight loop, alongside one success per second on another node.
-            (|f| fail(f, &[9000; 5], 25), ""),
+            (|f| fail(f, &[9000; 5], 4), "critical requests-failing"),
+            // A client in a tight loop, alongside one success per interval on another node.
+            (|f| fail(f, &[9000; 5], 5), ""),
             (|f| fail(f, &[1, 1, 1, 1, 0], 0), ""),
             (|f| fail(f, &[0, 0, 900, 900, 900], 0), ""),
             (|f| fail(f, &[900, 900, 900, 0, 0], 0), ""),

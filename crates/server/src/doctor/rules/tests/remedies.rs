@@ -21,6 +21,25 @@ fn a_node_is_replaced_only_while_there_is_a_quorum() {
 }
 
 #[test]
+fn a_survivor_without_its_files_is_not_stopped() {
+    let mut facts = cluster(3);
+    (2..=3).for_each(|id| kill(&mut facts, id));
+    node(&mut facts, 1).missing_file = Some("identity".into());
+    assert_eq!(diagnose(&facts).findings[0].id, "data-files-missing");
+    let remedy = remedy(&facts, "no-quorum");
+    assert!(remedy.contains("`quorate backup FILE`") && !remedy.contains("stop"), "{remedy}");
+}
+
+#[test]
+fn the_remedy_for_rollbacks_names_every_branch() {
+    let mut facts = cluster(3);
+    let branch = |id: &str| ArchiveBranch { cluster: id.into(), last: Default::default() };
+    archive(&mut facts, 1).rolled_back = vec![branch("36a0"), branch("36a1")];
+    let remedy = remedy(&facts, "archive-ahead");
+    assert!(remedy.contains("--cluster 36a1`") && remedy.contains("Decide on 36a0 first"), "{remedy}");
+}
+
+#[test]
 fn the_connection_limit_is_raised_without_a_connection() {
     let mut facts = cluster(3);
     suffer(&mut facts, "connection-rejected", &[1; 5]);
