@@ -55,7 +55,7 @@ impl CommitIndex {
 
     /// Panics if a commit of the released entry at `index` would be taken for a durable one.
     pub(crate) fn assert_knows_release(&self, index: u64) {
-        assert!(index <= self.volatile_end, "the commit index learns of a release before openraft does");
+        assert!(index <= self.volatile_end, "the commit index learns of a release before it is reported");
     }
 
     /// Returns the durable commit index, if it is below a commit by the memory rule.
