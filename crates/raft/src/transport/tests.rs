@@ -273,12 +273,13 @@ async fn an_unresponsive_peer_is_disconnected() {
 
 #[tokio::test]
 async fn keepalives_keep_an_idle_connection_open() {
-    let options = TransportOptions { idle_timeout: Duration::from_millis(90), ..TransportOptions::default() };
+    let idle_timeout = Duration::from_secs(1);
+    let options = TransportOptions { idle_timeout, ..TransportOptions::default() };
     let (one, _) = node(identity(1), options.clone()).await;
     let (two, _) = node(identity(2), options).await;
     one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
-    let idle = tokio::time::timeout(Duration::from_millis(400), answers.next()).await;
+    let idle = tokio::time::timeout(idle_timeout * 3, answers.next()).await;
     assert!(idle.is_err(), "the connection was closed although both sides live");
     sender.send("still ".into(), "there".into()).await.expect("sent");
     assert_eq!(answers.next().await, Some((1, "still there".into())));

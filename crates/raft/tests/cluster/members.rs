@@ -85,13 +85,11 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
     let answer = cluster.node(follower).raft.transfer_leader(NodeId(follower)).await;
     assert!(matches!(answer, Err(Error::NotLeader { leader: Some(id) }) if id.0 == leader), "{answer:?}");
 
+    let silence = |now: &quorate_raft::Metrics| now.since_response.get(&NodeId(follower)).copied().flatten();
+    cluster.node(leader).until("a response", |now| silence(now).is_some()).await;
     cluster.stop(follower).await;
     let node = cluster.node(leader);
-    let limit = test_options().election_max;
-    node.until("silence", |now| {
-        now.since_response.get(&NodeId(follower)).copied().flatten().is_some_and(|since| since > limit)
-    })
-    .await;
+    node.until("silence", |now| silence(now) > Some(test_options().election_max)).await;
     let answer = node.raft.transfer_leader(NodeId(follower)).await;
     assert!(matches!(answer, Err(Error::Unsafe(_))), "{answer:?}");
     node.propose(100, 10).await;
