@@ -68,7 +68,7 @@ pub use rng::Rng;
 pub use seed::Seed;
 pub use set::{SetEncoding, SetIter, SetLimits, SetProbe, SetValue};
 pub use snapshot::{Drain, Snapshot};
-pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
+pub use sorted_set::{SortedSetBuilder, SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{
     Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMessage, ProducerRetention, Producers,
     StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamLookup, StreamRange,

@@ -1,6 +1,6 @@
 //! Loads RDB values of every encoding.
 
-use quorate_keyspace::{HashValue, ListBuilder, ListLimit, Millis, SetValue, SortedSetValue, Value};
+use quorate_keyspace::{HashValue, ListBuilder, ListLimit, Millis, SetValue, SortedSetBuilder, Value};
 
 use super::kind::*;
 use super::packed::{self, Visit};
@@ -117,9 +117,9 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Val
 
 fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     let limits = shape.settings.sorted_set_limits();
-    let (mut set, budget) = (SortedSetValue::new(), reader.budget());
+    let (mut set, budget) = (SortedSetBuilder::new(limits, shape.seed), reader.budget());
     let mut insert = |member: &[u8], score: f64| {
-        if score.is_nan() || set.insert(member, score, limits, shape.seed).is_some() {
+        if score.is_nan() || set.insert(member, score).is_some() {
             return Err(Error::Corrupt("a sorted set with a duplicate member or a missing score"));
         }
         budget.check(set.heap_bytes())
@@ -136,6 +136,7 @@ fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Resu
             insert(member, score.ok_or(Error::Corrupt("a score"))?)
         })?;
     }
+    let set = set.finish();
     if set.is_empty() { Err(Error::Corrupt("a sorted set")) } else { Ok(Value::sorted_set(set)) }
 }
 

@@ -15,7 +15,7 @@ pub(crate) mod removing;
 pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, Scope, SortedSetValue, Value};
+use quorate_keyspace::{Entry, Scope, SortedSetBuilder, SortedSetValue, Value};
 
 use crate::blocking::Popped;
 use crate::{Error, EventClass, Read, Write};
@@ -49,11 +49,11 @@ impl Write<'_> {
         members: impl IntoIterator<Item = (M, f64)>,
     ) -> SortedSetValue {
         let (limits, seed) = (self.state.settings.sorted_set_limits(), self.state.keyspace.seed());
-        let mut set = SortedSetValue::new();
+        let mut set = SortedSetBuilder::new(limits, seed);
         for (member, score) in members {
-            set.insert(member.as_ref(), score, limits, seed);
+            set.insert(member.as_ref(), score);
         }
-        set
+        set.finish()
     }
 
     /// As [`Write::new_sorted_set`], unless the set would pass the memory ceiling beside `buffer_bytes` of temporary memory.
@@ -65,14 +65,14 @@ impl Write<'_> {
         let (limits, seed) = (self.state.settings.sorted_set_limits(), self.state.keyspace.seed());
         let bytes_max =
             self.state.growth_bytes_max().min(self.state.free_bytes().saturating_sub(buffer_bytes));
-        let mut set = SortedSetValue::new();
+        let mut set = SortedSetBuilder::new(limits, seed);
         for (member, score) in members {
-            set.insert(member.as_ref(), score, limits, seed);
+            set.insert(member.as_ref(), score);
             if set.heap_bytes() > bytes_max {
                 return Err(Error::MemoryCeiling);
             }
         }
-        Ok(set)
+        Ok(set.finish())
     }
 
     /// Replaces the key with a result, or deletes it if the result is empty. Returns the number of members.

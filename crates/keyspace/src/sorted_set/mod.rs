@@ -4,6 +4,7 @@
 //! Ranges by score, name or rank all reduce to ranges of ranks; see [`SortedSetValue::partition_point`]. The tree and
 //! the table share the bytes of long members.
 
+mod builder;
 mod compact;
 mod packed_scores;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use crate::blob::UNSHARED_BYTES_MAX;
 use crate::cow_tree::{CowTree, TreeItem, TreeIter};
 use crate::small::{MutableForm, Repr};
 use crate::{Blob, CowMap, CursorFormat, Seed, size_class};
+pub use builder::SortedSetBuilder;
 use packed_scores::{PackedScores, PackedScoresIter};
 pub(crate) use packed_scores::{push_scored, split_scored};
 
