@@ -29,7 +29,7 @@ impl PasswordHash {
 
     /// Formats the hash as 64 hexadecimal digits.
     pub fn to_hex(self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        format!("{:x}", sha2::digest::Output::<Sha256>::from(self.0))
     }
 }
 

@@ -102,9 +102,13 @@ impl Emulation {
 impl ClusterEmulation for Emulation {
     fn answer(&self, client: &ClientOrigin, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
         let node = &self.node;
-        let query =
-            Query { facts: node.facts(), admission: node.admission(), readiness: node.readiness(), client };
-        self.topology.answer(&query, args, reply)
+        let query = || Query {
+            facts: node.facts(),
+            admission: node.admission(),
+            readiness: node.readiness(),
+            client,
+        };
+        self.topology.answer(query, args, reply)
     }
 
     fn tls_port(&self) -> u16 {
@@ -126,7 +130,12 @@ impl Topology {
         Shard::of(&view, self.all_masters, uses_tls, tls_port)
     }
 
-    fn answer(&self, query: &Query<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+    fn answer<'a>(
+        &self,
+        query: impl FnOnce() -> Query<'a>,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Result<(), Error> {
         let name = String::from_utf8_lossy(&args[1][..args[1].len().min(128)]);
         let subcommand = name.to_ascii_lowercase();
         let arguments = |count: usize| {
@@ -136,7 +145,7 @@ impl Topology {
                 Err(Error::WrongArity(format!("cluster|{subcommand}").into()))
             }
         };
-        let shard = |count: usize| arguments(count).map(|()| self.shard(query));
+        let shard = |count: usize| arguments(count).map(|()| self.shard(&query()));
         match subcommand.as_str() {
             "slots" => shard(0)?.slots(reply)?,
             "shards" => shard(0)?.shards(reply)?,

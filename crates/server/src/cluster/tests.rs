@@ -40,7 +40,7 @@ impl Fixture {
             },
         };
         let mut reply = Reply::new(Protocol::Resp2);
-        if let Err(error) = self.topology.answer(&query, Args::new(&args), &mut reply) {
+        if let Err(error) = self.topology.answer(|| query, Args::new(&args), &mut reply) {
             return error.to_string();
         }
         let text = String::from_utf8_lossy(reply.as_bytes()).replace("\r\n", "|");
