@@ -357,10 +357,18 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let requests_max = if self.session.must_authenticate() { 1 } else { self.meter.requests_max() };
         self.session.refresh();
         self.decoder.set_limits(self.session.limits());
+        let mut decoded_bytes = 0;
         while self.requests.len() < requests_max {
             match self.decoder.decode(&mut self.input.bytes) {
-                Ok(Some(request)) => self.requests.push_back(request),
-                Ok(None) => break,
+                Ok(Some(request)) => {
+                    decoded_bytes += request.frame_bytes();
+                    self.requests.push_back(request);
+                }
+                Ok(None) => {
+                    let bytes_max = || self.meter.group_bytes_max();
+                    let read = self.input.read_more(&mut self.reader, decoded_bytes, bytes_max)?;
+                    self.on_read(Ok(read));
+                }
                 Err(error) => return Some(error),
             }
         }

@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
+use futures_util::FutureExt;
 use quorate_engine::session::{ConnectedClient, Tunables};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
@@ -64,6 +65,24 @@ impl Input {
         self.received = self.received.saturating_add(read);
         self.allocated = self.allocated.max(self.bytes.capacity());
         Poll::Ready(Ok(read))
+    }
+
+    /// Reads what has already arrived behind `decoded_bytes` of requests, so that a pipeline of large requests does not
+    /// take a log entry for each. Returns `None` if there is nothing, or the input has reached `bytes_max`. The next
+    /// ordinary read reports an error or the end of the input, after the requests have started.
+    pub(super) fn read_more(
+        &mut self,
+        reader: &mut (impl AsyncRead + Unpin),
+        decoded_bytes: usize,
+        bytes_max: impl FnOnce() -> usize,
+    ) -> Option<usize> {
+        let input_bytes = decoded_bytes + self.bytes.len();
+        // A read that returned less had room for more.
+        if decoded_bytes == 0 || input_bytes < SPARE_BYTES_MIN || input_bytes >= bytes_max() {
+            return None;
+        }
+        let read = poll_fn(|context| self.poll_read(reader, context, false)).now_or_never();
+        read?.ok().filter(|read| *read > 0)
     }
 
     /// Not inlined, so that other reads do not pay for its stack frame.

@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use quorate_engine::session::{
-    BufferUsage, ClientAccount, ConnectedClient, GROUP_REQUESTS_MAX, ServerContext, Tunables,
+    BufferUsage, ClientAccount, ConnectedClient, GROUP_BYTES_MAX, GROUP_REQUESTS_MAX, ServerContext, Tunables,
 };
 use quorate_resp::Request;
 
@@ -106,6 +106,11 @@ impl Meter {
     /// The most requests to decode at a time.
     pub(super) fn requests_max(&self) -> usize {
         (self.account.request_allowance_bytes() / REQUEST_BYTES).clamp(REQUESTS_MIN, GROUP_REQUESTS_MAX)
+    }
+
+    /// The input after which nothing more is read for the same group.
+    pub(super) fn group_bytes_max(&self) -> usize {
+        if self.is_short() { 0 } else { self.account.request_allowance_bytes().min(GROUP_BYTES_MAX) }
     }
 
     /// Notes the requests that are about to be executed, which may outlive their input buffer.

@@ -1,10 +1,12 @@
 //! Tests of the byte stream: split requests, pipelines, protocol errors and disconnects.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_engine::session::Backend;
+use quorate_engine::session::{Backend, ClientOrigin};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::super::serve_stream;
 use super::{TestServer, bind, encoded, options, until, within};
 use crate::ServeOptions;
 
@@ -136,6 +138,28 @@ async fn a_client_that_writes_all_before_it_reads_is_served() {
     assert!(got == expected);
     expected.clear();
     until("nothing waits", || served.backend.context().output_bytes() == 0).await;
+    served.stop().await;
+}
+
+#[tokio::test]
+async fn a_pipeline_of_large_requests_shares_log_entries() {
+    let served = TestServer::new().await;
+    for (value_bytes, count) in [(10_000, 300), (100_000, 30)] {
+        let (mut pipe, far) = tokio::io::duplex(4 << 20);
+        let pipeline = encoded(&["APPEND", "k", &"v".repeat(value_bytes)]).repeat(count);
+        // The connection finds everything at once, up to its end in the middle of a request.
+        pipe.write_all(&[b"DEL k\r\n", &pipeline[..], &pipeline[..value_bytes / 2]].concat()).await.unwrap();
+        pipe.shutdown().await.unwrap();
+        let (reader, writer) = tokio::io::split(far);
+        let (backend, before) = (Arc::clone(&served.backend), served.backend.rounds().1);
+        within(serve_stream(backend, ClientOrigin::default(), reader, writer, served.shutdown.clone())).await;
+        let mut replies = String::new();
+        pipe.read_to_string(&mut replies).await.unwrap();
+        let lengths = (1..=count).map(|n| format!(":{}", n * value_bytes));
+        assert!(replies.lines().skip(1).eq(lengths), "{replies}");
+        let groups = served.backend.rounds().1 - before;
+        assert!((3..=5).contains(&groups), "{groups} groups for 3 MB in values of {value_bytes} bytes");
+    }
     served.stop().await;
 }
 
