@@ -69,6 +69,10 @@ fn deleted_files_are_reported_and_the_data_is_saved_even_without_a_quorum() {
     let found = finding(&cluster, 0, "data-files-missing", 2);
     assert!(found["remedy"].as_str().is_some_and(|remedy| remedy.starts_with("Do not stop")), "{found}");
     assert_eq!(sample(&cluster, 1, "quorate_data_files_missing"), Some(1.0));
+    let mut status = cluster.binary_command();
+    status.args(["cluster", "status", "--url", &cluster.nodes[0].admin.to_string()]);
+    let status = String::from_utf8_lossy(&status.output().expect("it runs").stdout).into_owned();
+    assert_eq!(status.matches(FILES_MISSING).count(), 3, "{status}");
     churn(&cluster, 0);
     call_ok(&mut cluster.client(1), &["SET", "after", "2"]);
     assert_eq!(saved_value(&cluster, 0, "after").as_deref(), Some("2"));

@@ -96,6 +96,7 @@ impl Inner {
         let running = self.running.get();
         let metrics = running.map(|running| running.raft.metrics()).unwrap_or_default();
         let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
+        let problems = [health.as_ref().err().map(ToString::to_string), self.last_copy.warning()];
         NodeReport {
             version: env!("CARGO_PKG_VERSION").into(),
             uptime_seconds: self.started.elapsed().as_secs(),
@@ -111,7 +112,7 @@ impl Inner {
             memory_bytes: self.shared.memory_bytes(),
             clients: self.context.clients.len() as u64,
             ready: health.is_ok(),
-            trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
+            trouble: Vec::from_iter(problems.into_iter().flatten()).join("; "),
             draining: self.lifecycle.departure() != Departure::Staying,
             feature_level: self.options.feature_level,
             pid: if self.is_simulated { 0 } else { std::process::id() },

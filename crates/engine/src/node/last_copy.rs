@@ -25,6 +25,8 @@ pub(super) const SECTION: &str = "lost-writes";
 /// How long a witness waits for a peer to take its notice.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const FILES_MISSING: &str = "files in data-dir were deleted or moved, and a restart would lose this node's data; save it \
+                             with `quorate backup` before you stop the node";
 
 /// A member that has applied entries which the cluster has lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +51,11 @@ impl LastCopy {
     /// Returns a data file that was missing at the last check.
     pub(super) fn missing_file(&self) -> Option<String> {
         self.missing_file.lock().clone()
+    }
+
+    /// Returns what an operator must know before stopping this node.
+    pub(super) fn warning(&self) -> Option<String> {
+        self.missing_file().map(|_| FILES_MISSING.to_owned())
     }
 
     /// Returns the last lost entry that each witness has, by node ID, as long as it is a member.
@@ -121,11 +128,7 @@ pub(super) async fn check_files(inner: &Inner) -> bool {
     }
     let before = std::mem::replace(&mut *inner.last_copy.missing_file.lock(), missing.clone());
     match (before, &missing) {
-        (None, Some(file)) => tracing::error!(
-            file,
-            "files in data-dir were deleted or moved, and a restart would lose this node's data; save it with \
-             `quorate backup` before you stop the node"
-        ),
+        (None, Some(file)) => tracing::error!(file, "{FILES_MISSING}"),
         (Some(_), None) => tracing::info!("data-dir has all files that the node needs again"),
         _ => {}
     }
