@@ -188,6 +188,9 @@ class HighMemory(Fault):
         super().__init__(cluster)
         self.host.settings["process-memory-max"] = self.LIMIT
         self.keys = []
+        # The remedy's backup adds a second snapshot of all data.
+        for host in cluster.hosts:
+            shell(f"mount -o remount,size=1g {host.data}")
 
     def resident_bytes(self):
         status = pathlib.Path(f"/proc/{self.host.process.pid}/status").read_text()
@@ -208,7 +211,8 @@ class PausedApply(Fault):
     """A slow download of a backup keeps the replaced values in memory, until the node is at its limit."""
 
     finding = "apply-paused"
-    consequences = ("no-fault-tolerance",)
+    # The node's own clients get -BUSY.
+    consequences = ("no-fault-tolerance", "requests-failing")
     node_consequences = ("memory-high",)
     transients = ("memory-filling",)
     node_transients = ("node-not-ready",)
