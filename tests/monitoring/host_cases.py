@@ -7,6 +7,7 @@ import resource
 import secrets
 import signal
 import socket
+import time
 
 from cause_cases import Cause
 from common import issue_certificate, shell
@@ -101,8 +102,11 @@ class CpuQuota(Cause):
         (self.group / file).write_text(str(micros or unlimited))
 
     def tick(self):
-        with contextlib.suppress(ErrorReply):
-            self.client.pipeline([("COMMAND", "INFO", "get")] * 300)
+        # A fixed number of requests could fit into the quota of a fast build.
+        end = time.monotonic() + 1
+        while time.monotonic() < end:
+            with contextlib.suppress(ErrorReply):
+                self.client.pipeline([("COMMAND", "INFO", "get")] * 300)
 
     def repair(self):
         self.set_quota(None)
