@@ -49,17 +49,20 @@ impl Archive {
         segment.map_err(|defect| timeline.file_error(name, defect))
     }
 
-    /// Returns the last entry of a segment, unless the file is missing or unusable.
+    /// Returns the last entry of a segment.
     ///
     /// # Errors
-    /// The store is unreachable.
+    /// The store is unreachable, or the file is missing or unusable.
     pub async fn last_entry(
         &self,
         cluster: ClusterId,
         segment: &SegmentFile,
     ) -> Result<Option<Entry>, Error> {
-        let segment = self.get(cluster, Name::from(segment), body::decode_named_segment).await?;
-        Ok(segment.ok().and_then(|mut segment| segment.entries.pop()))
+        let name = Name::from(segment);
+        match self.get(cluster, name, body::decode_named_segment).await? {
+            Ok(mut segment) => Ok(segment.entries.pop()),
+            Err(defect) => Err(self.timeline(cluster).await?.file_error(name, defect)),
+        }
     }
 
     /// Downloads a snapshot's file. A new file is private to its owner. The valid start of an existing file is kept, so

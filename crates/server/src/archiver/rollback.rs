@@ -32,7 +32,8 @@ pub(super) enum History {
 }
 
 impl Archiver {
-    /// Compares the end of a branch with the applied entries.
+    /// Compares the end of a branch with the applied entries. Fails if that needs a file which is unusable, because an
+    /// upload would hide a rollback for good.
     pub(super) async fn compare(&self, Head { id, end, .. }: Head) -> Result<History, Error> {
         let last = end.last().map(|last| last.index).max(end.gap.map(|gap| gap.last));
         if last > Some(self.node.applied()) {
