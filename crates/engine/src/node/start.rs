@@ -118,6 +118,13 @@ impl Startup {
                 }
             }
         }
+        // A stop that came just before `running` was set has found no Raft to shut down, and waits for its tasks.
+        if stop.is_cancelled()
+            && let Some(running) = inner.running.get()
+        {
+            running.batcher.close();
+            running.shut_down_raft().await;
+        }
     }
 
     async fn start(&mut self) -> Result<(), Error> {
