@@ -526,7 +526,7 @@ const LOG_APPEND_ENTRIES_MAX: u64 = 4096;
 /// Entries that are purged together.
 const PURGE_ENTRIES_MIN: u64 = 10_000;
 
-fn config(options: &RaftOptions) -> Result<Config, Error> {
+pub(crate) fn config(options: &RaftOptions) -> Result<Config, Error> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "quorate".to_owned(),

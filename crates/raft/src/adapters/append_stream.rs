@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// Messages that openraft sends its core for one response: the match index, and the time of contact.
-const CORE_MESSAGES_PER_RESPONSE: u8 = 2;
+pub(super) const CORE_MESSAGES_PER_RESPONSE: u8 = 2;
 
 type Request = AppendEntriesRequest<TypeConfig>;
 type StreamItem = Result<AppendResult<TypeConfig>, RpcError>;

@@ -68,4 +68,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 #[cfg(test)]
+mod openraft_tests;
+#[cfg(test)]
 mod tests;

@@ -56,7 +56,7 @@ impl StateMachine for Steps {
 
 /// A state machine that only counts entries.
 #[derive(Clone, Default)]
-struct Tally(Arc<AtomicUsize>);
+pub(super) struct Tally(Arc<AtomicUsize>);
 
 /// At this count the state machine faults.
 const BROKEN: usize = usize::MAX;
@@ -105,7 +105,7 @@ fn open(disk: &SimDisk, executor: Executor) -> LogStore {
     }
 }
 
-fn stores(disk: &SimDisk, executor: Executor) -> (LogStore, MachineStore, Tally) {
+pub(super) fn stores(disk: &SimDisk, executor: Executor) -> (LogStore, MachineStore, Tally) {
     let (log, tally) = (open(disk, executor), Tally::default());
     let machine = MachineStore::new(&log.storage, &log.replication, Arc::new(Mutex::new(tally.clone())));
     (log, machine, tally)
