@@ -25,7 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tls", &["service"]),
     ("client", &["resp", "tls"]),
     ("archive", &["mutations", "service", "tls"]),
-    ("raft", &["mutations", "raft-types", "settings", "storage", "tls"]),
+    ("raft", &["mutations", "raft-types", "service", "settings", "storage", "tls"]),
     ("machine", &["commands", "keyspace", "mutations", "raft-types", "resp"]),
     ("recovery", &["commands", "keyspace", "machine", "raft-types", "resp", "storage"]),
     (

@@ -31,6 +31,7 @@ mod storage;
 pub(crate) mod tasks;
 mod window;
 
+use quorate_service::Blocking;
 use quorate_storage::Executor;
 use tokio::sync::oneshot;
 
@@ -50,7 +51,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     match executor {
-        Executor::Inline => work(),
+        Executor::Thread => Blocking::Threads.run(work).await,
+        Executor::Inline => Blocking::Inline.run(work).await,
         Executor::Later(later) => {
             let (done, value) = oneshot::channel();
             later.run(Box::new(move || drop(done.send(work()))));
@@ -58,12 +60,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
             let Ok(value) = value.await else { return std::future::pending().await };
             value
         }
-        Executor::Thread => match tokio::task::spawn_blocking(work).await {
-            Ok(value) => value,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // Only a runtime shutdown cancels it, and that ends this task too.
-            Err(_) => std::future::pending().await,
-        },
     }
 }
 
