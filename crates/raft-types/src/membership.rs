@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_or_newer_bytes_are_errors() {
+    fn corrupt_or_newer_bytes_are_errors() {
         let bytes = encode(&joint());
         for cut in 0..bytes.len() {
             assert!(decode(&bytes[..cut]).is_err(), "cut at {cut}");

@@ -28,7 +28,7 @@ struct Shared {
     running: Mutex<BTreeMap<&'static str, AbortHandle>>,
 }
 
-/// A critical task that exited before it was asked to stop.
+/// A critical task that exited before its stop token was cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ended {
     /// The task's name.
@@ -73,7 +73,7 @@ impl CriticalTasks {
         Self { shared: Arc::clone(&self.shared), tasks: tasks.clone(), stop: stop.clone() }
     }
 
-    /// Spawns a task that must run until it is asked to stop.
+    /// Spawns a task that must run until its stop token is cancelled.
     pub fn spawn(&self, task: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(task, Box::pin(work));
     }
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_exit_is_reported_unless_the_task_was_asked_to_stop() {
+    async fn an_exit_is_reported_unless_the_stop_token_was_cancelled() {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let check = async |work: fn(&CriticalTasks), expected: ExitReason| {
             let critical = CriticalTasks::default().until(&stop, &tasks);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_openraft_s_tasks_are_short() {
+    fn openraft_task_names_are_shortened() {
         for (long, expected) in [
             (
                 "tracing::Instrumented<openraft::core::tick::Tick<T>::tick_loop::{{closure}}>",

@@ -69,7 +69,7 @@ pub struct Components<M> {
     /// The last entry that peers report as [committed](Raft::durable_commit). This node's disk may have been rolled back, so
     /// it votes for no candidate that lacks the entry.
     pub peer_committed: Option<LogId>,
-    /// The last entry that a corrupt last group of the log may have held; see [`Raft::missing_entry`].
+    /// The last entry that a corrupt last commit group of the log may have held; see [`Raft::missing_entry`].
     pub missing: Option<LogId>,
     /// The marker file of this node's log; see [`Raft::is_in_doubt`].
     pub marker: UnsyncedMarker,
@@ -103,7 +103,7 @@ pub struct Raft {
     metrics: watch::Receiver<Metrics>,
     /// The highest term in which a quorum is known to have confirmed this node as its leader.
     confirmed: Arc<AtomicU64>,
-    /// Asks the marker task to remove the marker and end.
+    /// Signals the marker task to remove the marker and end.
     closing: CancellationToken,
     marker_done: CancellationToken,
     stopped: CancellationToken,
@@ -168,13 +168,13 @@ impl Raft {
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
         let (members_sender, members) = watch::channel(Arc::default());
         let (metrics_sender, metrics) = watch::channel(raft.current_metrics());
-        let (standings_sender, standings) = watch::channel(());
+        let (state_changed, state_changes) = watch::channel(());
         let publish = observe::publish_leadership(
             raft.clone(),
             transport.clone(),
             leadership_sender,
             members_sender,
-            standings_sender,
+            state_changed,
             stop(),
         );
         tasks.spawn("leadership", publish);
@@ -186,7 +186,7 @@ impl Raft {
         tasks.spawn("watchdog", until_stopped(watchdog.run(leadership.clone()).boxed()));
         tasks.spawn(
             "metrics",
-            observe::publish_metrics(raft.clone(), ticker, metrics_sender, standings, stop()),
+            observe::publish_metrics(raft.clone(), ticker, metrics_sender, state_changes, stop()),
         );
         tasks.spawn("snapshots", policy::run(raft.clone(), ticker, stop()));
         let (closing, marker_done) = (CancellationToken::new(), CancellationToken::new());
@@ -299,7 +299,7 @@ impl Raft {
         self.raft.replication.commit_notices.notify_eagerly(follower);
     }
 
-    /// Tells Raft how to find out whether this node's clients wait for the writes of others, as subscribers do. The leader
+    /// Registers a check of whether this node's clients wait for the writes of others, as subscribers do. The leader
     /// then sends it each commit index immediately. Called for every heartbeat.
     pub fn observe_clients(&self, are_waiting: impl Fn() -> bool + Send + Sync + 'static) {
         self.raft.replication.commit_notices.observe_clients(Box::new(are_waiting));
@@ -425,17 +425,17 @@ impl Raft {
             let mut reports = self.raft.data_metrics();
             let written = async {
                 // The newest snapshot at the last trigger. Triggering again before it changes could write a second one.
-                let mut asked_after = None;
+                let mut triggered_after = None;
                 loop {
                     let newest = reports.borrow_and_update().snapshot;
                     if let Some(covered) = newest.filter(|covered| covered.index >= applied.index) {
                         return Ok(types::log_id(&covered));
                     }
                     // A snapshot that was already running may be too old: trigger again after it.
-                    if asked_after != Some(newest) {
+                    if triggered_after != Some(newest) {
                         self.raft.storage.is_snapshot_paced.store(false, Relaxed);
                         self.raft.trigger().snapshot().await.map_err(|fatal| self.stopped(&fatal))?;
-                        asked_after = Some(newest);
+                        triggered_after = Some(newest);
                     }
                     tokio::select! {
                         changed = reports.changed() => if changed.is_err() {
@@ -468,7 +468,7 @@ impl Raft {
             self.transport.set_raft(None);
             self.closing.cancel();
             // On a hung or full disk the marker stays, and the next start is in doubt.
-            let _is_removed = timeout(MARKER_TIMEOUT, self.marker_done.cancelled()).await;
+            let _ = timeout(MARKER_TIMEOUT, self.marker_done.cancelled()).await;
             self.stopped.cancel();
             self.raft.close_streams();
             // This fails only if the core panicked, which the metrics report.

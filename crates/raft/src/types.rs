@@ -74,15 +74,15 @@ impl fmt::Display for Data {
 pub(crate) struct RejectionResponder(Option<Box<dyn FnOnce(LeaderRejection) + Send>>);
 
 impl RejectionResponder {
-    pub(crate) fn new(refused: impl FnOnce(LeaderRejection) + Send + 'static) -> Self {
-        Self(Some(Box::new(refused)))
+    pub(crate) fn new(rejected: impl FnOnce(LeaderRejection) + Send + 'static) -> Self {
+        Self(Some(Box::new(rejected)))
     }
 }
 
 impl Drop for RejectionResponder {
     fn drop(&mut self) {
-        if let Some(refused) = self.0.take() {
-            refused(LeaderRejection::Stopped);
+        if let Some(rejected) = self.0.take() {
+            rejected(LeaderRejection::Stopped);
         }
     }
 }
@@ -90,15 +90,15 @@ impl Drop for RejectionResponder {
 // openraft's responders are generic over the result, but this one only ever receives that of a write.
 impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RejectionResponder {
     fn on_complete(mut self, result: T) {
-        let Some(refused) = self.0.take() else { return };
+        let Some(rejected) = self.0.take() else { return };
         let outcome = (&result as &dyn Any).downcast_ref::<ClientWriteResult<TypeConfig>>();
         match outcome.expect("only outcomes of writes are reported") {
             Ok(_) => {}
-            Err(ClientWriteError::ForwardToLeader(forward)) => refused(rejection(forward)),
+            Err(ClientWriteError::ForwardToLeader(forward)) => rejected(rejection(forward)),
             Err(ClientWriteError::LogEntryDiscarded(forward)) => {
-                refused(LeaderRejection::Discarded { leader: forward.leader_id.map(NodeId) });
+                rejected(LeaderRejection::Discarded { leader: forward.leader_id.map(NodeId) });
             }
-            Err(_) => refused(LeaderRejection::Retry("the leader is not accepting proposals")),
+            Err(_) => rejected(LeaderRejection::Retry("the leader is not accepting proposals")),
         }
     }
 }

@@ -76,13 +76,15 @@ impl ApplyTrace {
             Some(Step::Snapshot(index)) => (2, index, before.saturating_add(1)),
         };
         if let (Some(file), Ok(frame)) = (&self.file, codec::encode(KIND, &stored)) {
-            let _diagnostic = file.write_at(0, &[IoSlice::new(&frame)]);
+            // The trace is only a diagnostic, so errors are ignored.
+            let _ = file.write_at(0, &[IoSlice::new(&frame)]);
         }
     }
 
     /// Marks this run as ended by a graceful shutdown.
     pub fn finish(&self) {
-        let _diagnostic = self.disk.remove(PATH);
+        // The trace is only a diagnostic, so errors are ignored.
+        let _ = self.disk.remove(PATH);
     }
 }
 
@@ -101,7 +103,7 @@ mod tests {
     use crate::disk::sim::SimDisk;
 
     #[test]
-    fn consecutive_deaths_in_one_step_are_counted() {
+    fn consecutive_crashes_in_one_step_are_counted() {
         let disk = SimDisk::new(1);
         let start = || ApplyTrace::open(Arc::new(disk.clone()));
         assert!(!start().follows_crash());

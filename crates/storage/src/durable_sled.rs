@@ -63,8 +63,8 @@ impl Database {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        // Every commit has had its own fsync.
-        let _nothing_is_pending = guard(|| {
+        // Every commit has had its own fsync, so a failure here loses nothing.
+        let _ = guard(|| {
             drop(self.0.take());
             Ok(())
         });
@@ -115,8 +115,8 @@ impl DurableSled {
     pub(crate) fn open(dir: &Path) -> Result<(Self, Opened), Error> {
         let name = dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
         let existed = dir.join("db").exists();
-        // sled creates files with the umask, so the directory must be private before it does.
-        let _reported_by_sled = disk::make_dir(dir);
+        // sled creates files with the umask, so the directory must be private before it does. sled reports a failure.
+        let _ = disk::make_dir(dir);
         let config = sled::Config::default()
             .path(dir)
             .mode(sled::Mode::HighThroughput)

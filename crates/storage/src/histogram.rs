@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_fall_into_the_bucket_that_bounds_them() {
+    fn a_duration_is_counted_in_the_bucket_that_bounds_it() {
         let histogram = LatencyHistogram::default();
         for micros in [0, 15, 16, 31, 1_000_000_000] {
             histogram.record(Duration::from_micros(micros));

@@ -104,7 +104,7 @@ mod tests {
             let (dir, is_done) = (open_with(root.path(), engine, Executor::Thread), AtomicBool::new(false));
             std::thread::scope(|scope| {
                 scope.spawn(|| {
-                    let _ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+                    let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                         (0..10).for_each(|_| cycle(&dir));
                     }));
                     is_done.store(true, Relaxed);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_to_the_moved_directory_will_do_but_a_copy_will_not() {
+    fn a_link_to_the_moved_directory_is_accepted_but_a_copy_is_not() {
         let parent = tempfile::tempdir().unwrap();
         let (root, moved) = (parent.path().join("data"), parent.path().join("moved"));
         let dir = open(&root, Sled);

@@ -11,13 +11,13 @@ use crate::{
     DataDir, Error, LedgerCheck,
     disk::{self, Disk},
     identity::IDENTITY_PATH,
-    log::SLED_FOLDER,
+    log::SLED_DIR,
 };
 
 /// Directories whose files are moved one by one, in this order.
 const DIRS: [&str; 2] = ["log", "snapshots"];
 /// Database directories, which are moved whole, right after `log`.
-const DATABASES: [&str; 2] = [SLED_FOLDER, "ledger"];
+const DATABASES: [&str; 2] = [SLED_DIR, "ledger"];
 /// Upper bound on `N` in `aside-N`, never reached in practice.
 const QUARANTINES_MAX: u32 = 1000;
 /// The file that holds the reason for the quarantine.

@@ -20,7 +20,7 @@ use crate::{
     id::{Entry, LogId},
     identity::{IDENTITY_PATH, Identity},
     ledger::Ledger,
-    log::{SLED_FOLDER, inspection::Inspection},
+    log::{SLED_DIR, inspection::Inspection},
     snapshot::SnapshotReader,
 };
 
@@ -55,8 +55,8 @@ impl StoppedDir {
             Err(error) => return Err(Error::io("open", IDENTITY_PATH, error)),
         }
         let copy = |name: &str| copy_tree(&root.join(name), &scratch.join(name));
-        let mut log = if root.join(SLED_FOLDER).exists() {
-            copy(SLED_FOLDER).map_err(|error| Error::io("copy", SLED_FOLDER, error))?;
+        let mut log = if root.join(SLED_DIR).exists() {
+            copy(SLED_DIR).map_err(|error| Error::io("copy", SLED_DIR, error))?;
             Inspection::of_sled(scratch)?
         } else {
             Inspection::of_segments(&disk)?

@@ -45,7 +45,8 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        let _shown_by_the_remaining_mount = Command::new("umount").arg("-l").arg(self.0.path()).status();
+        // A failure leaves the mount visible.
+        let _ = Command::new("umount").arg("-l").arg(self.0.path()).status();
     }
 }
 

@@ -522,7 +522,7 @@ fn reading_while_segments_are_recycled() {
 }
 
 #[test]
-fn one_write_and_one_sync_per_group() {
+fn one_write_and_one_fsync_per_commit_group() {
     let disk = SimDisk::new(1);
     let options = LogOptions { segment_bytes: 1 << 20, ..small() };
     let (log, _) = open_sim(&disk, options).unwrap();
@@ -548,5 +548,6 @@ fn a_vote_for_an_earlier_term_is_never_written() {
     };
     let directory = quorate_storage::DataDir::open(Arc::new(SimDisk::new(1)), options).unwrap();
     save_vote(&directory.log, vote(4)).unwrap();
-    let _unreachable = save_vote(&directory.log, vote(3));
+    // This call panics.
+    let _ = save_vote(&directory.log, vote(3));
 }

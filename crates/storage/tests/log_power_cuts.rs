@@ -174,7 +174,8 @@ fn a_segment_that_stays_empty_does_not_end_the_log() {
         let (log, _) = open_sim(&disk, small()).unwrap();
         append(&log, vec![entry_of(1, 0, 3000)]).unwrap();
         disk.cut_power_after(seed % 10);
-        let _torn = append(&log, entries(1, 1..20));
+        // The power cut may tear this append.
+        let _ = append(&log, entries(1, 1..20));
         drop(log);
         disk.restart();
         disk.clear_faults();

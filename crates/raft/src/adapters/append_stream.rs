@@ -1,4 +1,4 @@
-//! The leader's pipelined AppendEntries stream to one peer, and what openraft is told of its responses.
+//! The leader's pipelined AppendEntries stream to one peer, and the acknowledgements that it reports to openraft.
 //!
 //! openraft takes every acknowledgement for a durable one, and commits when a majority has given one. The stream changes
 //! when it learns of them:
@@ -62,7 +62,7 @@ pub(super) struct AppendStream<'s, S> {
     acknowledged: Option<OLogId>,
     /// The last entry for which the follower has given a receipt that counts.
     held: u64,
-    /// The last entry that openraft was told the follower has. It accepts none before the start of the stream.
+    /// The last entry that was reported to openraft as acknowledged. It accepts none before the start of the stream.
     reported: u64,
     /// An acknowledged index whose local fsync completion is still to be delivered. tokio runs the task woken last
     /// first, so delivering it after the response lets the core handle both in one wake-up.
@@ -72,8 +72,8 @@ pub(super) struct AppendStream<'s, S> {
     release: Option<Release>,
     /// Acknowledgements withheld from openraft until every lease holder has the entry too.
     withheld: VecDeque<OLogId>,
-    /// A commit that a learner must be told of once it is durable.
-    untold: Option<OLogId>,
+    /// A commit to send to a learner once it is durable.
+    unsent_commit: Option<OLogId>,
     is_finished: bool,
 }
 
@@ -98,12 +98,12 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
             unreleased: None,
             release: None,
             withheld: VecDeque::new(),
-            untold: None,
+            unsent_commit: None,
             is_finished: false,
         }
     }
 
-    /// Sends requests until there is something to tell openraft.
+    /// Sends requests until there is a result for openraft.
     pub(super) async fn next(&mut self) -> Option<StreamItem> {
         runtime::defer_wakeup(0);
         self.release = None;
@@ -124,12 +124,12 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
                 due.await;
                 replication.outflow.open(activity).await;
             };
-            let untold = index(self.untold.as_ref());
+            let unsent_commit = index(self.unsent_commit.as_ref());
             let is_durable = async {
-                replication.durability.wait_durable(untold).await;
+                replication.durability.wait_durable(unsent_commit).await;
                 replication.outflow.open(activity).await;
             };
-            let (_, answers) = self.client.appending.as_mut()?;
+            let (_, responses) = self.client.appending.as_mut()?;
             let request = tokio::select! {
                 biased;
                 released = replication.durability.released_after(leader, self.reported), if self.held > self.reported => {
@@ -141,8 +141,8 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
                         None => continue,
                     }
                 }
-                answer = answers.recv() => {
-                    match self.on_frame(answer) {
+                received = responses.recv() => {
+                    match self.on_frame(received) {
                         Some(item) => return Some(item),
                         None => continue,
                     }
@@ -151,11 +151,11 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
                     self.polled_at = Instant::now();
                     request
                 }
-                () = is_durable, if is_window_open && self.untold.is_some() => Some(Request {
+                () = is_durable, if is_window_open && self.unsent_commit.is_some() => Some(Request {
                     vote: types::o_vote(self.vote),
                     prev_log_id: self.last_sent,
                     entries: Vec::new(),
-                    leader_commit: self.untold,
+                    leader_commit: self.unsent_commit,
                 }),
             };
             match request {
@@ -182,7 +182,7 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
         let mut options = network.replication.prepare(&network.storage.log, *target, &mut request);
         options.is_lazy = options.is_lazy && self.window.may_delay_fsync();
         let starts_fsync = !options.is_lazy && !request.entries.is_empty();
-        self.untold = committed.filter(|_| request.leader_commit != committed);
+        self.unsent_commit = committed.filter(|_| request.leader_commit != committed);
         let body = message::encode_append(request, options);
         let frame = Frame { class: Class::Request, kind: message::APPEND, id, body };
         self.window.push(Message { id, bytes: frame.body_bytes(), starts_fsync });
@@ -195,9 +195,9 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
     }
 
     /// Handles a response or a receipt, and drops those of earlier streams.
-    fn on_frame(&mut self, answer: Option<Received>) -> Option<StreamItem> {
+    fn on_frame(&mut self, received: Option<Received>) -> Option<StreamItem> {
         let peer = || format!("node {}", self.client.target);
-        let Some(received) = answer else { return Some(self.broken(CallError::Broken(peer()))) };
+        let Some(received) = received else { return Some(self.broken(CallError::Broken(peer()))) };
         if (received.id >> 32) as u32 != self.stream {
             return None;
         }

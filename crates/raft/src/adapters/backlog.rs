@@ -82,8 +82,8 @@ impl Consensus {
     async fn wait_for_core(&self) {
         let (reached, handled) = oneshot::channel::<()>();
         // A core that has stopped drops the request, and holds no entries either.
-        let _stopped = self.external_request(move |_| drop(reached)).await;
-        let _dropped = handled.await;
+        let _ = self.external_request(move |_| drop(reached)).await;
+        let _ = handled.await;
         self.storage.backlog.admitted_bytes.store(0, Relaxed);
     }
 

@@ -108,9 +108,9 @@ pub(crate) struct NoticeTimer {
 }
 
 impl NoticeTimer {
-    /// Waits until the next message is due. The previous one was polled at `asked` and had entries up to `sent`.
-    pub(crate) async fn due(&mut self, notices: &CommitNotices, asked: Instant, sent: u64) {
-        poll_fn(|context| self.poll_due(notices, asked + COMMIT_DELAY, sent, context)).await;
+    /// Waits until the next message is due. The previous one was polled at `polled_at` and had entries up to `sent`.
+    pub(crate) async fn due(&mut self, notices: &CommitNotices, polled_at: Instant, sent: u64) {
+        poll_fn(|context| self.poll_due(notices, polled_at + COMMIT_DELAY, sent, context)).await;
     }
 
     fn poll_due(
@@ -147,10 +147,10 @@ mod tests {
 
     /// Returns how long a notice is delayed while `meanwhile` runs.
     async fn waited(notices: &CommitNotices, sent: u64, meanwhile: impl Future<Output = ()>) -> Duration {
-        let asked = Instant::now();
+        let polled_at = Instant::now();
         let mut follower = notices.timer_for(FOLLOWER);
-        let ((), ()) = tokio::join!(follower.due(notices, asked, sent), meanwhile);
-        asked.elapsed()
+        let ((), ()) = tokio::join!(follower.due(notices, polled_at, sent), meanwhile);
+        polled_at.elapsed()
     }
 
     #[tokio::test(start_paused = true)]

@@ -109,7 +109,7 @@ impl Consensus {
     pub(super) fn spawn_heartbeat(&self, request: AppendEntriesRequest<C>, permit: OwnedSemaphorePermit) {
         let raft = self.raft.clone();
         tokio::spawn(async move {
-            let _response = raft.append_entries(request).await;
+            let _ = raft.append_entries(request).await;
             drop(permit);
         });
     }

@@ -67,8 +67,8 @@ impl LogStore {
         entries.into_iter().map(|entry| types::o_entry(entry).map_err(io::Error::other)).collect()
     }
 
-    /// Returns who wants to know that the entries up to `last` are in this node's memory. Only the leader that has this
-    /// node's settled vote may be told.
+    /// Returns the recipient of the receipt for the entries up to `last`. It can only be the leader that has this
+    /// node's settled vote.
     fn recipient(&self, last: LogId) -> Option<Recipient> {
         let Replication { durability, completions, .. } = &*self.replication;
         let vote = self.elections.settled_vote().filter(|vote| vote.leader == last.leader)?;
@@ -123,7 +123,7 @@ fn is_own(replication: &Replication, id: LogId, vote: Option<Vote>) -> bool {
 }
 
 /// In the callback of an append: returns whether the same fsync covered a later append, whose callback stands for both.
-fn is_followed_in_group(storage: &Storage, last: LogId) -> bool {
+fn is_followed_in_commit_group(storage: &Storage, last: LogId) -> bool {
     let log = storage.log.state();
     log.durable > Some(last) && log.durable > log.purged
 }
@@ -263,7 +263,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let is_lazy = recipient.as_ref().is_some_and(Recipient::is_lazy);
         let done = move |result: Result<(), Arc<quorate_storage::Error>>| {
             match (result, last) {
-                (Ok(()), Some(last)) if is_lazy && is_followed_in_group(&storage, last) => return,
+                (Ok(()), Some(last)) if is_lazy && is_followed_in_commit_group(&storage, last) => return,
                 (Ok(()), Some(last)) => {
                     storage.instruments.synced.record(last.index, now());
                     let vote = elections.settled_vote();

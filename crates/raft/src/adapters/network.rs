@@ -164,18 +164,18 @@ impl Client {
             return Ok(self.rejection());
         }
         let own_state = replication.durability.voter_state();
-        let answer = self.control(kind, message::encode_vote(&request, is_forced), timeout).await?;
-        let (answer, state) = message::decode_vote_response(answer).map_err(format_error)?;
-        if answer.vote_granted && !is_pre_vote {
+        let response = self.control(kind, message::encode_vote(&request, is_forced), timeout).await?;
+        let (response, state) = message::decode_vote_response(response).map_err(format_error)?;
+        if response.vote_granted && !is_pre_vote {
             elections.granted.lock().insert(self.target, candidate);
         }
-        if answer.vote_granted {
+        if response.vote_granted {
             let grant = Grant { is_pre_vote, is_forced, candidate, own_state, voter: self.target, state };
             if tokio::time::timeout(timeout, elections.admit(grant)).await != Ok(true) {
                 return Ok(self.rejection());
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Rejects this node's candidacy with its own vote, since openraft would adopt a later one.
@@ -199,19 +199,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let matched = request.prev_log_id.as_ref().map(types::log_id);
         additions.wants_receipt = replication.durability.on_disk(leader, self.target, matched) < matched;
         let (body, sent) = (message::encode_append(request, additions).concat().into(), Instant::now());
-        let answer = heartbeat::send(&self.network, self.target, body).await.map_err(rpc_error)?;
+        let response = heartbeat::send(&self.network, self.target, body).await.map_err(rpc_error)?;
         let (round_trip, options) = (sent.elapsed(), &self.network.options);
         if let Some(is_slow) = self.round_trips.sample(round_trip, options) {
             heartbeat::log_round_trip(self.target, round_trip, is_slow, options.election_max);
         }
-        if let Some(durable) = message::durable_entry(&answer) {
+        if let Some(durable) = message::durable_entry(&response) {
             replication.durability.confirm(leader, self.target, durable, Confirmation::Durable);
         }
-        if message::has_waiting_clients(&answer) {
+        if message::has_waiting_clients(&response) {
             // Until well after the next heartbeat.
             replication.commit_notices.notify_eagerly_for(self.target, options.election_max);
         }
-        let (result, disk_full) = message::decode_append_response(answer).map_err(format_error)?;
+        let (result, disk_full) = message::decode_append_response(response).map_err(format_error)?;
         self.network.replication.completions.acknowledged(0);
         self.network.replication.record_peer_disk(self.target, disk_full);
         Ok(result)
@@ -295,8 +295,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let timeout = self.network.options.election_max;
-        let answer = self.control(message::TRANSFER, message::encode_transfer(&request), timeout).await?;
-        Ok(match answer.first() {
+        let response = self.control(message::TRANSFER, message::encode_transfer(&request), timeout).await?;
+        Ok(match response.first() {
             Some(0) => Ok(()),
             Some(1) => Err(TransferLeaderError::VoteChanged {
                 expected: *request.from_leader(),

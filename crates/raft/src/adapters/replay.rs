@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_worth_it_when_the_rest_takes_longer_than_writing_one() {
+    fn a_snapshot_is_due_when_replay_takes_longer_than_writing_one() {
         let seconds = Duration::from_secs;
         let mut replay = ReplayTime::default();
         replay.applied(seconds(2));

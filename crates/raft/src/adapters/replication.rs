@@ -69,8 +69,8 @@ impl Replication {
         }
     }
 
-    /// Prepares a message to `target`. A learner is told only the durable commit index, because it may survive a crash of
-    /// all voters.
+    /// Prepares a message to `target`. A learner receives only the durable commit index, because it may survive a
+    /// crash of all voters.
     pub(super) fn prepare(
         &self,
         log: &Log,

@@ -116,7 +116,7 @@ impl Inner {
                 for (link, body, _) in state.heartbeats.values() {
                     let frame = Frame::new(Class::Request, message::APPEND, UNUSED_CALL_ID, body.clone());
                     // A broken or congested connection is left to the consensus thread.
-                    let _unsent = link.try_send(frame);
+                    let _ = link.try_send(frame);
                 }
             }
             self.changed.wait_for(&mut state, (election / 2).saturating_sub(blocked).max(interval));

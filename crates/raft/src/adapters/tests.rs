@@ -278,7 +278,7 @@ fn applied(entries: Vec<OEntry>) -> impl futures_util::Stream<Item = Item> + Unp
 type Item = Result<openraft::storage::EntryResponder<TypeConfig>, std::io::Error>;
 
 #[tokio::test]
-async fn a_snapshot_on_a_full_disk_is_no_fault_and_a_reported_one_is_durable() {
+async fn a_snapshot_on_a_full_disk_is_not_a_fault_and_a_reported_one_is_durable() {
     let disk = SimDisk::new(1);
     let (log, mut machine, tally) = stores(&disk, Executor::Inline);
     machine.apply(applied(vec![entry(0, 10), entry(1, 10)])).await.expect("applied");

@@ -1,8 +1,8 @@
 //! The commit index, and the *durable commit index*: the part of it that is on a majority of disks.
 //!
 //! They differ only while entries are committed by the [memory rule](super::memory_rule), and a crash of all voters
-//! can lose the entries between them. So whatever outlives such a crash is told only the durable commit index: this
-//! node's own disk, learners, and the archive.
+//! can lose the entries between them. So this node's own disk, learners and the archive, which outlive such a crash,
+//! receive only the durable commit index.
 //!
 //! Invariant: `volatile_end` is raised before openraft can learn of a commit by the memory rule. A later commit is
 //! therefore durable.

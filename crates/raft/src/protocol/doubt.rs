@@ -51,7 +51,7 @@ pub(crate) struct Marker {
     last_wanted: Option<Instant>,
     /// This node's vote when it started. During its doubt, no receipt to a later leader counts.
     vote_at_start: Option<LeaderId>,
-    /// A forced election in which this node was asked to vote during its doubt.
+    /// A forced election that has requested this node's vote during its doubt.
     forced: Option<LeaderId>,
     /// The forced election that the file names.
     stored_forced: Option<LeaderId>,

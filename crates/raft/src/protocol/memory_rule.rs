@@ -17,8 +17,8 @@
 //!
 //! - The rule is used only after an entry of this term is on a majority of disks. So every later leader has the log up
 //!   to the [durable commit index](super::commit_index), and earlier terms are never affected.
-//! - The same holds for the last membership entry. A candidate therefore asks the voters that gave the receipts, or
-//!   has a later membership entry and all entries before it.
+//! - The same holds for the last membership entry. A candidate therefore needs votes from the voters that gave the
+//!   receipts, or has a later membership entry and all entries before it.
 //! - The rule is suspended while a released entry has lacked a majority of disks for [`MEMORY_COMMIT_BOUND`].
 
 use std::{
@@ -31,7 +31,7 @@ use quorate_storage::{LeaderId, LogId, NodeId};
 
 /// Entries that are committed, but not on a majority of disks, were all committed within this time.
 pub const MEMORY_COMMIT_BOUND: Duration = Duration::from_millis(100);
-/// When a voter lags this long, the others are told to stop counting, so that they remove their markers.
+/// When a voter lags this long, the leader stops requesting receipts, so that the others remove their markers.
 const LAG_MAX: Duration = Duration::from_millis(500);
 /// When the disks have committed this many entries in a row, fsyncs are no longer delayed.
 const DISK_COMMITS_MAX: u64 = 8;
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn receipts_are_not_wanted_while_a_voter_is_away() {
+    fn receipts_are_not_wanted_while_a_voter_lags() {
         let now = Instant::now();
         let mut rule = established(&[1, 2, 3], now);
         assert!(rule.is_wanted(LEADER, now + LAG_MAX), "an idle voter does not lag");

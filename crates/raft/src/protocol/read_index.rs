@@ -1,9 +1,9 @@
 //! The read index (ReadIndex, Raft thesis, section 6.4), with as few messages as possible.
 //!
-//! openraft confirms leadership with heartbeats to all followers, through the core of every node. Here the leader asks
-//! only as many followers as a quorum needs whether it still has their vote. A follower sends that confirmation along
+//! openraft confirms leadership with heartbeats to all followers, through the core of every node. Here the leader
+//! requests a confirmation of their vote from only as many followers as a quorum needs. A follower sends one along
 //! with its own request, so three nodes need no further message. During a change of voters, right after an election, or
-//! without a quorum, openraft supplies the index and all voters are asked. openraft's own confirmation is not enough:
+//! without a quorum, openraft supplies the index and all voters are queried. openraft's own confirmation is not enough:
 //! it counts a late response to entries for every later empty message too, so a deposed leader can appear confirmed.
 //!
 //! The index is safe for a read that began before the call:
@@ -11,7 +11,7 @@
 //!   are fsynced before they are granted, so no later leader existed when the read began.
 //! - The index is the last commit that this leader announced or applied, and nobody learns of its commits in any other
 //!   way. It is used only once it is of this term, so it covers the commits of earlier leaders.
-//! - The voters are read before any is asked. A disjoint quorum can only arise after a joint configuration, during
+//! - The voters are read before any is queried. A disjoint quorum can only arise after a joint configuration, during
 //!   which this path is not used.
 
 use quorate_mutations::Mutation;

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_from_before_the_ticket_is_not_enough_and_a_silent_peer_is_ignored() {
+    fn a_turn_needs_reports_newer_than_the_ticket_except_from_unresponsive_peers() {
         assert!(!is_turn(1, None, 0, 2));
         assert!(is_turn(1, None, 0, 3));
         assert!(!is_turn(1, Some(WRITING), 2, 4));

@@ -30,7 +30,7 @@ use crate::{
     wire::message,
 };
 
-/// If the first followers have not responded after this long, all others are asked too.
+/// If the first followers have not responded after this long, all others are queried too.
 const HEDGE_DELAY: Duration = Duration::from_millis(5);
 
 const NO_QUORUM: LeaderRejection = LeaderRejection::Retry("a quorum has not confirmed the leader");
@@ -59,7 +59,7 @@ impl LeadershipAck {
 /// The state of read index requests, and this node's own lease.
 #[derive(Debug)]
 pub(crate) struct ReadState {
-    /// The follower that completed the last quorum; it is asked first.
+    /// The follower that completed the last quorum; it is queried first.
     fastest: Mutex<NodeId>,
     /// The epoch of `until`.
     started: Instant,

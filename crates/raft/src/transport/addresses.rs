@@ -109,8 +109,8 @@ impl Transport {
             addresses.nodes.keys().copied().filter(has_name).collect()
         };
         // An attempt at the old address would run into its timeout first.
-        self.inner.links.lock().retain(|(to, _), slot| {
-            !nodes.contains(to) || slot.state.lock().link.as_ref().is_some_and(|link| !link.is_broken())
+        self.inner.links.lock().retain(|(to, _), shared| {
+            !nodes.contains(to) || shared.state.lock().link.as_ref().is_some_and(|link| !link.is_broken())
         });
     }
 
@@ -158,14 +158,14 @@ mod tests {
         addresses.configured.insert(3, "listed".into());
         assert!(addresses.member(NODE, 3, "member"));
         assert_eq!(addresses.of(NODE), ["listed", "member"], "by its number, whatever its id is");
-        assert!(addresses.advertised(NODE, "told"));
-        assert_eq!(addresses.of(NODE), ["told", "listed", "member"]);
+        assert!(addresses.advertised(NODE, "advertised"));
+        assert_eq!(addresses.of(NODE), ["advertised", "listed", "member"]);
         assert!(
-            !addresses.advertised(NODE, "told") && !addresses.member(NODE, 3, "member"),
+            !addresses.advertised(NODE, "advertised") && !addresses.member(NODE, 3, "member"),
             "nothing is new"
         );
-        addresses.configured.insert(3, "told".into());
-        assert_eq!(addresses.of(NODE), ["told", "member"], "no address twice");
+        addresses.configured.insert(3, "advertised".into());
+        assert_eq!(addresses.of(NODE), ["advertised", "member"], "no address twice");
     }
 
     #[test]
@@ -175,12 +175,12 @@ mod tests {
         addresses.member(NODE, 3, "member");
         addresses.reached(NODE, "member");
         assert_eq!(addresses.of(NODE), ["member", "listed"]);
-        assert!(addresses.advertised(NODE, "told"));
-        assert_eq!(addresses.of(NODE), ["told", "listed", "member"]);
+        assert!(addresses.advertised(NODE, "advertised"));
+        assert_eq!(addresses.of(NODE), ["advertised", "listed", "member"]);
         addresses.reached(NODE, "listed");
         assert!(!addresses.member(NODE, 3, "listed"), "the membership follows");
-        assert_eq!(addresses.of(NODE), ["listed", "told"]);
+        assert_eq!(addresses.of(NODE), ["listed", "advertised"]);
         assert!(addresses.member(NODE, 3, "elsewhere"));
-        assert_eq!(addresses.of(NODE), ["told", "listed", "elsewhere"]);
+        assert_eq!(addresses.of(NODE), ["advertised", "listed", "elsewhere"]);
     }
 }

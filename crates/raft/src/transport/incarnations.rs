@@ -106,8 +106,8 @@ impl Transport {
     /// Lets the next call to a node connect at once.
     pub(crate) fn end_backoff(&self, node: NodeId) {
         let links = self.inner.links.lock();
-        for (_, slot) in links.iter().filter(|((to, _), _)| *to == node) {
-            let mut state = slot.state.lock();
+        for (_, shared) in links.iter().filter(|((to, _), _)| *to == node) {
+            let mut state = shared.state.lock();
             (state.failures, state.not_before) = (0, None);
         }
     }
@@ -133,14 +133,14 @@ mod tests {
         let incarnations = Incarnations::default();
         let peer = |node, incarnation| PeerIdentity { cluster: 7, node: NodeId(node), incarnation };
         let connected = |peer| incarnations.connected(peer, IpAddr::from([127, 0, 0, 1]));
-        let told =
+        let known =
             |node| (incarnations.of(NodeId(node)).incarnation, incarnations.of(NodeId(node)).connections);
         let (old, new) = (connected(peer(1, 4)), connected(peer(1, 5)));
-        assert_eq!((told(1), told(2)), ((5, 2), (0, 0)));
+        assert_eq!((known(1), known(2)), ((5, 2), (0, 0)));
         drop(new);
-        assert_eq!(told(1), (5, 1));
+        assert_eq!(known(1), (5, 1));
         drop(old);
-        assert_eq!(told(1), (5, 0));
+        assert_eq!(known(1), (5, 0));
         assert!(connected(peer(0, 1)).is_none(), "it has no name");
         assert!(connected(PeerIdentity { cluster: 0, ..peer(3, 1) }).is_none(), "it has no cluster");
     }

@@ -244,7 +244,7 @@ impl Link {
             pending.insert(id, sender);
         }
         // Unregisters the call however it ends, including cancellation.
-        let _forget = PendingCall { link: self, id };
+        let _guard = PendingCall { link: self, id };
         let exchange = async {
             self.send(Frame { class: Class::Request, kind, id, body }).await?;
             response.await.unwrap_or_else(|_| Err(self.error()))

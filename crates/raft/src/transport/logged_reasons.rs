@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_rejection_that_keeps_recurring_has_lasted() {
+    fn only_a_recurring_rejection_counts_as_persistent() {
         let (recurring, start) = (RecurringReasons::default(), Instant::now());
         let has_lasted = |seconds| recurring.has_lasted("starting", start + Duration::from_secs(seconds));
         assert_eq!([0, 1, 30, 32, 34, 35].map(has_lasted), [false, false, false, false, false, true]);

@@ -224,7 +224,7 @@ struct Inner {
     ticker: AlignedTicker,
     state: RwLock<State>,
     /// Ordered, so that a simulation closes connections in the same order each time.
-    links: Mutex<BTreeMap<(NodeId, Channel), Arc<LinkSlot>>>,
+    links: Mutex<BTreeMap<(NodeId, Channel), Arc<SharedLink>>>,
     incarnations: incarnations::Incarnations,
     visits: visits::Visits,
     /// Notified when an incoming [`Channel::Forward`] connection times out.
@@ -292,14 +292,14 @@ impl Inner {
 
 /// A shared connection for calls, opened on first use and reopened when it breaks.
 #[derive(Default)]
-struct LinkSlot {
-    state: Mutex<SlotState>,
+struct SharedLink {
+    state: Mutex<SharedLinkState>,
 }
 
 type Connecting = Shared<BoxFuture<'static, Result<Link, CallError>>>;
 
 #[derive(Default)]
-struct SlotState {
+struct SharedLinkState {
     link: Option<Link>,
     connecting: Option<Connecting>,
     failures: u32,
@@ -523,9 +523,9 @@ impl Transport {
     /// Returns the shared connection for calls. An attempt continues if its caller gives up, so callers with short
     /// timeouts eventually succeed.
     pub(crate) async fn link(&self, to: NodeId, channel: Channel) -> Result<Link, CallError> {
-        let slot = Arc::clone(self.inner.links.lock().entry((to, channel)).or_default());
+        let shared = Arc::clone(self.inner.links.lock().entry((to, channel)).or_default());
         let connecting = {
-            let mut state = slot.state.lock();
+            let mut state = shared.state.lock();
             if let Some(link) = state.link.as_ref().filter(|link| !link.is_broken()) {
                 return Ok(link.clone());
             }
@@ -536,7 +536,7 @@ impl Transport {
                         return Err(error);
                     }
                     let target = self.target(to, channel)?;
-                    let connecting = self.connect(target, Arc::clone(&slot));
+                    let connecting = self.connect(target, Arc::clone(&shared));
                     state.connecting = Some(connecting.clone());
                     tokio::spawn(connecting.clone());
                     connecting
@@ -546,13 +546,13 @@ impl Transport {
         connecting.await
     }
 
-    fn connect(&self, target: Target, slot: Arc<LinkSlot>) -> Connecting {
+    fn connect(&self, target: Target, shared: Arc<SharedLink>) -> Connecting {
         let (inner, to) = (Arc::clone(&self.inner), target.node);
         async move {
             let options = &inner.options;
             let result = Link::calls(&inner, target).await;
             inner.record_attempt(to, result.as_ref());
-            let mut state = slot.state.lock();
+            let mut state = shared.state.lock();
             state.connecting = None;
             match &result {
                 Ok(link) => {
@@ -574,7 +574,7 @@ impl Transport {
     }
 }
 
-impl SlotState {
+impl SharedLinkState {
     fn error_during_backoff(&self) -> Option<CallError> {
         let not_before = self.not_before?;
         (Instant::now() < not_before).then(|| self.last_error.clone()).flatten()

@@ -90,7 +90,7 @@ impl TcpNet {
         // With few packets in flight, only the retransmission timer detects a loss. This option keeps its first six
         // timeouts from doubling. Some sandboxes do not support it.
         #[cfg(target_os = "linux")]
-        let _or_they_double = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
+        let _ = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
         let (reader, writer) = stream.into_split();
         Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer })
     }

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_that_is_added_again_is_known_once() {
+    fn adding_a_secret_twice_stores_it_once() {
         let secrets = Secrets::default();
         for secret in ["old", "new", "old"] {
             secrets.clone().add(secret.into());

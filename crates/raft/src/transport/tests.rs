@@ -204,7 +204,7 @@ async fn a_node_without_identity_remembers_members_that_know_the_secret() {
 }
 
 #[tokio::test]
-async fn connections_come_back_after_a_restart_at_another_address() {
+async fn connections_are_restored_after_a_restart_at_another_address() {
     let (one, two, _) = pair().await;
     let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), TEST_TIMEOUT);
     assert!(call().await.is_ok());
@@ -229,7 +229,7 @@ async fn impostor(who: PeerIdentity) -> String {
 }
 
 #[tokio::test]
-async fn a_node_is_found_behind_addresses_that_lead_to_others() {
+async fn addresses_that_reach_another_node_are_skipped() {
     let (one, two, _) = pair().await;
     let here = two.local_addr().to_string();
     let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), TEST_TIMEOUT);
@@ -293,8 +293,8 @@ fn tls(dir: &std::path::Path, ca: &Authority, name: &str, host: &str, both: bool
 }
 
 #[tokio::test]
-async fn nodes_speak_tls_by_the_rules_and_say_why_if_not() {
-    let dir = tempfile::tempdir().expect("a folder");
+async fn tls_is_enforced_and_failures_name_their_cause() {
+    let dir = tempfile::tempdir().expect("a directory");
     let (ours, foreign) = (Authority::new("ours"), Authority::new("foreign"));
     let secure = |name: &str, ca: &Authority, host: &str, both| Some(tls(dir.path(), ca, name, host, both));
     let good = |name: &str, both| secure(name, &ours, "127.0.0.1", both);

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_limit_is_refused_before_it_is_waited_for() {
+    fn an_oversized_frame_is_rejected_before_its_body_is_read() {
         let frame = Frame::new(Class::Request, 1, 1, Bytes::from(vec![0; 101]));
         assert!(decode(&mut sent(&frame), 100).is_err());
         assert!(matches!(decode(&mut sent(&frame), 101), Ok(Ok(_))));

@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_those_who_know_the_secret_get_in() {
+    async fn a_handshake_needs_the_secret() {
         let secret = &["secret"][..];
         assert_eq!(handshake(&[], &[], true).await, (true, String::new()));
         assert_eq!(handshake(secret, secret, true).await, (true, String::new()));
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_gives_its_reason() {
+    async fn a_rejected_handshake_gives_its_reason() {
         let (accepted, reason) = handshake(&[], &[], false).await;
         assert!(!accepted && reason.contains("another cluster"), "{reason}");
     }

@@ -8,7 +8,7 @@ use quorate_storage::disk::sim::Operation;
 use crate::harness::{Cluster, Node, TEST_TIMEOUT, propose_until_applied, test_options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_sync_stops_the_node_with_its_reason_and_the_others_go_on() {
+async fn a_failed_sync_stops_the_node_with_its_reason_and_the_others_continue() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     let broken = (1..=3).find(|id| *id != leader).expect("three nodes run");
@@ -59,7 +59,7 @@ async fn a_node_that_has_lost_committed_entries_elects_nobody_without_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_has_lost_what_it_confirmed_is_sent_it_again() {
+async fn acknowledged_entries_that_a_follower_has_lost_are_resent() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     propose_until_applied(&cluster, 0).await;
     cluster.agree(1).await;
@@ -112,8 +112,8 @@ async fn full_disks_keep_the_leader_serving_reads_until_space_returns() {
     let members = leader.raft.members();
     leader.until("the news of full disks", |now| now.full_peers.len() == 2 && now.is_full(&members)).await;
 
-    let refused = leader.raft.transfer_leader(NodeId(full[0])).await.expect_err("it could not lead");
-    assert!(refused.to_string().contains("is full"), "{refused}");
+    let error = leader.raft.transfer_leader(NodeId(full[0])).await.expect_err("it could not lead");
+    assert!(error.to_string().contains("is full"), "{error}");
     stays_readable(leader).await;
     assert_eq!((leader.raft.metrics().term, leader.raft.metrics().role), (term, Role::Leader));
 
@@ -147,7 +147,7 @@ async fn entries_applied_on_a_full_disk_are_not_reported_as_durable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_full_disk_does_not_hand_over_to_nodes_that_are_full_as_well() {
+async fn a_leader_with_a_full_disk_does_not_transfer_leadership_to_full_nodes() {
     // The leader checks its disk more often than the followers report theirs.
     let options = RaftOptions { policy_interval: Duration::from_millis(1), ..test_options() };
     let cluster = Cluster::formed(3, options).await;
@@ -169,7 +169,7 @@ async fn a_leader_with_a_full_disk_does_not_hand_over_to_nodes_that_are_full_as_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_full_disk_hands_over_while_proposals_go_on() {
+async fn a_leader_with_a_full_disk_transfers_leadership_during_proposals() {
     let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     leader.propose(0, 100).await;
@@ -180,7 +180,7 @@ async fn a_leader_with_a_full_disk_hands_over_while_proposals_go_on() {
     // There is always an entry that no node has written yet.
     let more = async {
         loop {
-            let _refused = leader.raft.propose(bytes::Bytes::from_static(b"more"), |_| {}).await;
+            let _ = leader.raft.propose(bytes::Bytes::from_static(b"more"), |_| {}).await;
             tokio::time::sleep(Duration::from_micros(200)).await;
         }
     };

@@ -153,14 +153,14 @@ pub(crate) async fn propose_until_applied(cluster: &Cluster, number: u64) {
     loop {
         let leader = cluster.leader().await;
         let before = leader.seen().count;
-        let (told, refused) = rejections();
-        leader.raft.propose(data(number), refused()).await.expect("Raft runs");
-        leader.until("an outcome", |_| leader.seen().count > before || !told.lock().is_empty()).await;
-        if told.lock().is_empty() {
+        let (rejected, on_rejection) = rejections();
+        leader.raft.propose(data(number), on_rejection()).await.expect("Raft runs");
+        leader.until("an outcome", |_| leader.seen().count > before || !rejected.lock().is_empty()).await;
+        if rejected.lock().is_empty() {
             return;
         }
-        assert!(told.lock().iter().all(is_certain), "{:?}", told.lock());
-        assert!(tokio::time::Instant::now() < deadline, "{:?}", told.lock());
+        assert!(rejected.lock().iter().all(is_certain), "{:?}", rejected.lock());
+        assert!(tokio::time::Instant::now() < deadline, "{:?}", rejected.lock());
     }
 }
 
@@ -380,11 +380,11 @@ pub(crate) type Callback = Box<dyn FnOnce(LeaderRejection) + Send>;
 
 /// Returns the recorded rejections, and a factory of callbacks that record them.
 pub(crate) fn rejections() -> (Arc<Mutex<Vec<LeaderRejection>>>, impl Fn() -> Callback) {
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let keeper = Arc::clone(&told);
+    let rejected = Arc::new(Mutex::new(Vec::new()));
+    let shared = Arc::clone(&rejected);
     let callback = move || {
-        let told = Arc::clone(&keeper);
-        Box::new(move |why| told.lock().push(why)) as Callback
+        let rejected = Arc::clone(&shared);
+        Box::new(move |why| rejected.lock().push(why)) as Callback
     };
-    (told, callback)
+    (rejected, callback)
 }

@@ -11,7 +11,7 @@ fn set(ids: impl IntoIterator<Item = u64>) -> BTreeSet<NodeId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_join_as_learners_become_voters_and_leave_the_leader_too() {
+async fn a_learner_becomes_a_voter_and_the_leader_is_removed() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     cluster.leader().await.propose(0, 200).await;
     cluster.agree(200).await;
@@ -69,7 +69,7 @@ async fn a_cluster_is_formed_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
+async fn leadership_moves_to_the_chosen_node_and_not_to_an_unresponsive_one() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     cluster.leader().await.propose(0, 100).await;
     cluster.agree(100).await;
@@ -82,8 +82,8 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
     let leader = cluster.leader().await.id.0;
     let follower = (1..=3).find(|id| *id != leader).expect("three nodes run");
     cluster.node(follower).until("news of the leader", |now| now.leader == Some(NodeId(leader))).await;
-    let answer = cluster.node(follower).raft.transfer_leader(NodeId(follower)).await;
-    assert!(matches!(answer, Err(Error::NotLeader { leader: Some(id) }) if id.0 == leader), "{answer:?}");
+    let result = cluster.node(follower).raft.transfer_leader(NodeId(follower)).await;
+    assert!(matches!(result, Err(Error::NotLeader { leader: Some(id) }) if id.0 == leader), "{result:?}");
 
     cluster.stop(follower).await;
     let node = cluster.node(leader);
@@ -92,8 +92,8 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
         now.since_response.get(&NodeId(follower)).copied().flatten().is_some_and(|since| since > limit)
     })
     .await;
-    let answer = node.raft.transfer_leader(NodeId(follower)).await;
-    assert!(matches!(answer, Err(Error::Unsafe(_))), "{answer:?}");
+    let result = node.raft.transfer_leader(NodeId(follower)).await;
+    assert!(matches!(result, Err(Error::Unsafe(_))), "{result:?}");
     node.propose(100, 10).await;
     cluster.agree(110).await;
     cluster.shutdown().await;

@@ -16,13 +16,13 @@ use crate::harness::{Cluster, data, is_certain, propose_until_applied, rejection
 async fn ten_thousand_proposals_reach_all_nodes_in_one_order() {
     let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
-    let (told, refused) = rejections();
+    let (rejected, on_rejection) = rejections();
     for number in 0..10_000 {
-        leader.raft.propose(data(number), refused()).await.expect("Raft runs");
+        leader.raft.propose(data(number), on_rejection()).await.expect("Raft runs");
     }
-    leader.until("outcomes", |_| leader.seen().count + told.lock().len() as u64 == 10_000).await;
+    leader.until("outcomes", |_| leader.seen().count + rejected.lock().len() as u64 == 10_000).await;
     // A leader that keeps its quorum refuses nothing; one on a busy machine may lose it for a moment.
-    assert!(told.lock().iter().all(is_certain));
+    assert!(rejected.lock().iter().all(is_certain));
     cluster.agree(leader.seen().count).await;
     let metrics = leader.until("replication of everything", |now| {
         now.replication.values().all(|matched| matched.map(|id| id.index) == now.last_log)
@@ -32,17 +32,19 @@ async fn ten_thousand_proposals_reach_all_nodes_in_one_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_refuses_and_names_the_leader() {
+async fn a_follower_rejects_proposals_and_names_the_leader() {
     let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id;
     let follower = cluster.running().find(|node| node.id != leader).expect("three nodes run");
     follower.until("news of the leader", |now| now.leader == Some(leader)).await;
-    let (told, refused) = rejections();
-    follower.raft.propose(data(0), refused()).await.expect("Raft runs");
+    let (rejected, on_rejection) = rejections();
+    follower.raft.propose(data(0), on_rejection()).await.expect("Raft runs");
     let expected = LeaderRejection::NotLeader { leader: Some(leader) };
-    retry("the refusal", || async { if told.lock().is_empty() { Err(Error::InProgress) } else { Ok(()) } })
-        .await;
-    assert_eq!(told.lock().first(), Some(&expected));
+    retry("the refusal", || async {
+        if rejected.lock().is_empty() { Err(Error::InProgress) } else { Ok(()) }
+    })
+    .await;
+    assert_eq!(rejected.lock().first(), Some(&expected));
     assert_eq!(follower.raft.read_index().await, Err(expected));
     cluster.shutdown().await;
 }
@@ -62,8 +64,7 @@ async fn a_killed_leader_loses_nothing_that_was_applied_and_comes_back() {
         next.raft.read_index().await.map_err(|_| Error::InProgress)
     })
     .await;
-    next.until("what the read index asks for", |now| now.applied.is_some_and(|id| id.index >= read_index))
-        .await;
+    next.until("the read index is applied", |now| now.applied.is_some_and(|id| id.index >= read_index)).await;
     assert_eq!(
         (next.seen().count, next.seen().digest),
         (2000, digest),
@@ -146,12 +147,12 @@ async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_proposal_to_a_new_leader_is_not_refused() {
+async fn the_first_proposal_to_a_new_leader_is_not_rejected() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     for round in 0..3 {
         let old = cluster.leader().await.id.0;
         cluster.kill(old).await;
-        let (told, refused) = rejections();
+        let (rejected, on_rejection) = rejections();
         // Not `leader()`, which waits until others follow: the very first moment counts.
         let mut watches: Vec<_> = cluster.running().map(|node| (node, node.raft.leadership())).collect();
         let (a, b) = watches.split_at_mut(1);
@@ -159,9 +160,9 @@ async fn the_first_proposal_to_a_new_leader_is_not_refused() {
             _ = a[0].1.wait_for(|now| now.leader_is_me) => a[0].0,
             _ = b[0].1.wait_for(|now| now.leader_is_me) => b[0].0,
         };
-        first.raft.propose(data(round), refused()).await.expect("Raft runs");
+        first.raft.propose(data(round), on_rejection()).await.expect("Raft runs");
         first.until_count(round + 1).await;
-        assert_eq!(*told.lock(), []);
+        assert_eq!(*rejected.lock(), []);
         cluster.boot(old).await;
         cluster.agree(round + 1).await;
     }
@@ -176,8 +177,8 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
         cluster.stop(id).await;
     }
     let alone = cluster.node(leader);
-    let (told, refused) = rejections();
-    alone.raft.propose(data(0), refused()).await.expect("Raft runs");
+    let (rejected, on_rejection) = rejections();
+    alone.raft.propose(data(0), on_rejection()).await.expect("Raft runs");
     let read_index = alone.raft.read_index().await;
     assert!(
         matches!(read_index, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })),
@@ -191,7 +192,8 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
     }
     propose_until_applied(&cluster, 1).await;
     let node = cluster.node(leader);
-    node.until("an outcome of both proposals", |_| node.seen().count + told.lock().len() as u64 >= 2).await;
+    node.until("an outcome of both proposals", |_| node.seen().count + rejected.lock().len() as u64 >= 2)
+        .await;
     cluster.shutdown().await;
 }
 
@@ -248,7 +250,7 @@ async fn an_ack_for_another_leader_confirms_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reads_go_on_without_the_follower_that_was_asked_first() {
+async fn reads_continue_without_the_fastest_follower() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     cluster.node(leader).propose(0, 10).await;
@@ -272,12 +274,12 @@ async fn read_indexes_succeed_during_bulk_replication() {
     let (term, raft) = (leader.raft.metrics().term, leader.raft.clone());
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
-    let (told, refused) = rejections();
+    let (rejected, on_rejection) = rejections();
     let load = tokio::spawn(async move {
         let large = bytes::Bytes::from(vec![7; 32 << 10]);
         let mut sent = 0_u64;
         while !stopped.load(Ordering::Relaxed) {
-            raft.propose(large.clone(), refused()).await.expect("Raft runs");
+            raft.propose(large.clone(), on_rejection()).await.expect("Raft runs");
             sent += 1;
             // About 6 MB/s: more than unoptimised nodes on a busy machine can hide.
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -295,7 +297,7 @@ async fn read_indexes_succeed_during_bulk_replication() {
     }
     stop.store(true, Ordering::Relaxed);
     let sent = load.await.expect("no panic");
-    leader.until("outcomes", |_| leader.seen().count + told.lock().len() as u64 == sent).await;
+    leader.until("outcomes", |_| leader.seen().count + rejected.lock().len() as u64 == sent).await;
     cluster.agree(leader.seen().count).await;
     assert_eq!(cluster.leader().await.raft.metrics().term, term, "no election under load");
     cluster.shutdown().await;
@@ -310,34 +312,34 @@ async fn with_a_lease_holder() -> (Cluster, u64, u64, tokio::time::Instant, Dura
     cluster.agree(10).await;
     let reader = (1..=3).find(|id| *id != leader).expect("three nodes");
     let raft = &cluster.node(reader).raft;
-    assert_eq!(raft.lease_read(), None, "it has not asked yet");
-    let asked = tokio::time::Instant::now();
+    assert_eq!(raft.lease_read(), None, "it has requested no lease yet");
+    let requested_at = tokio::time::Instant::now();
     let promise = raft.promise().expect("it follows the leader");
     let answer = cluster.node(leader).raft.lease(Some((NodeId(reader), promise))).await;
     let (index, lease) = answer.expect("its promise makes the quorum");
     let lease = lease.expect("nothing speaks against it");
-    raft.hold_lease(lease, asked);
+    raft.hold_lease(lease, requested_at);
     if let Some(alone) = raft.lease_read() {
         assert!(alone.index >= index && !alone.is_committed, "{alone:?} with {index}");
     }
-    (cluster, leader, reader, asked, lease.duration)
+    (cluster, leader, reader, requested_at, lease.duration)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_acknowledged_that_a_node_with_a_lease_has_not_received() {
-    let (mut cluster, leader, reader, asked, lasts) = with_a_lease_holder().await;
+async fn a_commit_waits_for_every_lease_holder() {
+    let (mut cluster, leader, reader, requested_at, lasts) = with_a_lease_holder().await;
     cluster.stop(reader).await;
     let before = cluster.node(leader).seen().count;
     cluster.node(leader).propose(10, 1).await;
     cluster.node(leader).until("the write", |_| cluster.node(leader).seen().count > before).await;
-    assert!(asked.elapsed() >= lasts, "acknowledged after {:?}", asked.elapsed());
+    assert!(requested_at.elapsed() >= lasts, "acknowledged after {:?}", requested_at.elapsed());
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_else_is_elected_while_a_lease_lasts() {
+async fn no_other_leader_is_elected_during_a_lease() {
     for restarts in [false, true] {
-        let (mut cluster, leader, reader, asked, lasts) = with_a_lease_holder().await;
+        let (mut cluster, leader, reader, requested_at, lasts) = with_a_lease_holder().await;
         cluster.stop(leader).await;
         if restarts {
             // A restart forgets the promise.
@@ -345,21 +347,21 @@ async fn nobody_else_is_elected_while_a_lease_lasts() {
             cluster.boot(reader).await;
         }
         cluster.leader().await;
-        assert!(asked.elapsed() >= lasts, "elected after {:?}", asked.elapsed());
+        assert!(requested_at.elapsed() >= lasts, "elected after {:?}", requested_at.elapsed());
         cluster.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_reads_alone_once_a_quorum_has_promised() {
+async fn a_leader_reads_locally_once_a_quorum_has_promised() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     cluster.node(leader).propose(0, 10).await;
     cluster.agree(10).await;
     let raft = cluster.node(leader).raft.clone();
-    let asked = tokio::time::Instant::now();
+    let requested_at = tokio::time::Instant::now();
     let (index, lease) = raft.lease(None).await.expect("it leads");
-    raft.hold_lease(lease.expect("a quorum promised"), asked);
+    raft.hold_lease(lease.expect("a quorum promised"), requested_at);
     if let Some(alone) = raft.lease_read() {
         assert!(alone.index >= index && alone.is_committed, "{alone:?} with {index}");
     }

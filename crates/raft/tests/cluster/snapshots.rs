@@ -127,7 +127,7 @@ async fn the_log_stays_short_and_a_node_that_lags_beyond_it_gets_the_snapshot() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_goes_on() {
+async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_resumes() {
     let options = RaftOptions {
         snapshot_chunk_bytes: 256 << 10,
         snapshot_bytes_per_second: 16 << 20,

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_of_all_sizes_leave_what_was_written() {
+    fn appends_of_all_sizes_are_read_back() {
         let (file, mut expected) = file(1 << 20);
         let direct = DirectIo::default();
         let mut offset = 64;
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_in_the_block_becomes_zeros_and_nothing_else_changes() {
+    fn an_append_zeroes_only_the_rest_of_its_block() {
         let (file, mut expected) = file(4 * BLOCK_BYTES);
         let direct = DirectIo::default();
         assert!(direct.append(file.as_file(), 5000, &[IoSlice::new(&[7; 50])]).unwrap());

@@ -28,12 +28,12 @@ pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
 
 /// Makes a tree private after a library created it with the umask. Ignores errors: some file systems have no modes.
 pub(crate) fn restrict_tree(directory: &Path) {
-    let _unsupported = fs::set_permissions(directory, fs::Permissions::from_mode(DIRECTORY_MODE));
+    let _ = fs::set_permissions(directory, fs::Permissions::from_mode(DIRECTORY_MODE));
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         match entry.file_type() {
             Ok(kind) if kind.is_dir() => restrict_tree(&entry.path()),
             Ok(kind) if kind.is_file() => {
-                let _unsupported = fs::set_permissions(entry.path(), fs::Permissions::from_mode(FILE_MODE));
+                let _ = fs::set_permissions(entry.path(), fs::Permissions::from_mode(FILE_MODE));
             }
             _ => {}
         }

@@ -269,7 +269,7 @@ impl File for RealFile {
             // Disable copy-on-write (btrfs), so that overwrites need no new space and no metadata update. Other file
             // systems lack the flag.
             let flags = rustix::fs::ioctl_getflags(&self.file).map(|flags| flags | IFlags::NOCOW);
-            let _unchanged = flags.and_then(|flags| rustix::fs::ioctl_setflags(&self.file, flags));
+            let _ = flags.and_then(|flags| rustix::fs::ioctl_setflags(&self.file, flags));
         }
         // Allocate first, to fail before writing anything if space is missing.
         match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), offset, bytes) {

@@ -29,7 +29,7 @@ pub use self::format::FORMAT_VERSION;
 pub(super) use self::recovery::inspect;
 
 use self::{
-    format::{EncodedGroup, SEGMENT_HEADER_BYTES, record_bytes},
+    format::{EncodedCommitGroup, SEGMENT_HEADER_BYTES, record_bytes},
     index::{Index, SegmentReader},
     pool::{PoolShared, SegmentPool},
 };
@@ -122,13 +122,13 @@ impl Segments {
     }
 
     /// Appends a commit group to the current segment and fsyncs it. Entries and votes become durable here.
-    fn write_and_sync(&self, records: &[&Record]) -> Result<EncodedGroup, Error> {
+    fn write_and_sync(&self, records: &[&Record]) -> Result<EncodedCommitGroup, Error> {
         let (file, path, end, salt) = {
             let index = self.index.read();
             let last = index.segments.back().ok_or_else(|| Error::NotFound("log segment".into()))?;
             (Arc::clone(&last.file), last.path.clone(), last.end, last.salt)
         };
-        let encoded = EncodedGroup::encode(records, self.group + 1, salt);
+        let encoded = EncodedCommitGroup::encode(records, self.group + 1, salt);
         // A copy-on-write file system can report a full disk even for this overwrite. A partial write is harmless: the
         // next group reuses this offset and group number, so any leftover records carry a number that is already
         // complete.
@@ -140,7 +140,7 @@ impl Segments {
     }
 
     /// Applies a durable group to the index, and retires the segments that it purges.
-    fn update_index(&mut self, records: &[&Record], encoded: &EncodedGroup) -> Result<(), Error> {
+    fn update_index(&mut self, records: &[&Record], encoded: &EncodedCommitGroup) -> Result<(), Error> {
         let mut index = self.index.write();
         let start = index.segments.back().map_or(0, |last| last.end);
         let mut entries = encoded.entries.iter();

@@ -27,21 +27,22 @@ const DEFERRED_MAX: usize = 16;
 
 tokio::task_local! {
     /// How many of this task's next messages do not wake the receiver.
-    static UNHURRIED: Cell<u8>;
+    static DEFERRED_LEFT: Cell<u8>;
 }
 
 /// Wraps a task so that [`defer_wakeup`] works in it.
 pub(super) fn task<F: Future>(work: F) -> impl Future<Output = F::Output> {
-    UNHURRIED.scope(Cell::new(0), work)
+    DEFERRED_LEFT.scope(Cell::new(0), work)
 }
 
 /// Keeps the next `messages` of this openraft task from waking their receiver. Overrides earlier calls.
 pub(crate) fn defer_wakeup(messages: u8) {
-    let _is_no_such_task = UNHURRIED.try_with(|left| left.set(messages));
+    // Outside openraft's tasks there is nothing to defer.
+    let _ = DEFERRED_LEFT.try_with(|left| left.set(messages));
 }
 
 fn should_wake() -> bool {
-    UNHURRIED.try_with(|left| left.replace(left.get().saturating_sub(1)) == 0).unwrap_or(true)
+    DEFERRED_LEFT.try_with(|left| left.replace(left.get().saturating_sub(1)) == 0).unwrap_or(true)
 }
 
 /// openraft's `Mpsc` implementation.
@@ -238,12 +239,12 @@ mod tests {
     #[test]
     fn deferred_messages_wake_the_receiver_only_at_the_limit_or_capacity() {
         // The capacity, the number of deferred messages, and the message that wakes the receiver.
-        for (capacity, unhurried, expected) in [(100, 0, 1), (100, 2, 3), (100, 99, DEFERRED_MAX), (4, 99, 4)]
+        for (capacity, deferred, expected) in [(100, 0, 1), (100, 2, 3), (100, 99, DEFERRED_MAX), (4, 99, 4)]
         {
             let (sender, mut receiver) = Queues::channel(capacity);
             let woken = waiting(pin!(receiver.recv()));
             let sending = async {
-                defer_wakeup(unhurried);
+                defer_wakeup(deferred);
                 let mut sent = 0;
                 while woken() == 0 {
                     sent += 1;

@@ -131,6 +131,6 @@ async fn poll_voters(
             agreeing.extend(candidate);
         }
     };
-    let _in_time = timeout(raft.options.heartbeat, rest).await;
+    let _ = timeout(raft.options.heartbeat, rest).await;
     Some(agreeing)
 }

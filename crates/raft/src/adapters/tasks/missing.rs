@@ -1,10 +1,10 @@
-//! Elections after the last group of this node's log was found corrupt (`docs/decisions/0032`).
+//! Elections after the last commit group of this node's log was found corrupt (`docs/decisions/0032`).
 //!
 //! The node may have acknowledged the entries that it lost, so it votes as if it still had them: for no candidate whose log
 //! ends before them, itself included (`Votes::may_lead`). That ends when it has received them again. It also ends when
 //! every other voter has reported a log without them: then no intact copy exists, and waiting could save nothing.
 //!
-//! Invariant: the required entry is lowered only to the longest log among all voters, each asked after this start.
+//! Invariant: the required entry is lowered only to the longest log among all voters, each queried after this start.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::{Channel, Members, Transport, adapters::Consensus, types, wire::message};
 
-/// How often the other voters are asked where their logs end.
+/// How often the other voters are queried for their last entries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the wait is logged.

@@ -29,18 +29,18 @@ const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns what must be published at once. The report also has the time of the leader's last message, so on a follower it
 /// changes with every append.
-fn standing(report: &RaftServerMetrics<TypeConfig>) -> impl PartialEq + Send + Sync + use<> {
+fn server_state(report: &RaftServerMetrics<TypeConfig>) -> impl PartialEq + Send + Sync + use<> {
     let memberships = [&report.membership_config, &report.committed_membership_config];
     (report.vote, report.state, report.current_leader, memberships.map(|membership| *membership.log_id()))
 }
 
-/// Publishes leadership and membership without delay, and signals each change of the [`standing`] in `standings`.
+/// Publishes leadership and membership without delay, and signals each change of the [`server_state`].
 pub(crate) async fn publish_leadership(
     raft: Arc<Consensus>,
     transport: Transport,
     leadership: watch::Sender<Leadership>,
     members: watch::Sender<Arc<Members>>,
-    standings: watch::Sender<()>,
+    state_changes: watch::Sender<()>,
     stopped: CancellationToken,
 ) {
     let mut reports = raft.server_metrics();
@@ -50,9 +50,9 @@ pub(crate) async fn publish_leadership(
             let term = RaftVote::leader_id(&report.vote).term;
             let leader_is_me = report.state.is_leader();
             let leader = report.current_leader.map(NodeId);
-            tell_memory_rule(&raft, &report);
+            update_memory_rule(&raft, &report);
             let members = types::members(report.membership_config.membership());
-            (standing(&report), Leadership { term, leader, leader_is_me }, members)
+            (server_state(&report), Leadership { term, leader, leader_is_me }, members)
         };
         members.send_if_modified(|known| {
             let is_new = **known != seen;
@@ -69,15 +69,15 @@ pub(crate) async fn publish_leadership(
         let is_alone = |voters: &BTreeSet<NodeId>| voters.iter().all(|voter| *voter == raft.node);
         raft.replication.completions.set_needs_others(!members.borrow().voters.iter().all(is_alone));
         leadership.send_if_modified(|known| std::mem::replace(known, now) != now);
-        standings.send_replace(());
+        state_changes.send_replace(());
         tokio::select! {
             () = stopped.cancelled() => return,
-            changed = reports.wait_until(|report| standing(report) != published) => if changed.is_err() { return },
+            changed = reports.wait_until(|report| server_state(report) != published) => if changed.is_err() { return },
         }
     }
 }
 
-fn tell_memory_rule(raft: &Consensus, report: &RaftServerMetrics<TypeConfig>) {
+fn update_memory_rule(raft: &Consensus, report: &RaftServerMetrics<TypeConfig>) {
     let membership = &report.membership_config;
     let voters = match membership.membership().get_joint_config().as_slice() {
         [voters] if report.state.is_leader() => voters.iter().copied().map(NodeId).collect(),
@@ -92,14 +92,14 @@ pub(crate) async fn publish_metrics(
     raft: Arc<Consensus>,
     ticker: AlignedTicker,
     metrics: watch::Sender<Metrics>,
-    mut standings: watch::Receiver<()>,
+    mut state_changes: watch::Receiver<()>,
     stopped: CancellationToken,
 ) {
     let mut data_metrics = raft.data_metrics();
     let positions = |of: &RaftDataMetrics<TypeConfig>| [of.last_log, of.last_applied, of.snapshot, of.purged];
     let mut last = None;
     loop {
-        standings.mark_unchanged();
+        state_changes.mark_unchanged();
         let now = positions(&data_metrics.borrow_and_update());
         let is_idle = last.replace(now) == Some(now);
         let pause = async {
@@ -117,7 +117,7 @@ pub(crate) async fn publish_metrics(
         tokio::select! {
             () = stopped.cancelled() => return,
             () = pause => {}
-            changed = standings.changed() => if changed.is_err() {
+            changed = state_changes.changed() => if changed.is_err() {
                 // The last report says why Raft stopped.
                 metrics.send_replace(raft.current_metrics());
                 return;

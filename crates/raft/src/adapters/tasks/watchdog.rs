@@ -130,7 +130,7 @@ impl Watchdog {
     /// this probes the other voters, and returns those with which only small packets pass.
     async fn probe_after_timeout(&self) -> BTreeSet<NodeId> {
         // The transport outlives this task.
-        let _closed = self.transport.forward_timeouts().changed().await;
+        let _ = self.transport.forward_timeouts().changed().await;
         let others = self.members().other_voters(self.raft.node);
         let probes = others.map(|voter| async move { (voter, self.transport.probe(voter).await) });
         let paths = join_all(probes).await.into_iter();

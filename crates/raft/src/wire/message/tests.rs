@@ -130,11 +130,12 @@ fn messages_survive_the_round_trip() {
         decode_append_response(encode_append_response(&higher, false)).expect("just encoded").0,
         higher
     );
-    let ask = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer_from: Some(vote()) };
+    let vote_request =
+        VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer_from: Some(vote()) };
     for is_forced in [false, true] {
         assert_eq!(
-            decode_vote(encode_vote(&ask, is_forced), types::vote(&vote())).expect("just encoded"),
-            (ask.clone(), is_forced)
+            decode_vote(encode_vote(&vote_request, is_forced), types::vote(&vote())).expect("just encoded"),
+            (vote_request.clone(), is_forced)
         );
     }
     let answer = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };

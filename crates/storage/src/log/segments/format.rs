@@ -109,7 +109,7 @@ impl SegmentHeader {
 }
 
 /// An encoded commit group, and the offsets of its entries.
-pub(super) struct EncodedGroup {
+pub(super) struct EncodedCommitGroup {
     scratch: Vec<u8>,
     parts: Vec<Part>,
     /// Index of each entry, and the offset of its record within the group.
@@ -136,7 +136,7 @@ const fn padded(bytes: u64) -> u64 {
     bytes.next_multiple_of(8)
 }
 
-impl EncodedGroup {
+impl EncodedCommitGroup {
     pub(super) fn encode(records: &[&Record], group: u64, salt: u32) -> Self {
         let bytes = records.iter().map(|record| record_bytes(record)).sum();
         let copied = records.iter().map(|record| match record {
