@@ -56,7 +56,7 @@ impl StateMachine for Steps {
 
 /// A state machine that only counts entries.
 #[derive(Clone, Default)]
-struct Tally(Arc<AtomicUsize>);
+pub(super) struct Tally(Arc<AtomicUsize>);
 
 /// At this count the state machine faults.
 const BROKEN: usize = usize::MAX;
@@ -105,7 +105,7 @@ fn open(disk: &SimDisk, executor: Executor) -> LogStore {
     }
 }
 
-fn stores(disk: &SimDisk, executor: Executor) -> (LogStore, MachineStore, Tally) {
+pub(super) fn stores(disk: &SimDisk, executor: Executor) -> (LogStore, MachineStore, Tally) {
     let (log, tally) = (open(disk, executor), Tally::default());
     let machine = MachineStore::new(&log.storage, &log.replication, Arc::new(Mutex::new(tally.clone())));
     (log, machine, tally)
@@ -278,7 +278,7 @@ fn applied(entries: Vec<OEntry>) -> impl futures_util::Stream<Item = Item> + Unp
 type Item = Result<openraft::storage::EntryResponder<TypeConfig>, std::io::Error>;
 
 #[tokio::test]
-async fn a_snapshot_on_a_full_disk_is_no_fault_and_a_reported_one_is_durable() {
+async fn a_snapshot_on_a_full_disk_is_not_a_fault_and_a_reported_one_is_durable() {
     let disk = SimDisk::new(1);
     let (log, mut machine, tally) = stores(&disk, Executor::Inline);
     machine.apply(applied(vec![entry(0, 10), entry(1, 10)])).await.expect("applied");
