@@ -114,6 +114,7 @@ const LAYERS: &[&str] = &[
     "session",
     "cluster",
     "services",
+    "parts",
     "node",
 ];
 

@@ -14,6 +14,7 @@ mod host;
 mod membership;
 pub mod metrics;
 mod node;
+mod parts;
 mod replication;
 mod requests;
 mod services;

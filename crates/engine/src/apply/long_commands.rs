@@ -114,7 +114,7 @@ mod tests {
     /// Returns whether the consensus thread stays responsive for long enough that each periodic task has run.
     fn is_responsive(node: &Node) -> bool {
         let (done, told) = std::sync::mpsc::channel();
-        node.inner.spawn(async move {
+        node.inner.tasks.handle.spawn(async move {
             tokio::time::sleep(Duration::from_millis(1500)).await;
             let _late = done.send(());
         });

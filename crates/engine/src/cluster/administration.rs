@@ -46,7 +46,7 @@ pub(crate) trait LocalNode: Send + Sync + 'static {
     /// Returns this node's status report.
     fn report(&self) -> NodeReport;
     /// By how many milliseconds each voter's wall clock is ahead of the cluster time, as far as this node knows.
-    fn clocks_ahead(&self) -> BTreeMap<NodeId, i64>;
+    fn clocks_ahead(&self) -> BTreeMap<u64, i64>;
     /// Returns whether apply is paused at the memory limit.
     fn is_apply_paused(&self) -> bool;
     /// Starts or ends draining. Returns `false` if nothing changed.
@@ -482,7 +482,7 @@ impl Cluster {
                     addresses,
                     report,
                     trouble,
-                    clock_ahead_ms: clocks.get(id).copied().filter(|_| voter),
+                    clock_ahead_ms: clocks.get(&id.0).copied().filter(|_| voter),
                 };
                 (id.0, status)
             })

@@ -2,28 +2,25 @@
 //!
 //! Until the node knows its cluster, no request is queued here: a session waits for the start, or gets `-LOADING`.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_commands::settings::SettingId;
 use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
-use quorate_raft::{LeaseRead, NodeId};
-use tokio_util::task::TaskTracker;
+use quorate_raft::NodeId;
 
 use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::Reader;
 use crate::membership::admin::{Call, Durability, Role};
 use crate::membership::rules;
-use crate::node::{Departure, Inner, Node, Running, Stage};
+use crate::node::Node;
+use crate::parts::{Departure, Replication, Stage, sleep_until};
 use crate::replication::health::NotReady;
 use crate::replication::read_index::BEHIND;
-use crate::requests::disk_admission;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests;
 use crate::session::{
@@ -31,24 +28,23 @@ use crate::session::{
 };
 use quorate_machine::state::internal;
 
-/// How long a write on a full disk waits for the state, to find out whether it frees data.
-const STATE_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The reply to a local read that would exceed `staleness-max`.
 const TOO_STALE: &str =
     "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
-/// The round-trip allowance of a query for a peer's durable index.
-const PROGRESS_RPC_TIMEOUT: Duration = Duration::from_millis(500);
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
 /// data, even with an election or a peer whose host is down.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
 const PORT: SettingId = SettingId::of("port");
 
 impl Node {
-    fn serving_parts(&self) -> Result<&Running, Failure> {
+    pub(super) fn reachable_peers(&self) -> Vec<NodeId> {
+        self.inner.replication.get().map(|replication| replication.reachable_peers()).unwrap_or_default()
+    }
+
+    fn replication_if_serving(&self) -> Result<&Replication, Failure> {
         let refusal = match self.inner.lifecycle.stage() {
             Stage::Leaderless | Stage::Serving | Stage::Reloading => {
-                return Ok(self.inner.running.get().expect("Raft starts before these stages"));
+                return Ok(self.inner.replication.get().expect("Raft starts before these stages"));
             }
             Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
                 session::LOADING
@@ -58,66 +54,18 @@ impl Node {
         };
         Err(Failure::Refused(refusal.into()))
     }
-
-    /// Waits until `wanted` other nodes have fsynced the entry, which this node has applied. Returns how many have.
-    /// With `counts_memory`, the majority that committed the entry counts even if it holds the entry only in memory.
-    async fn others_durable(
-        &self,
-        running: &Running,
-        index: u64,
-        wanted: usize,
-        counts_memory: bool,
-        until: Option<tokio::time::Instant>,
-    ) -> usize {
-        let mut members = running.raft.members_watch();
-        let mut is_on_majority = counts_memory || running.is_on_disks(index);
-        loop {
-            let now = Arc::clone(&members.borrow_and_update());
-            // That majority may include this node.
-            let certain = if is_on_majority { rules::voters(&now).len() / 2 } else { 0 };
-            let me = running.identity.node;
-            let others: Vec<_> = now.nodes.keys().copied().filter(|node| *node != me).collect();
-            self.inner.progress.retain(|node| now.nodes.contains_key(&node));
-            let is_durable = |node: &&NodeId| self.inner.progress.durable(**node) >= index;
-            let reached = || others.iter().filter(is_durable).count().max(certain);
-            let is_late = || until.is_some_and(|until| until <= tokio::time::Instant::now());
-            if reached() >= wanted || is_late() {
-                return reached();
-            }
-            let mut queries: FuturesUnordered<_> =
-                others.iter().map(|node| self.inner.wait_peer_durable(*node, index)).collect();
-            loop {
-                tokio::select! {
-                    Some(()) = queries.next() => if reached() >= wanted { return reached() },
-                    is_running = running.raft.wait_durable_commit(index), if !is_on_majority => {
-                        if !is_running {
-                            return reached();
-                        }
-                        is_on_majority = true;
-                        break;
-                    }
-                    changed = members.changed() => match changed {
-                        Ok(()) => break,
-                        // The node is stopping.
-                        Err(_) => return reached(),
-                    },
-                    () = sleep_until(until) => return reached(),
-                }
-            }
-        }
-    }
 }
 
 impl Backend for Node {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
-        let running = self.serving_parts()?;
+        let replication = self.replication_if_serving()?;
         // Boxed, because the future of every write would contain it.
         let frees_data =
-            self.inner.peers.disks.restricts() && Box::pin(running.frees_data(&group.slots)).await;
-        let replies = running.batcher.write_freeing(group, frees_data).await;
-        let replies = replies.map_err(|failure| running.with_cause(failure))?;
-        if let Some(index) = running.shared.durability.unconfirmed()
-            && !running.wait_on_disks(index, self.inner.options.limits.hold).await
+            self.inner.peers.disks.restricts() && Box::pin(replication.frees_data(&group.slots)).await;
+        let replies = replication.batcher.write_freeing(group, frees_data).await;
+        let replies = replies.map_err(|failure| replication.with_cause(failure))?;
+        if let Some(index) = replication.shared.durability.unconfirmed()
+            && !replication.wait_on_disks(index, self.inner.options.limits.hold).await
         {
             return Err(Failure::Unknown);
         }
@@ -125,26 +73,26 @@ impl Backend for Node {
     }
 
     async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {
-        let running = self.serving_parts()?;
-        let with_cause = |failure| running.with_cause(failure);
+        let replication = self.replication_if_serving()?;
+        let with_cause = |failure| replication.with_cause(failure);
         match mode {
-            ReadMode::Index => running.read_index.wait(false).await.map_err(with_cause),
-            ReadMode::Lease => running.lease_read_index(None).await,
+            ReadMode::Index => replication.read_index.wait(false).await.map_err(with_cause),
+            ReadMode::Lease => replication.lease_read_index(None).await,
             ReadMode::Local => {
-                let leadership = *running.raft.leadership().borrow();
+                let leadership = *replication.raft.leadership().borrow();
                 let bound = self.inner.options.staleness_max;
                 let has_leader = leadership.leader_is_me
                     || leadership.leader.is_some_and(|leader| self.inner.peers.replied_within(leader, bound));
-                let state_time = running.shared.clock();
+                let state_time = replication.shared.clock();
                 // Right after startup, only wall clocks are available.
-                let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
-                if has_leader && (is_recent(state_time, now, bound) || running.contact.is_within(bound)) {
-                    if running.shared.is_held_up() {
+                let now = replication.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
+                if has_leader && (is_recent(state_time, now, bound) || replication.probe.is_within(bound)) {
+                    if replication.shared.is_held_up() {
                         // Otherwise each such read would occupy a thread until the state is free.
-                        running.shared.read_async(|_| ()).await;
+                        replication.shared.read_async(|_| ()).await;
                     }
                     Ok(state_time)
-                } else if has_leader && running.contact.is_confirmed_within(bound) {
+                } else if has_leader && replication.probe.is_confirmed_within(bound) {
                     Err(with_cause(Failure::Refused(BEHIND.into())))
                 } else {
                     Err(Failure::Refused(TOO_STALE.into()))
@@ -157,46 +105,46 @@ impl Backend for Node {
         if mode != ReadMode::Lease {
             return self.confirm_read(mode).await;
         }
-        let running = self.serving_parts()?;
-        running.lease_read_index(Some(reads)).await
+        let replication = self.replication_if_serving()?;
+        replication.lease_read_index(Some(reads)).await
     }
 
     fn due_by(&self) -> Option<Millis> {
-        let running = self.inner.running.get()?;
-        let next = running.shared.next_due();
+        let replication = self.inner.replication.get()?;
+        let next = replication.shared.next_due();
         if next == NEVER_DUE {
             return None;
         }
-        running.leader.time.leader_upper_bound().filter(|by| next <= *by)
+        replication.leader.time.leader_upper_bound().filter(|by| next <= *by)
     }
 
     async fn commit_tick(&self) {
-        let Some(running) = self.inner.running.get() else { return };
-        internal_requests::refresh_timestamp(&running.batcher).await;
+        let Some(replication) = self.inner.replication.get() else { return };
+        internal_requests::refresh_timestamp(&replication.batcher).await;
     }
 
     fn time(&self) -> Millis {
         if Mutation::TimeBackwards.is_on() {
             return self.inner.clock.now();
         }
-        let known = self.inner.running.get().and_then(|running| running.leader.time.now());
+        let known = self.inner.replication.get().and_then(|replication| replication.leader.time.now());
         // Before the first entry timestamp, only the state's clock is known.
         known.unwrap_or(Millis(i64::MIN))
     }
 
     fn abandon(&self, ticket: Ticket) {
-        self.inner.blocked_clients.abandon(ticket);
+        self.inner.clients.blocked.abandon(ticket);
     }
 
     async fn claim(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
-        let Some(running) = self.inner.running.get() else { return Ok(()) };
-        let receipts = running.batcher.acks();
+        let Some(replication) = self.inner.replication.get() else { return Ok(()) };
+        let receipts = replication.batcher.acks();
         while !receipts.is_fresh(ticket) {
             // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
             // the element go to another client.
             let requested_at = tokio::time::Instant::now();
             let renewal = internal::renew_delivery(ticket);
-            let is_renewed = running.batcher.write_internal(renewal).await.is_ok();
+            let is_renewed = replication.batcher.write_internal(renewal).await.is_ok();
             if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
                 return Err(receipts.give_up(ticket));
             }
@@ -206,8 +154,8 @@ impl Backend for Node {
     }
 
     fn settle(&self, ticket: Ticket, is_received: bool) {
-        if let Some(running) = self.inner.running.get() {
-            running.batcher.acks().ack(ticket, is_received);
+        if let Some(replication) = self.inner.replication.get() {
+            replication.batcher.acks().ack(ticket, is_received);
         }
     }
 
@@ -215,14 +163,14 @@ impl Backend for Node {
         let (peers, number) =
             (&self.inner.peers, client.and_then(|id| self.context().clients.remote_node_of(id)));
         let is_target = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
-        let others = self.inner.reachable_peers().into_iter().filter(is_target);
+        let others = self.reachable_peers().into_iter().filter(is_target);
         let answers = others.map(|node| peers.client_ops(node, question.clone()));
         join_all(answers).await.into_iter().flatten().flatten().sum()
     }
 
     async fn clients_elsewhere(&self, kind: &[u8]) -> String {
         let peers = &self.inner.peers;
-        let others = self.inner.reachable_peers().into_iter();
+        let others = self.reachable_peers().into_iter();
         let kind = Bytes::copy_from_slice(kind);
         // Nodes that time out or run an older version are omitted.
         let lists = others.map(|node| peers.clients(node, kind.clone()));
@@ -230,15 +178,15 @@ impl Backend for Node {
     }
 
     fn dismiss(&self) {
-        self.inner.blocked_clients.dismiss();
+        self.inner.clients.blocked.dismiss();
     }
 
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
-        self.inner.blocked_clients.readers().register(db, keys)
+        self.inner.clients.blocked.readers().register(db, keys)
     }
 
     fn is_stopping(&self) -> bool {
-        self.inner.blocked_clients.is_closing()
+        self.inner.clients.blocked.is_closing()
     }
 
     fn read_mode(&self) -> ReadMode {
@@ -263,7 +211,9 @@ impl Backend for Node {
     async fn wait_for_start(&self, wait: StartWait) {
         let hold = self.inner.options.limits.hold;
         let remaining = match wait {
-            StartWait::Short => START_PAUSE_MAX.min(hold).saturating_sub(self.inner.started.elapsed()),
+            StartWait::Short => {
+                START_PAUSE_MAX.min(hold).saturating_sub(self.inner.lifecycle.started.elapsed())
+            }
             StartWait::Long => hold,
         };
         if !remaining.is_zero() {
@@ -283,7 +233,8 @@ impl Backend for Node {
             }
             Stage::Leaderless => {
                 // With a leader, the node is merely catching up.
-                let has_leader = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
+                let has_leader =
+                    self.inner.replication.get().is_some_and(|replication| replication.probe.has_quorum());
                 return if has_leader { Admission::Loading } else { Admission::NoLeader };
             }
             Stage::Removed => return Admission::Removed,
@@ -308,31 +259,36 @@ impl Backend for Node {
     }
 
     async fn snapshot(&self) -> Result<(), String> {
-        let running = self.serving_parts().map_err(|failure| failure.to_string())?;
-        let node = Some(running.identity.node.0);
-        running.cluster.call(Call::Snapshot { node }).await.map(drop).map_err(|refusal| refusal.to_string())
+        let replication = self.replication_if_serving().map_err(|failure| failure.to_string())?;
+        let node = Some(replication.identity.node.0);
+        replication
+            .cluster
+            .call(Call::Snapshot { node })
+            .await
+            .map(drop)
+            .map_err(|refusal| refusal.to_string())
     }
 
     async fn durable(&self, here: bool, others: usize, until: Option<tokio::time::Instant>) -> (bool, usize) {
-        let Ok(running) = self.serving_parts() else { return (false, 0) };
-        let index = running.shared.applied();
+        let Ok(replication) = self.replication_if_serving() else { return (false, 0) };
+        let index = replication.shared.applied();
         let written = async {
             if here {
                 tokio::select! {
-                    () = running.wait_durable(index) => {}
+                    () = replication.wait_durable(index) => {}
                     () = sleep_until(until) => {}
                 }
             }
         };
         let counts_memory = Mutation::WaitaofCountsReceipts.is_on();
         let ((), others) =
-            tokio::join!(written, self.others_durable(running, index, others, counts_memory, until));
-        (running.durable() >= index, others)
+            tokio::join!(written, replication.others_durable(index, others, counts_memory, until));
+        (replication.durable() >= index, others)
     }
 
     async fn replicated(&self, others: usize, until: Option<tokio::time::Instant>) -> usize {
-        let Ok(running) = self.serving_parts() else { return 0 };
-        self.others_durable(running, running.shared.applied(), others, true, until).await
+        let Ok(replication) = self.replication_if_serving() else { return 0 };
+        replication.others_durable(replication.shared.applied(), others, true, until).await
     }
 
     fn durability(&self) -> Durability {
@@ -342,35 +298,35 @@ impl Backend for Node {
     fn shutdown(&self) {
         let node = self.clone();
         // Not on the client's runtime, which may shut down before the node has stopped.
-        self.inner.spawn(async move { node.stop().await });
+        self.inner.tasks.handle.spawn(async move { node.stop().await });
     }
 
     fn end_task(&self, task: &str) -> bool {
-        self.inner.critical_tasks.end(task)
+        self.inner.tasks.critical.end(task)
     }
 
     fn facts(&self) -> NodeFacts {
-        let uptime = self.inner.started.elapsed();
-        let run_id = self.inner.run_id.clone();
+        let uptime = self.inner.lifecycle.started.elapsed();
+        let run_id = self.inner.lifecycle.run_id.clone();
         let port = self.inner.context.node_settings.number(PORT);
         let resp_port = u16::try_from(port).unwrap_or(0);
-        let Some(running) = self.inner.running.get() else {
+        let Some(replication) = self.inner.replication.get() else {
             let show_roles = self.inner.options.show_roles;
             return NodeFacts { run_id, uptime, resp_port, show_roles, ..NodeFacts::default() };
         };
-        let metrics = running.raft.metrics();
+        let metrics = replication.raft.metrics();
         let leader = metrics.leader.map(|leader| leader.0);
         if let Some(leader) = leader {
-            self.inner.last_leader.store(leader, Ordering::Relaxed);
+            replication.last_leader.store(leader, Ordering::Relaxed);
         }
-        let last_leader = Some(self.inner.last_leader.load(Ordering::Relaxed)).filter(|&id| id != 0);
-        let members = running.raft.members();
+        let last_leader = Some(replication.last_leader.load(Ordering::Relaxed)).filter(|&id| id != 0);
+        let members = replication.raft.members();
         let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
         let role = match metrics.role {
             quorate_raft::Role::Leader => Role::Leader,
             quorate_raft::Role::Follower => Role::Follower,
             quorate_raft::Role::Candidate => Role::Candidate,
-            quorate_raft::Role::Learner if members.nodes.contains_key(&running.identity.node) => {
+            quorate_raft::Role::Learner if members.nodes.contains_key(&replication.identity.node) => {
                 Role::Learner
             }
             _ => Role::Outsider,
@@ -380,26 +336,26 @@ impl Backend for Node {
             resp: info.resp.clone(),
             sentinel: info.sentinel.clone(),
             voter: members.is_voter(*id),
-            alive: *id == running.identity.node || self.inner.peers.is_replicating(*id),
-            closed: *id != running.identity.node && !self.inner.peers.is_ready(*id),
+            alive: *id == replication.identity.node || self.inner.peers.is_replicating(*id),
+            closed: *id != replication.identity.node && !self.inner.peers.is_ready(*id),
             durable: metrics.replication.get(id).map(|matched| index(*matched)),
         });
         NodeFacts {
-            cluster: format!("{:032x}", running.identity.cluster),
-            node: running.identity.node.0,
+            cluster: format!("{:032x}", replication.identity.cluster),
+            node: replication.identity.node.0,
             run_id,
             role: Some(role),
             show_roles: self.inner.options.show_roles,
             leader,
             last_leader,
-            in_touch: running.contact.has_quorum(),
+            in_touch: replication.probe.has_quorum(),
             term: metrics.term,
             members: members.collect(),
             last_log: metrics.last_log.unwrap_or(0),
             first_log: metrics.purged.map_or(0, |id| id.index + 1),
             log_bytes: metrics.log_bytes,
             committed: index(metrics.committed),
-            applied: running.shared.applied(),
+            applied: replication.shared.applied(),
             snapshot: index(metrics.snapshot),
             snapshot_unix_seconds: metrics.snapshots.newest_ms / 1000,
             snapshot_running: metrics.snapshots.is_running,
@@ -408,89 +364,10 @@ impl Backend for Node {
             resp_port,
             uptime,
             config_file: self.inner.options.config_file.clone(),
-            allocated_bytes: self.inner.allocated_bytes.get().and_then(|measure| measure()),
-            expired_keys: running.shared.expired(),
-            evicted_keys: running.shared.evicted(),
+            allocated_bytes: self.inner.memory.allocated_bytes.get().and_then(|measure| measure()),
+            expired_keys: replication.shared.expired(),
+            evicted_keys: replication.shared.evicted(),
         }
-    }
-}
-
-impl Running {
-    /// Returns whether a group is known to free data in the local state.
-    async fn frees_data(&self, slots: &[Slot]) -> bool {
-        let checked =
-            self.shared.read_async(|replicated| disk_admission::frees_data(slots, &replicated.state));
-        tokio::time::timeout(STATE_LOCK_TIMEOUT, checked).await.unwrap_or(false)
-    }
-
-    /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
-    /// about to expire.
-    async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {
-        let (lease, lease_reads) = (self.source.lease_read(), &self.source.lease_reads);
-        if let Some(LeaseRead { index, is_committed, expires_soon }) = lease {
-            if expires_soon {
-                self.read_index.renew_lease();
-            }
-            if is_committed {
-                self.shared.wait_applied(index).await;
-            }
-            if self.shared.applied() >= index
-                || reads
-                    .is_some_and(|reads| lease_reads.are_unaffected(&self.raft, &self.shared, index, reads))
-            {
-                lease_reads.local.fetch_add(1, Ordering::Relaxed);
-                return Ok(self.shared.clock());
-            }
-        }
-        lease_reads.fallback.fetch_add(1, Ordering::Relaxed);
-        // A follower does not wait for its received entries: they may never commit, and applying them may take longer
-        // than obtaining a read index. It keeps a valid lease, because a new one may start at an entry that it lacks.
-        self.read_index.wait(lease.is_none()).await.map_err(|failure| self.with_cause(failure))
-    }
-
-    /// Returns the last entry that this node has both applied and fsynced.
-    pub(crate) fn durable(&self) -> u64 {
-        self.shared.applied().min(self.raft.durable())
-    }
-
-    /// Waits until this node has applied and fsynced an entry. Either may happen first.
-    pub(crate) async fn wait_durable(&self, index: u64) {
-        // A follower may learn of the commit late, and its fsync need not wait for that.
-        self.raft.expedite_fsyncs();
-        self.shared.wait_applied(index).await;
-        self.raft.wait_durable(index).await;
-    }
-}
-
-impl Inner {
-    /// Returns the other members that are reachable.
-    pub(crate) fn reachable_peers(&self) -> Vec<NodeId> {
-        let Some(running) = self.running.get() else { return Vec::new() };
-        let nodes = running.raft.members().nodes.into_keys();
-        nodes.filter(|node| *node != running.identity.node && self.peers.is_alive(*node)).collect()
-    }
-
-    /// Waits until another node has fsynced an entry.
-    async fn wait_peer_durable(&self, node: NodeId, index: u64) {
-        let peers = self.peers.clone();
-        let query = move |index| {
-            let peers = peers.clone();
-            async move { peers.progress(node, index, PROGRESS_RPC_TIMEOUT).await.ok() }
-        };
-        // All waiters for that node share one task, on the consensus runtime.
-        let spawn = |task| {
-            let _inside = self.handle.enter();
-            self.critical_tasks.until(&self.stop, &TaskTracker::new()).spawn_once("progress", task);
-        };
-        self.progress.wait_durable(node, index, query, spawn).await;
-    }
-}
-
-/// Sleeps until the deadline, or forever without one.
-async fn sleep_until(until: Option<tokio::time::Instant>) {
-    match until {
-        Some(until) => tokio::time::sleep_until(until).await,
-        None => std::future::pending().await,
     }
 }
 

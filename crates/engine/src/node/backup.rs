@@ -48,9 +48,14 @@ impl Node {
     /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
     pub async fn backup(&self) -> Result<Backup, Refusal> {
         let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
-        let running = self.apply_acknowledged().await?;
-        let taken = running.cluster.take_snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
-        let snapshots = self.inner.snapshots().ok_or_else(|| unavailable("the node is stopping"))?;
+        let replication = self.apply_acknowledged().await?;
+        let taken =
+            replication.cluster.take_snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
+        let snapshots = self
+            .inner
+            .storage
+            .if_open(|open| open.snapshots.clone())
+            .ok_or_else(|| unavailable("the node is stopping"))?;
         let newest = snapshots.list().into_iter().next();
         let info =
             newest.filter(|info| info.manifest.last_log_id.is_some_and(|last| last.index >= taken.index));
@@ -74,7 +79,8 @@ impl Node {
         let missing = |error: quorate_storage::Error| reject(RefusalKind::NotFound, error.to_string());
         let snapshots = self
             .inner
-            .snapshots()
+            .storage
+            .if_open(|open| open.snapshots.clone())
             .ok_or_else(|| reject(RefusalKind::Unavailable, "the node is not running"))?;
         let id = SnapshotId::parse(id).map_err(missing)?;
         snapshots.open_snapshot(&id).map(BackupFile).map_err(missing)

@@ -191,9 +191,9 @@ impl Node {
 
     /// Returns the other members, responsive ones first.
     fn other_members(&self) -> Vec<NodeId> {
-        let Some(running) = self.inner.running.get() else { return Vec::new() };
-        let mut members: Vec<_> = running.raft.members().nodes.into_keys().collect();
-        members.retain(|member| *member != running.identity.node);
+        let Some(replication) = self.inner.replication.get() else { return Vec::new() };
+        let mut members: Vec<_> = replication.raft.members().nodes.into_keys().collect();
+        members.retain(|member| *member != replication.identity.node);
         members.sort_by_key(|member| !self.inner.peers.is_alive(*member));
         members
     }
@@ -234,21 +234,20 @@ impl Node {
 }
 
 /// Replies to a peer's query from this node's own files.
-pub(crate) async fn serve(node: &Node, from: Peer, body: &[u8]) -> Bytes {
-    match reply(node, from, body).await {
+pub(crate) async fn serve(node: &Node, files: &RelayedFiles, from: Peer, body: &[u8]) -> Bytes {
+    match reply(node, files, from, body).await {
         Ok(data) => [&[DATA][..], &data[..]].concat().into(),
         Err(refusal) => [&[REJECTED][..], &json(&refusal)[..]].concat().into(),
     }
 }
 
-async fn reply(node: &Node, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
+async fn reply(node: &Node, files: &RelayedFiles, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
     // The admin channel is also open to nodes that have yet to join.
     let is_ours = from.identity.cluster == node.inner.peers.transport().identity().cluster;
     if !is_ours || !node.other_members().contains(&from.identity.node) {
         return Err(reject(RefusalKind::Unavailable, "only members of the cluster can read its log".into()));
     }
     let query = parse(body).map_err(|_| reject(RefusalKind::NotFound, "unknown log query".into()))?;
-    let files = &node.inner.relayed_files;
     match query {
         Query::Range => Ok(json(&node.own_log_range()?)),
         Query::Entries { from } => node.own_log_entries(from).await,

@@ -55,7 +55,7 @@ impl Node {
 
     /// Reads the host's counters. Those of a simulated host are 0.
     pub fn host_pressure(&self) -> HostPressure {
-        if self.inner.is_simulated { HostPressure::default() } else { pressure::measure() }
+        if self.inner.tasks.is_simulated { HostPressure::default() } else { pressure::measure() }
     }
 
     /// Returns the clients, other than replicas, for which at least `bytes_min` wait.

@@ -10,46 +10,30 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorate_raft::{CriticalTasks, NodeId, Transport, TransportOptions};
-use quorate_storage::Executor;
-use tokio::runtime::Handle;
+use quorate_storage::DataDir;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinError;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::apply::memory_gate::MemoryGate;
-use crate::apply::shared::SharedState;
-use crate::host::clock::SharedClock;
+use crate::cluster::LocalNode;
 use crate::membership::admin::{Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
 use crate::membership::validation::with_valid_addresses;
 use crate::node::binding::{self, Unbound};
-use crate::node::error::Error;
 use crate::node::inner::Inner;
-use crate::node::lifecycle::{Departure, Lifecycle, Phase, Stage, Transition};
 use crate::node::options::{Components, Extensions, NodeOptions};
-use crate::node::runtime::RaftRuntime;
 use crate::node::service::Service;
 use crate::node::start::Startup;
-use crate::node::telemetry::Telemetry;
-use crate::replication::peers::Peers;
-use crate::replication::progress::Progress;
+use crate::parts::{Departure, Error, Phase, REMOVED, Stage, Tasks};
 use crate::requests::batcher::Gauges;
-use crate::session::ServerContext;
 
 /// The allowance in a peer message beyond the largest request group, for other entries and headers.
 const FRAME_OVERHEAD_BYTES: usize = 16 << 20;
-
-/// The status message of a removed node.
-pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it. To use this host again, check that \
-     quorate doctor on a member shows a quorum, move this node's data directory away, and add the host as a new node \
-     with an unused number";
 
 /// Statistics of the Raft log since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -91,23 +75,17 @@ impl Node {
         components: Components,
         extensions: Extensions,
     ) -> Result<Node, Error> {
-        let own_runtime = match components.executor {
-            Executor::Thread => Some(RaftRuntime::new()?),
-            Executor::Inline | Executor::Later(_) => None,
-        };
-        let handle = own_runtime.as_ref().map_or_else(Handle::current, RaftRuntime::handle);
+        let tasks = Tasks::new(components.executor)?;
         let (listen, net, secrets) =
             (options.peer_bind.clone(), components.net.clone(), options.all_secrets());
         let tls = components.tls.clone();
         let connect_from = options.bind_outgoing;
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let critical_tasks = CriticalTasks::default().until(&stop, &tasks);
-        let transport_tasks = critical_tasks.clone();
+        let critical_tasks = tasks.critical.clone();
         let frame_bytes_max = options.limits.group_bytes_max + FRAME_OVERHEAD_BYTES;
-        let bound = handle.spawn(async move {
+        let bound = tasks.handle.spawn(async move {
             let listeners = binding::for_peers(&net, &listen).await?;
             let transport = TransportOptions {
-                critical_tasks: transport_tasks,
+                critical_tasks,
                 secrets,
                 tls,
                 connect_from,
@@ -120,63 +98,11 @@ impl Node {
         let transport = bound.await.map_err(ended)??;
 
         let (form, formed) = mpsc::channel(4);
-        let seeds = &components.seeds;
+        let Components { clock, disk, executor, seeds, .. } = components;
         let run_id = format!("{:016x}{:016x}{:08x}", seeds(), seeds(), seeds() as u32);
-        let context =
-            Arc::new(ServerContext::new(options.settings.clone()).with_rdb_file(options.rdb_file.clone()));
-        if let Some(allocator) = extensions.allocator {
-            context.memory.allocator.get_or_init(|| allocator);
-            context.set_memory_release(allocator.release);
-        }
-        let shared = SharedState::new();
-        let inner = Arc::new(Inner {
-            clock: Arc::new(SharedClock::new(components.clock)),
-            peers: Peers::new(
-                transport.clone(),
-                crate::cluster::addresses::advertised(&options.announce.peer),
-            ),
-            last_copy: Default::default(),
-            memory_gate: MemoryGate::new(context.clone()),
-            data_bytes_max: watch::Sender::new(None),
-            context,
-            lifecycle: Lifecycle::new(shared.clone()),
-            shared,
-            blocked_clients: Arc::default(),
-            divergence: Arc::default(),
-            progress: Progress::default(),
-            telemetry: Telemetry::default(),
-            relayed_files: Default::default(),
-            run_id,
-            disk: OnceLock::new(),
-            running: OnceLock::new(),
-            form,
-            last_leader: AtomicU64::new(0),
-            is_simulated: matches!(components.executor, Executor::Later(_)),
-            allocated_bytes: OnceLock::new(),
-            handle: handle.clone(),
-            started: Instant::now(),
-            stop,
-            tasks,
-            critical_tasks,
-            _runtime: own_runtime,
-            options,
-            extensions,
-        });
-        transport.set_service(Arc::new(Service::new(&inner)));
-        let startup = Startup {
-            inner: inner.clone(),
-            disk: components.disk,
-            executor: components.executor,
-            seeds: components.seeds,
-            formed,
-        };
-        let _inside = handle.enter();
-        inner.tasks.spawn(crate::node::supervision::stop_on_task_exit(inner.clone()));
-        if !inner.is_simulated {
-            inner.critical_tasks.spawn("memory", crate::node::memory_monitor::run(inner.clone()));
-        }
-        inner.critical_tasks.spawn("stalls", crate::node::stalls::watch(inner.clone()));
-        inner.critical_tasks.spawn_once("start", startup.run());
+        let inner = Arc::new(Inner::new(options, extensions, tasks, transport.clone(), clock, run_id));
+        transport.set_service(Arc::new(Service::new(&inner, form)));
+        inner.start(Startup { inner: inner.clone(), disk, executor, seeds, formed });
         Ok(Node { inner })
     }
 
@@ -214,13 +140,13 @@ impl Node {
 
     /// Returns this node's ID, or `None` until it has formed or joined a cluster.
     pub fn id(&self) -> Option<NodeId> {
-        self.inner.running.get().map(|running| running.identity.node)
+        self.inner.replication.get().map(|replication| replication.identity.node)
     }
 
     /// Sets the callback that reports the allocator's allocated bytes for `INFO memory`.
     pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
         // Keep the first callback: a process has one allocator.
-        let _second = self.inner.allocated_bytes.set(Box::new(measure));
+        let _ = self.inner.memory.allocated_bytes.set(Box::new(measure));
     }
 
     /// Returns whether the node is draining for a graceful shutdown.
@@ -230,14 +156,14 @@ impl Node {
 
     /// Returns this node's status report.
     pub fn report(&self) -> NodeReport {
-        self.inner.report()
+        self.inner.status.report()
     }
 
     /// Returns the cluster status as seen by this node.
     pub async fn status(&self) -> ClusterStatus {
-        match self.inner.running.get() {
-            Some(running) if self.inner.is_removed() => running.cluster.removed_status(),
-            Some(running) => running.cluster.status().await,
+        match self.inner.replication.get() {
+            Some(replication) if self.inner.lifecycle.is_removed() => replication.cluster.removed_status(),
+            Some(replication) => replication.cluster.status().await,
             None => ClusterStatus {
                 cluster: String::new(),
                 answered_by: 0,
@@ -257,11 +183,11 @@ impl Node {
     /// # Errors
     /// See [`Refusal`].
     pub async fn admin(&self, call: Call) -> Result<Done, Refusal> {
-        match self.inner.running.get() {
-            Some(_) if self.inner.is_removed() => {
+        match self.inner.replication.get() {
+            Some(_) if self.inner.lifecycle.is_removed() => {
                 Err(Refusal { kind: RefusalKind::Unavailable, detail: REMOVED.into() })
             }
-            Some(running) => running.cluster.call(with_valid_addresses(call)?).await,
+            Some(replication) => replication.cluster.call(with_valid_addresses(call)?).await,
             None => Err(Refusal { kind: RefusalKind::Unavailable, detail: "the node is starting".into() }),
         }
     }
@@ -272,21 +198,23 @@ impl Node {
     /// See [`Refusal`].
     pub async fn admin_detached(&self, call: Call) -> Result<Done, Refusal> {
         let node = self.clone();
-        let task = self.inner.handle.spawn(async move { node.admin(call).await });
+        let task = self.inner.tasks.handle.spawn(async move { node.admin(call).await });
         let stopped = |_| Refusal { kind: RefusalKind::Unavailable, detail: "the node is stopping".into() };
         task.await.map_err(stopped)?
     }
 
     /// Returns the numbers of queued and in-flight writes on this node.
     pub fn pipeline_gauges(&self) -> Gauges {
-        self.inner.running.get().map(|running| running.batcher.gauges()).unwrap_or_default()
+        self.inner.replication.get().map(|replication| replication.batcher.gauges()).unwrap_or_default()
     }
 
     /// Returns statistics of the Raft log since the node started.
     pub fn log_stats(&self) -> LogStats {
-        self.inner.log_metrics().map_or_else(LogStats::default, |metrics| LogStats {
-            syncs: metrics.syncs.load(Ordering::Relaxed),
-            groups: metrics.groups.load(Ordering::Relaxed),
+        self.inner.storage.if_open(|open| open.log.metrics()).map_or_else(LogStats::default, |metrics| {
+            LogStats {
+                syncs: metrics.syncs.load(Ordering::Relaxed),
+                groups: metrics.groups.load(Ordering::Relaxed),
+            }
         })
     }
 
@@ -299,8 +227,8 @@ impl Node {
     /// is equal on all nodes that have applied the same log, and computing it scans the whole state. While entries
     /// are being applied, the state may be ahead of the index; between two steps of a simulation it never is.
     pub fn digest(&self) -> Option<(u64, u64)> {
-        let running = self.inner.running.get()?;
-        Some(running.shared.read(|replicated| (running.shared.applied(), replicated.state.digest())))
+        let replication = self.inner.replication.get()?;
+        Some(replication.shared.read(|replicated| (replication.shared.applied(), replicated.state.digest())))
     }
 
     /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
@@ -311,7 +239,7 @@ impl Node {
     /// Returns the last applied entry and the leader that proposed it, as last reported by Raft, or `None` before
     /// the first entry. It is never ahead of [`Node::digest`]. An index has the same leader on every node.
     pub fn last_applied(&self) -> Option<quorate_raft::LogId> {
-        self.inner.running.get()?.raft.metrics().applied
+        self.inner.replication.get()?.raft.metrics().applied
     }
 
     /// For simulations: calls `observe` for each batch applied here, with the log index, the ID and incarnation of
@@ -322,13 +250,38 @@ impl Node {
         });
     }
 
+    /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
+    /// absent voter has are then lost. The decision lasts until this node stops or is no longer in doubt.
+    ///
+    /// Returns `false`, and does nothing, unless this node has loaded its data, is in doubt and has no leader.
+    pub fn accept_loss(&self) -> bool {
+        let Some(replication) = self.inner.replication.get() else { return false };
+        let is_accepted = replication.is_waiting_in_doubt() && replication.raft.accept_loss();
+        if is_accepted {
+            tracing::warn!(
+                "an operator has accepted the loss of writes; a majority of voters may elect a leader"
+            );
+        }
+        is_accepted
+    }
+
+    /// Makes the node report that it is draining, while it still accepts and serves clients.
+    pub fn announce_shutdown(&self) {
+        self.inner.lifecycle.announce_departure();
+    }
+
+    /// Notifies the other members that this node is about to stop gracefully.
+    pub async fn notify_peers_of_shutdown(&self) {
+        self.inner.telemetry.notify_peers_of_shutdown().await;
+    }
+
     /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
     /// take over.
     pub async fn drain(&self) {
-        if let Some(running) = self.inner.running.get() {
+        if let Some(replication) = self.inner.replication.get() {
             // Without a successor, the other nodes elect a leader, which only takes longer.
-            let drain = Call::Drain { node: running.identity.node.0, on: true };
-            let _no_successor = running.cluster.call(drain).await;
+            let drain = Call::Drain { node: replication.identity.node.0, on: true };
+            let _ = replication.cluster.call(drain).await;
         }
         self.inner.lifecycle.set_draining(true);
     }
@@ -343,56 +296,40 @@ impl Node {
         }
         inner.lifecycle.set_draining(true);
         self.drain().await;
-        if let Some(running) = inner.running.get() {
+        if let Some(replication) = inner.replication.get() {
             // A starting node has only its own requests, which may be waiting for a quorum.
             let is_starting = matches!(*inner.lifecycle.phase(), Phase::Starting(_));
             let deadline =
                 Instant::now() + if is_starting { Duration::ZERO } else { inner.options.drain_max };
             // Disconnect blocked clients, so that no more elements are popped for them.
-            inner.blocked_clients.dismiss();
-            while !(inner.blocked_clients.is_empty() && running.batcher.is_drained())
+            inner.clients.blocked.dismiss();
+            while !(inner.clients.blocked.is_empty() && replication.batcher.is_drained())
                 && Instant::now() < deadline
             {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
-            running.batcher.close();
         }
-        inner.blocked_clients.close();
-        self.shut_down().await;
-        inner.lifecycle.advance(Transition::Stopped);
+        self.kill().await;
     }
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before it is told to
     /// stop, the node fails and [`Node::phase`] reports the cause.
     pub fn critical_tasks(&self) -> &CriticalTasks {
-        &self.inner.critical_tasks
+        &self.inner.tasks.critical
     }
 
     /// For tests: stops the node immediately, like a crash, except that its files are closed.
     pub async fn kill(&self) {
-        if let Some(running) = self.inner.running.get() {
-            running.batcher.close();
-        }
-        self.inner.blocked_clients.close();
-        self.shut_down().await;
-        self.inner.lifecycle.advance(Transition::Stopped);
+        self.inner.supervisor.shut_down().await;
     }
 
-    async fn shut_down(&self) {
-        let inner = self.inner.clone();
-        inner.stop.cancel();
-        if let Some(running) = inner.running.get() {
-            running.shut_down_raft().await;
-        }
-        super::last_copy::notify_peers_of_loss(&inner).await;
-        inner.peers.transport().shutdown().await;
-        inner.tasks.close();
-        inner.tasks.wait().await;
-        let directory = inner.running.get().and_then(|running| running.directory.lock().take());
-        if let Some(directory) = directory
-            && let Err(error) = directory.log.close()
-        {
-            tracing::warn!(%error, "the log was not closed cleanly");
-        }
+    /// Quarantines the data of a node that was removed and has been stopped, so that its next start joins the cluster as
+    /// a new member. Blocks.
+    ///
+    /// # Errors
+    /// The data directory cannot be changed.
+    pub fn retire_data(&self) -> Result<(), Error> {
+        let Some(disk) = self.inner.storage.disk.get() else { return Ok(()) };
+        DataDir::retire(disk.as_ref()).map_err(|error| Error::Storage(Arc::new(error)))
     }
 }

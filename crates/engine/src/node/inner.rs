@@ -1,196 +1,257 @@
-//! The state that a node's tasks share.
+//! The wiring of a node: it builds the [parts](crate::parts), and starts their tasks.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use parking_lot::Mutex;
-use quorate_raft::{CriticalTasks, NodeId, PeerIdentity, Raft};
-use quorate_storage::{DataDir, Disk, SnapshotStore};
-use tokio::runtime::Handle;
+use quorate_raft::{Raft, Transport};
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::apply::divergence::Divergence;
 use crate::apply::memory_gate::MemoryGate;
 use crate::apply::shared::SharedState;
-use crate::clients::blocked::BlockedClients;
-use crate::cluster::formation::FormRequest;
-use crate::cluster::{Cluster, LocalNode};
-use crate::host::clock::SharedClock;
-use crate::membership::admin::{Addresses, NodeReport};
-use crate::node::lifecycle::{Departure, Lifecycle, Stage};
-use crate::node::options::{Extensions, NodeOptions};
-use crate::node::runtime::RaftRuntime;
-use crate::node::telemetry::Telemetry;
-use crate::replication::leader::Leader;
+use crate::cluster::{Cluster, addresses};
+use crate::host::clock::{SharedClock, WallClock};
+use crate::node::options::{Extensions, Membership, NodeOptions};
+use crate::node::start::Startup;
+use crate::parts::{
+    Clients, Lifecycle, Member, Memory, Replication, ReplicationCell, Status, Storage, Supervisor, Tasks,
+    Telemetry,
+};
+use crate::replication::cluster_clock::ClusterClock;
+use crate::replication::health;
+use crate::replication::leader::{Leader, Proposal};
 use crate::replication::leader_probe::LeaderProbe;
 use crate::replication::peers::Peers;
-use crate::replication::progress::Progress;
 use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::requests::batcher::Batcher;
 use crate::session::ServerContext;
 
-/// How long Raft may take to shut down before the log is closed under it.
-const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
 pub(crate) struct Inner {
     pub(crate) options: NodeOptions,
     pub(crate) extensions: Extensions,
-    pub(crate) clock: Arc<SharedClock>,
-    pub(crate) peers: Peers,
-    pub(crate) context: Arc<ServerContext>,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) blocked_clients: Arc<BlockedClients>,
-    pub(crate) divergence: Arc<Divergence>,
-    pub(crate) progress: Progress,
-    pub(crate) telemetry: Telemetry,
-    pub(crate) last_copy: super::last_copy::LastCopy,
-    pub(crate) relayed_files: super::cluster_log::RelayedFiles,
-    /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
-    pub(crate) run_id: String,
-    /// The data directory, once startup has created it.
-    pub(crate) disk: OnceLock<Arc<dyn Disk>>,
-    pub(crate) running: OnceLock<Running>,
-    pub(crate) form: mpsc::Sender<FormRequest>,
-    pub(crate) lifecycle: Lifecycle,
-    /// The last leader that was reported to a client, or 0.
-    pub(crate) last_leader: AtomicU64,
-    /// In a simulation, nothing may depend on the real host or process.
-    pub(crate) is_simulated: bool,
-    pub(crate) started: Instant,
-    pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
-    pub(crate) memory_gate: Arc<MemoryGate>,
-    /// The most data that this node can hold, while it is near its memory limit.
-    pub(crate) data_bytes_max: watch::Sender<Option<usize>>,
-    pub(crate) handle: Handle,
-    pub(crate) stop: CancellationToken,
-    pub(crate) tasks: TaskTracker,
-    /// Spawns the critical tasks.
-    pub(crate) critical_tasks: CriticalTasks,
-    /// Raft's dedicated runtime, unless it runs on the caller's.
-    pub(super) _runtime: Option<RaftRuntime>,
-}
 
-/// The parts of a node that exist once it has an identity.
-pub(crate) struct Running {
-    pub(crate) identity: PeerIdentity,
-    pub(crate) raft: Raft,
+    // The lower layers, which the parts share.
+    pub(crate) clock: Arc<SharedClock>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) shared: Arc<SharedState>,
-    pub(crate) batcher: Arc<Batcher>,
-    pub(crate) leader: Arc<Leader>,
-    pub(crate) read_index: Arc<ReadIndexQueue>,
-    pub(crate) source: ReadIndexSource,
-    pub(crate) contact: Arc<LeaderProbe>,
-    pub(crate) cluster: Arc<Cluster>,
-    pub(crate) directory: Mutex<Option<DataDir>>,
+    pub(crate) peers: Peers,
+
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) replication: ReplicationCell,
+    pub(crate) memory: Arc<Memory>,
+    pub(crate) status: Arc<Status>,
+    pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) supervisor: Arc<Supervisor>,
+    pub(crate) member: Arc<Member>,
+    pub(crate) tasks: Tasks,
 }
 
 impl Inner {
-    pub(crate) fn report(&self) -> NodeReport {
-        let health = self.health();
-        let running = self.running.get();
-        let metrics = running.map(|running| running.raft.metrics()).unwrap_or_default();
-        let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
-        NodeReport {
-            version: env!("CARGO_PKG_VERSION").into(),
-            uptime_seconds: self.started.elapsed().as_secs(),
-            incarnation: running.map_or(0, |running| running.identity.incarnation),
-            term: metrics.term,
-            leader: metrics.leader.map(|leader| leader.0),
-            last_log: metrics.last_log.unwrap_or(0),
-            applied: running.map_or(0, |running| running.shared.applied()),
-            snapshot: index(metrics.snapshot),
-            first_log: metrics.purged.map_or(0, |id| id.index + 1),
-            log_bytes: metrics.log_bytes,
-            keys: self.shared.keys(),
-            memory_bytes: self.shared.memory_bytes(),
-            clients: self.context.clients.len() as u64,
-            ready: health.is_ok(),
-            trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
-            draining: self.lifecycle.departure() != Departure::Staying,
-            feature_level: self.options.feature_level,
-            pid: if self.is_simulated { 0 } else { std::process::id() },
+    /// Starts the tasks that run before the node has an identity.
+    pub(super) fn start(self: &Arc<Self>, startup: Startup) {
+        let _guard = self.tasks.handle.enter();
+        // This task also keeps the node alive if all of its handles are dropped.
+        let inner = self.clone();
+        self.tasks.tracker.spawn(async move { inner.supervisor.run().await });
+        self.memory.start_monitor(&self.tasks, self.extensions.holds.is_archived);
+        self.clients.start_stall_watch(self.replication.clone(), self.telemetry.clone());
+        self.tasks.critical.spawn_once("start", startup.run());
+    }
+
+    /// Starts the tasks that need Raft. A simulation's history depends on their order.
+    pub(super) fn start_with_raft(
+        &self,
+        raft: Raft,
+        batcher: Arc<Batcher>,
+        startup: &Startup,
+    ) -> Arc<Replication> {
+        let Inner { storage, memory, status, telemetry, clients, supervisor, member, tasks, .. } = self;
+        let (seeds, real_disk) =
+            (startup.seeds.clone(), storage.disk.get().filter(|_| startup.disk.is_none()));
+        let expected_voters = match &self.options.membership {
+            Membership::Static { peers, .. } if member.managed.is_none() => peers.keys().copied().collect(),
+            Membership::Static { .. } | Membership::Join { .. } => [].into(),
+        };
+        clients.register_with(&raft);
+        let (replication, proposals) = self.new_replication(raft, batcher);
+        assert!(self.replication.set(replication.clone()).is_ok(), "consensus is started once");
+
+        replication.start_write_path(proposals, move || seeds());
+        member.start_reconcilers(replication.cluster.clone());
+        if real_disk.is_some() {
+            replication.start_ledger();
+        }
+        member.start_monitor(&replication);
+        memory.start_reports(tasks, replication.batcher.clone());
+        clients.start_reports(&replication);
+        status.start_log(tasks, expected_voters);
+        clients.start_unblocking(&replication);
+        replication.start_read_path();
+        replication.start_loss_warnings(telemetry.clone());
+        storage.start_file_check(self.peers.transport().ticker());
+        telemetry.start(tasks, real_disk.cloned());
+        member.start_address_search();
+        clients.start_relay(&replication);
+        supervisor.start_raft_watch(&replication);
+        replication
+    }
+
+    pub(super) fn new(
+        options: NodeOptions,
+        extensions: Extensions,
+        tasks: Tasks,
+        transport: Transport,
+        wall: Box<dyn WallClock>,
+        run_id: String,
+    ) -> Inner {
+        let context =
+            Arc::new(ServerContext::new(options.settings.clone()).with_rdb_file(options.rdb_file.clone()));
+        if let Some(allocator) = extensions.allocator {
+            context.memory.allocator.get_or_init(|| allocator);
+            context.set_memory_release(allocator.release);
+        }
+        let (shared, clock) = (SharedState::new(), Arc::new(SharedClock::new(wall)));
+        let peers = Peers::new(transport, addresses::advertised(&options.announce.peer));
+        let lifecycle = Arc::new(Lifecycle::new(shared.clone(), run_id));
+        let (storage, replication) = (Arc::new(Storage::new(tasks.clone())), ReplicationCell::default());
+        let memory = Arc::new(Memory {
+            process_memory_max: options.process_memory_max,
+            is_simulated: tasks.is_simulated,
+            gate: MemoryGate::new(context.clone()),
+            data_bytes_max: watch::Sender::new(None),
+            allocated_bytes: OnceLock::new(),
+            context: context.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            lifecycle: lifecycle.clone(),
+            replication: replication.clone(),
+        });
+        let status = Arc::new(Status {
+            announced: options.announce.clone(),
+            feature_level: options.feature_level,
+            pid: if tasks.is_simulated { 0 } else { std::process::id() },
+            context: context.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            lifecycle: lifecycle.clone(),
+            replication: replication.clone(),
+        });
+        let telemetry = Arc::new(Telemetry {
+            records: Default::default(),
+            election: options.election,
+            is_simulated: tasks.is_simulated,
+            managed: extensions.managed.clone(),
+            declared: extensions.declared.clone(),
+            clock: clock.clone(),
+            context: context.clone(),
+            peers: peers.clone(),
+            status: status.clone(),
+            storage: storage.clone(),
+            replication: replication.clone(),
+        });
+        let clients = Arc::new(Clients {
+            blocked: Arc::default(),
+            context: context.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            lifecycle: lifecycle.clone(),
+            tasks: tasks.clone(),
+        });
+        let supervisor = Arc::new(Supervisor {
+            peers: peers.clone(),
+            lifecycle: lifecycle.clone(),
+            clients: clients.clone(),
+            storage: storage.clone(),
+            telemetry: telemetry.clone(),
+            replication: replication.clone(),
+            tasks: tasks.clone(),
+        });
+        let member = Arc::new(Member {
+            membership: options.membership.clone(),
+            managed: extensions.managed.clone(),
+            divergence: Arc::default(),
+            clock: clock.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            status: status.clone(),
+            telemetry: telemetry.clone(),
+            supervisor: supervisor.clone(),
+            tasks: tasks.clone(),
+        });
+        Inner {
+            options,
+            extensions,
+            clock,
+            context,
+            shared,
+            peers,
+            lifecycle,
+            storage,
+            replication,
+            memory,
+            status,
+            telemetry,
+            clients,
+            supervisor,
+            member,
+            tasks,
         }
     }
 
-    /// Returns whether this node is known to have been removed from its cluster.
-    pub(crate) fn is_removed(&self) -> bool {
-        self.lifecycle.stage() == Stage::Removed
-    }
-
-    /// See [`Stage::has_caught_up`].
-    pub(crate) fn has_caught_up(&self) -> bool {
-        self.lifecycle.stage().has_caught_up()
-    }
-
-    /// Spawns a task on the node's runtime.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.handle.spawn(task);
-    }
-
-    /// Returns the snapshot store while the data directory is open.
-    pub(crate) fn snapshots(&self) -> Option<SnapshotStore> {
-        let directory = self.running.get()?.directory.lock();
-        directory.as_ref().map(|open| open.snapshots.clone())
-    }
-
-    /// Reports what startup is waiting for.
-    pub(crate) fn report_startup(&self, why: String) {
-        if self.lifecycle.set_waiting_for(&why) {
-            tracing::info!("{why}");
-        }
-    }
-}
-
-impl Running {
-    /// Shuts Raft down. If it is stuck on a full disk, closes the log to unblock it.
-    pub(crate) async fn shut_down_raft(&self) {
-        let mut ended = std::pin::pin!(self.raft.shutdown());
-        if tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, &mut ended).await.is_ok() {
-            return;
-        }
-        let log = self.directory.lock().as_ref().map(|open| open.log.clone());
-        if let Some(log) = log {
-            // An error is expected: Raft is stuck because some writes did not become durable.
-            let _full = tokio::task::spawn_blocking(move || log.close()).await;
-        }
-        ended.await;
-    }
-
-    /// Returns whether the log has ever had an entry, or a snapshot stands in for it.
-    pub(crate) fn has_log(&self) -> bool {
-        let has_data = |open: &DataDir| open.log.state().last.is_some() || !open.snapshots.list().is_empty();
-        self.directory.lock().as_ref().is_some_and(has_data)
-    }
-}
-
-impl LocalNode for Inner {
-    fn report(&self) -> NodeReport {
-        Inner::report(self)
-    }
-
-    fn clocks_ahead(&self) -> BTreeMap<NodeId, i64> {
-        Inner::clocks_ahead(self)
-    }
-
-    fn is_apply_paused(&self) -> bool {
-        self.context.memory.pauses.is_paused()
-    }
-
-    fn drain(&self, on: bool) -> bool {
-        self.lifecycle.set_draining(on)
-    }
-
-    fn announced(&self) -> &Addresses {
-        &self.options.announce
-    }
-
-    fn feature_level(&self) -> u32 {
-        self.options.feature_level
+    fn new_replication(
+        &self,
+        raft: Raft,
+        batcher: Arc<Batcher>,
+    ) -> (Arc<Replication>, mpsc::Receiver<Proposal>) {
+        let Inner { options, clock, shared, peers, .. } = self;
+        let identity = peers.transport().identity();
+        let (leader, proposals) =
+            Leader::new(ClusterClock::new(clock.clone(), shared.clock()), peers.clone());
+        let source = ReadIndexSource {
+            raft: raft.clone(),
+            leader: leader.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            lease_unanswered: Arc::default(),
+            wall: clock.clone(),
+            lease_ends: Arc::default(),
+            lease_reads: Arc::default(),
+        };
+        let cluster = Arc::new(Cluster {
+            me: identity.node,
+            cluster_id: identity.cluster,
+            raft: raft.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            local: self.status.clone(),
+            leader: leader.clone(),
+            batcher: batcher.clone(),
+            change_lock: tokio::sync::Mutex::new(()),
+            priority: self.extensions.settings.leader_priority,
+        });
+        let timeout = health::timeout(options.staleness_max, options.limits.hold, options.election);
+        let replication = Replication {
+            probe: Arc::new(LeaderProbe::new(
+                source.clone(),
+                batcher.clone(),
+                options.staleness_max,
+                timeout,
+            )),
+            read_index: ReadIndexQueue::new(options.limits.hold),
+            identity,
+            raft,
+            batcher,
+            leader,
+            source,
+            cluster,
+            progress: Default::default(),
+            last_leader: Default::default(),
+            shared: shared.clone(),
+            context: self.context.clone(),
+            peers: peers.clone(),
+            storage: self.storage.clone(),
+            tasks: self.tasks.clone(),
+        };
+        (Arc::new(replication), proposals)
     }
 }

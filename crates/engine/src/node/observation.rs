@@ -20,6 +20,6 @@ impl Node {
 
     /// Returns the last entry that this node knows to be committed, on disk or in memory.
     pub fn last_committed(&self) -> Option<LogId> {
-        self.inner.running.get()?.raft.committed()
+        self.inner.replication.get()?.raft.committed()
     }
 }

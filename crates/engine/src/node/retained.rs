@@ -4,6 +4,7 @@
 //! every node has the same ones.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use quorate_raft::{Entry, LeaderId, Leadership, LogId};
@@ -13,7 +14,8 @@ use quorate_storage::{DataDir, EntryKind, SnapshotInfo};
 use tokio::sync::watch;
 
 use crate::membership::admin::{Refusal, RefusalKind};
-use crate::node::{Node, REMOVED, Running};
+use crate::node::Node;
+use crate::parts::{REMOVED, Replication};
 use crate::replication::leader::Proposal;
 use crate::requests::group::Failure;
 use quorate_machine::log::batch::{self, EntryData};
@@ -73,14 +75,14 @@ impl Node {
     /// # Errors
     /// The node is not running.
     pub fn retained(&self) -> Result<Retained, Refusal> {
-        let (running, log, snapshots) = self.open_storage()?;
+        let (replication, log, snapshots) = self.open_storage()?;
         let first = log.state().purged.map_or(0, |purged| purged.index + 1);
         Ok(Retained {
-            cluster: running.identity.cluster,
-            entries: first..applied_end(running, &log).max(first),
+            cluster: replication.identity.cluster,
+            entries: first..applied_end(replication, &log).max(first),
             snapshots: snapshots.list().iter().filter_map(stored).collect(),
-            time_ms: running.shared.clock().0,
-            is_space_short: running.raft.is_space_short(),
+            time_ms: replication.shared.clock().0,
+            is_space_short: replication.raft.is_space_short(),
         })
     }
 
@@ -90,8 +92,8 @@ impl Node {
     /// # Errors
     /// There is no leader, or the node is not running.
     pub async fn sync_applied(&self) -> Result<(), Refusal> {
-        let running = self.apply_acknowledged().await?;
-        if running.wait_on_disks(running.shared.applied(), self.inner.options.limits.hold).await {
+        let replication = self.apply_acknowledged().await?;
+        if replication.wait_on_disks(replication.shared.applied(), self.inner.options.limits.hold).await {
             Ok(())
         } else {
             Err(unavailable("a majority of voters has not fsynced the latest writes in time"))
@@ -99,16 +101,16 @@ impl Node {
     }
 
     /// Waits until this node has applied every write that was acknowledged before the call.
-    pub(super) async fn apply_acknowledged(&self) -> Result<&Running, Refusal> {
-        let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
-        if self.inner.is_removed() {
+    pub(super) async fn apply_acknowledged(&self) -> Result<&Arc<Replication>, Refusal> {
+        let replication = self.inner.replication.get().ok_or_else(|| unavailable("the node is starting"))?;
+        if self.inner.lifecycle.is_removed() {
             return Err(unavailable(REMOVED));
         }
-        running.read_index.wait(false).await.map_err(|failure| match failure {
+        replication.read_index.wait(false).await.map_err(|failure| match failure {
             Failure::Refused(text) => unavailable(&text),
             Failure::Unknown => unavailable("the node is stopping"),
         })?;
-        Ok(running)
+        Ok(replication)
     }
 
     /// Reads the applied entries of `range`, from its start on. Stops at `bytes_max`, but not before the first entry.
@@ -117,8 +119,8 @@ impl Node {
     /// # Errors
     /// [`RefusalKind::NotFound`] if the first entry was purged. Otherwise the node is not running, or the log is corrupt.
     pub fn read_log(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Refusal> {
-        let (running, log, _) = self.open_storage()?;
-        let range = range.start..range.end.min(applied_end(running, &log));
+        let (replication, log, _) = self.open_storage()?;
+        let range = range.start..range.end.min(applied_end(replication, &log));
         let first = range.start;
         let read = if range.is_empty() { Ok(Vec::new()) } else { log.read(range, bytes_max) };
         // A purge may also overtake the read, and make it fail.
@@ -131,21 +133,24 @@ impl Node {
             }
             _ => Err(Refusal {
                 kind: RefusalKind::NotFound,
-                detail: format!("entry {first} is no longer in the log of node {}", running.identity.node),
+                detail: format!(
+                    "entry {first} is no longer in the log of node {}",
+                    replication.identity.node
+                ),
             }),
         }
     }
 
     /// Returns the log index and the state digest of the last few state checks, oldest first.
     pub fn state_digests(&self) -> Vec<(u64, u64)> {
-        self.inner.divergence.own_checks()
+        self.inner.member.divergence.own_checks()
     }
 
     /// On the leader: proposes a state check now. Its digest appears in [`Node::state_digests`] on every node.
     pub fn request_state_check(&self) {
-        if let Some(running) = self.inner.running.get() {
+        if let Some(replication) = self.inner.replication.get() {
             // A periodic check follows a rejected one.
-            running
+            replication
                 .leader
                 .propose(Proposal { data: batch::requested_check(), on_rejected: Box::new(|_| ()) });
         }
@@ -153,39 +158,50 @@ impl Node {
 
     /// Releases the entries before `index`, which the archive has ([`Holds::is_archived`]).
     pub fn set_unarchived(&self, index: u64) {
-        if let Some(running) = self.inner.running.get() {
-            running.raft.set_unarchived(index);
+        if let Some(replication) = self.inner.replication.get() {
+            replication.raft.set_unarchived(index);
         }
     }
 
     /// Returns the record of where the cluster has archived, while the node runs. Its methods block on the disk.
     pub fn archive_marker(&self) -> Option<ArchiveMarker> {
-        self.inner.running.get()?.directory.lock().as_ref().map(DataDir::archive_marker)
+        self.inner.storage.if_open(DataDir::archive_marker)
+    }
+
+    /// Returns the archiver's share of the memory limit. May read the limit from the cgroup's files.
+    pub fn archiver_bytes_max(&self) -> usize {
+        self.inner.memory.budget().archiver_bytes()
+    }
+
+    /// Counts `bytes` as the archiver's memory until the result is dropped.
+    #[must_use]
+    pub fn count_archiver_bytes(&self, bytes: usize) -> Box<dyn Send> {
+        Box::new(self.inner.context.memory.archiver.count(bytes, ()))
     }
 
     /// Subscribes to leadership changes, once the node has an identity.
     pub fn leadership(&self) -> Option<watch::Receiver<Leadership>> {
-        self.inner.running.get().map(|running| running.raft.leadership())
+        self.inner.replication.get().map(|replication| replication.raft.leadership())
     }
 
     /// Returns the current cluster time, or the wall clock until that is known, in milliseconds since the Unix epoch.
     pub fn cluster_time_ms(&self) -> i64 {
-        self.inner.time_ms()
+        self.inner.telemetry.time_ms()
     }
 
-    fn open_storage(&self) -> Result<(&Running, Log, SnapshotStore), Refusal> {
-        let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
-        let directory = running.directory.lock();
-        let open = directory.as_ref().ok_or_else(|| unavailable("the node is stopping"))?;
-        Ok((running, open.log.clone(), open.snapshots.clone()))
+    fn open_storage(&self) -> Result<(&Replication, Log, SnapshotStore), Refusal> {
+        let replication = self.inner.replication.get().ok_or_else(|| unavailable("the node is starting"))?;
+        let open =
+            self.inner.storage.if_open(|open| (&**replication, open.log.clone(), open.snapshots.clone()));
+        open.ok_or_else(|| unavailable("the node is stopping"))
     }
 }
 
 /// Returns the index after the last applied entry that is on a majority of disks.
-fn applied_end(running: &Running, log: &Log) -> u64 {
-    let applied = running.shared.applied();
+fn applied_end(replication: &Replication, log: &Log) -> u64 {
+    let applied = replication.shared.applied();
     // The log stores only a durable commit index, and has it before Raft has heard from a leader.
-    running.raft.durable_commit().max(log.state().committed).map_or(0, |id| id.index.min(applied) + 1)
+    replication.raft.durable_commit().max(log.state().committed).map_or(0, |id| id.index.min(applied) + 1)
 }
 
 fn stored(info: &SnapshotInfo) -> Option<StoredSnapshot> {

@@ -8,38 +8,46 @@ use std::sync::{Arc, Weak};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate_mutations::Mutation;
 use quorate_raft::{
     Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService, ServiceError,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-use crate::apply::shared::Standing;
-use crate::cluster::addresses;
+use crate::cluster::LocalNode;
 use crate::cluster::directory_check::{self, HistoryQuery};
 use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::introductions::Introduction;
 use crate::membership::rules;
-use crate::node::{Inner, Node, Stage, cluster_log, removal, telemetry};
+use crate::node::cluster_log::{self, RelayedFiles};
+use crate::node::{Inner, Node, Stage};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
     BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
     INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, PeerReport,
-    Pong, READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
+    READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
 };
 use crate::session::remote_clients;
 
+#[derive(Clone)]
 pub(crate) struct Service {
     node: Weak<Inner>,
+    /// Passes FORM to the startup task.
+    formed: mpsc::Sender<FormRequest>,
+    relayed_files: RelayedFiles,
     /// Whether it has logged that another process runs with this node's identity.
     has_reported_clone: Arc<AtomicBool>,
 }
 
 impl Service {
-    pub(crate) fn new(node: &Arc<Inner>) -> Service {
-        Service { node: Arc::downgrade(node), has_reported_clone: Arc::default() }
+    pub(crate) fn new(node: &Arc<Inner>, formed: mpsc::Sender<FormRequest>) -> Service {
+        Service {
+            node: Arc::downgrade(node),
+            formed,
+            relayed_files: RelayedFiles::default(),
+            has_reported_clone: Arc::default(),
+        }
     }
 }
 
@@ -54,22 +62,22 @@ impl PeerService for Service {
         let Some(node) = self.node.upgrade() else {
             return async { Err("the node is stopping".into()) }.boxed();
         };
-        let has_reported_clone = Arc::clone(&self.has_reported_clone);
+        let Service { formed, relayed_files, has_reported_clone, .. } = self.clone();
         async move {
             match kind {
-                PING => Ok(ping(&node, from.identity.node, &body)),
+                PING => Ok(node.member.pong(from.identity.node, &body)),
                 READ_INDEX | LEASE => {
-                    let running = node.running.get().ok_or("the node is starting")?;
-                    if removal::has_other_history(&node, from.identity.node) {
+                    let replication = node.replication.get().ok_or("the node is starting")?;
+                    if replication.has_other_history(from.identity.node) {
                         return Err("the requester was never a member".into());
                     }
                     let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));
                     // A request without a leadership ack is a health probe, for which no client waits.
                     if requester.is_some() {
-                        running.raft.notify_commit_eagerly(from.identity.node);
+                        replication.raft.notify_commit_eagerly(from.identity.node);
                     }
                     let wants_lease = kind == LEASE && requester.is_some();
-                    let answer = running.source.serve(requester, wants_lease).await;
+                    let answer = replication.source.serve(requester, wants_lease).await;
                     let (read_index, lease) = answer?;
                     Ok(match kind {
                         LEASE => encode_lease(read_index, lease),
@@ -78,13 +86,13 @@ impl PeerService for Service {
                 }
                 PROGRESS => progress(&node, &body).await,
                 TIME => {
-                    let running = node.running.get().ok_or("the node is starting")?;
+                    let replication = node.replication.get().ok_or("the node is starting")?;
                     let term = decode_u64(&body).ok_or("the message is malformed")?;
                     let successor = LeaderId { term, node: from.identity.node.0 };
-                    Ok(ClockReport::encode(running.leader.time.report_to(successor)))
+                    Ok(ClockReport::encode(replication.leader.time.report_to(successor)))
                 }
                 DISCOVER => Ok(json(&discovered(&node).await)),
-                FORM => form(&node, &body).await,
+                FORM => form(&node, &formed, &body).await,
                 INVITE => {
                     if let Membership::Static { number, .. } = node.options.membership {
                         former_cluster::accept_invitation(
@@ -100,51 +108,59 @@ impl PeerService for Service {
                     let theirs: Introduction = read(&body)?;
                     let own = format!("{:032x}", node.peers.transport().identity().cluster);
                     if theirs.cluster == Some(own) && theirs.has_log == Some(true) {
-                        removal::check_peer_is_known(&node, NodeId(theirs.node));
+                        node.member.check_peer_is_known(NodeId(theirs.node));
                     }
-                    Ok(json(&node.discovery().ok_or("voters-file is not set")?.respond(&theirs).await))
+                    Ok(json(&node.member.discovery().ok_or("voters-file is not set")?.respond(&theirs).await))
                 }
                 JOIN => Ok(json(&join(&node, &body).await?)),
                 CALL => {
-                    let running = node.running.get().ok_or("the node is starting")?;
+                    let replication = node.replication.get().ok_or("the node is starting")?;
                     let call: Call = read(&body)?;
                     // Do not forward a call from a peer again: two nodes that each take the other for the leader would
                     // bounce it forever.
                     let done = match call {
-                        Call::Drain { .. } | Call::Snapshot { .. } => running.cluster.call(call).await,
+                        Call::Drain { .. } | Call::Snapshot { .. } => replication.cluster.call(call).await,
                         // The exception is a node that has moved, which may be unable to reach any other.
                         Call::SetAddresses { node, .. } if node == from.identity.node.0 => {
-                            running.cluster.call(call).await
+                            replication.cluster.call(call).await
                         }
-                        call => running.cluster.change(call).await,
+                        call => replication.cluster.change(call).await,
                     };
                     Ok(json(&done))
                 }
                 REPORT => {
                     let leader_priority = node.extensions.settings.leader_priority;
                     Ok(json(&PeerReport {
-                        node: node.report(),
+                        node: node.status.report(),
                         leader_priority,
                         is_paused: node.context.memory.pauses.is_paused(),
                         disk: node.peers.disks.own(),
                         unreachable_voters: node
-                            .running
+                            .replication
                             .get()
-                            .map_or(0, |running| running.cluster.unreachable_voters()),
+                            .map_or(0, |replication| replication.cluster.unreachable_voters()),
                         snapshot_ticket: node
-                            .running
+                            .replication
                             .get()
-                            .and_then(|running| running.raft.snapshot_ticket()),
+                            .and_then(|replication| replication.raft.snapshot_ticket()),
                     }))
                 }
-                SECTION => Ok(telemetry::serve_report(&Node { inner: node }, from, &body).await?),
-                LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, from, &body).await),
+                SECTION => Ok(node.telemetry.serve_report(from, &body).await?),
+                LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, &relayed_files, from, &body).await),
                 HISTORY => {
                     let start: HistoryQuery = read(&body)?;
-                    let running =
-                        node.running.get().filter(|_| !removal::has_other_history(&node, NodeId(start.node)));
-                    let running = running.map(|running| (&running.raft, &*running.shared));
-                    Ok(json(&directory_check::history_of(&node.peers, running, &has_reported_clone, &start)))
+                    let replication = node
+                        .replication
+                        .get()
+                        .filter(|replication| !replication.has_other_history(NodeId(start.node)));
+                    let replication =
+                        replication.map(|replication| (&replication.raft, &*replication.shared));
+                    Ok(json(&directory_check::history_of(
+                        &node.peers,
+                        replication,
+                        &has_reported_clone,
+                        &start,
+                    )))
                 }
                 CLIENTS => {
                     let number = rules::number_of(node.peers.transport().identity().node);
@@ -159,10 +175,10 @@ impl PeerService for Service {
 
     fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder) {
         let reply = RejectionReply(Some(answer));
-        match self.node.upgrade().as_ref().and_then(|node| node.running.get()) {
-            Some(running) => {
-                running.raft.notify_commit_eagerly(from.identity.node);
-                running
+        match self.node.upgrade().as_ref().and_then(|node| node.replication.get()) {
+            Some(replication) => {
+                replication.raft.notify_commit_eagerly(from.identity.node);
+                replication
                     .leader
                     .propose(Proposal { data: body, on_rejected: Box::new(move |_| reply.ask_to_resend()) })
             }
@@ -195,29 +211,13 @@ fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ServiceError> 
     parse(body).map_err(|_| "the message is malformed".into())
 }
 
-fn ping(node: &Arc<Inner>, requester: NodeId, body: &[u8]) -> Bytes {
-    if let Some(address) = addresses::parse_advertised(body.get(1..).unwrap_or_default()) {
-        node.peers.transport().set_advertised_address(requester, address);
-    }
-    removal::check_peer_is_known(node, requester);
-    let (standing, applied) = node.shared.standing_of(requester);
-    let is_missing = standing == Standing::Unknown && Mutation::OnePeerRemoves.is_on();
-    Pong {
-        wall: node.clock.wall(),
-        applied,
-        sender_is_member: standing != Standing::Removed && !is_missing,
-        checks: node.divergence.own_checks(),
-    }
-    .encode()
-}
-
 /// Replies once this node has applied and fsynced the index, or after a timeout.
 async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     let index = decode_u64(body).ok_or("the message is malformed")?;
-    let running = node.running.get().ok_or("the node is starting")?;
+    let replication = node.replication.get().ok_or("the node is starting")?;
     // On timeout, report the progress so far.
-    let _in_time = tokio::time::timeout(PROGRESS_TIMEOUT, running.wait_durable(index)).await;
-    Ok(Bytes::copy_from_slice(&running.durable().to_le_bytes()))
+    let _in_time = tokio::time::timeout(PROGRESS_TIMEOUT, replication.wait_durable(index)).await;
+    Ok(Bytes::copy_from_slice(&replication.durable().to_le_bytes()))
 }
 
 fn own_number(node: &Inner) -> Option<u32> {
@@ -230,9 +230,9 @@ fn own_number(node: &Inner) -> Option<u32> {
 async fn discovered(node: &Inner) -> Discovered {
     let number = own_number(node);
     let identity = node.peers.transport().identity();
-    let (formed, undecided) = match node.running.get() {
+    let (formed, undecided) = match node.replication.get() {
         // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
-        Some(running) => (running.has_log() || !running.raft.members().nodes.is_empty(), false),
+        Some(replication) => (node.storage.has_log() || !replication.raft.members().nodes.is_empty(), false),
         None => {
             let may_have_cluster = match &node.options.membership {
                 Membership::Static { number, peers } => {
@@ -250,7 +250,7 @@ async fn discovered(node: &Inner) -> Discovered {
     Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone(), restore }
 }
 
-async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
+async fn form(node: &Inner, formed: &mpsc::Sender<FormRequest>, body: &[u8]) -> Result<Bytes, ServiceError> {
     let form: Form = read(body)?;
     let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
     let mine = node.peers.transport().identity().cluster;
@@ -267,17 +267,17 @@ async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     }
     let (durable, made_durable) = oneshot::channel();
     let request = FormRequest { cluster_id, lineage: form.restore.lineage, durable };
-    node.form.send(request).await.map_err(|_| "the node is stopping")?;
+    formed.send(request).await.map_err(|_| "the node is stopping")?;
     made_durable.await.map_err(|_| "the node could not persist its identity")?;
     Ok(json(&()))
 }
 
 async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, ServiceError> {
     let join: Join = read(body)?;
-    let running = node.running.get().ok_or("the node is starting")?;
+    let replication = node.replication.get().ok_or("the node is starting")?;
     // A joining node has no identity: whatever it had under a former id is lost.
-    let admitted = running.cluster.admit(join).await;
-    let cluster = format!("{:032x}", running.identity.cluster);
+    let admitted = replication.cluster.admit(join).await;
+    let cluster = format!("{:032x}", replication.identity.cluster);
     let lineage = node.peers.restore_status().lineage;
     Ok(admitted.map(|id| Joined { cluster, node: id.0, lineage }))
 }

@@ -2,13 +2,12 @@
 //!
 //! Nothing is sent under an identity until that identity is durable. A log that was rolled back is quarantined, and its
 //! node rejoins as a new member instead of voting. See also [`crate::cluster::formation`] and
-//! [`crate::node::supervision`].
+//! [`crate::node::inner`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_raft::{
     Components as RaftComponents, LeaderId, LogId, NodeId, PeerIdentity, Raft, RaftOptions, Vote,
 };
@@ -22,33 +21,25 @@ use crate::apply::applier::Applier;
 use crate::apply::first_password;
 use crate::apply::flush_holds::FlushHolds;
 use crate::apply::reclaim::Reclaimer;
-use crate::apply::shared::SharedState;
 use crate::apply::traced::{Traced, Tracer};
-use crate::cluster::Cluster;
 use crate::cluster::addresses;
 use crate::cluster::directory_check::{self, CheckResult};
 use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
 use crate::membership::rules;
-use crate::node::memory_limit;
-use crate::node::options::NodeOptions;
-use crate::node::relay;
-use crate::node::services;
-use crate::node::supervision;
-use crate::node::{Error, Inner, Phase, Running, Stage, Transition};
-use crate::node::{departures, durability, health, last_copy, readiness, telemetry};
-use crate::replication::cluster_clock::ClusterClock;
-use crate::replication::forwarding::Forwarder;
-use crate::replication::leader::Leader;
-use crate::replication::leader_probe::LeaderProbe;
-use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
-use crate::replication::{self, ledger};
+use crate::node::{Inner, readiness};
+use crate::parts::services::DeclaredTarget;
+use crate::parts::{Error, Phase, Replication, Stage, Transition};
+use crate::replication::health;
 use crate::requests::batcher::Batcher;
-use crate::requests::internal_requests;
 use crate::services::restore::{PendingRestore, Restore};
 use quorate_machine::log::batch::Origin;
 
 /// How often recovery logs its progress.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+fn system(what: &'static str) -> impl Fn(std::io::Error) -> Error {
+    move |source| Error::System { what, source: Arc::new(source) }
+}
 
 fn identity_of(directory: &DataDir) -> PeerIdentity {
     PeerIdentity {
@@ -104,7 +95,7 @@ impl Startup {
     /// Runs until the node serves, has failed, or is stopped.
     pub(crate) async fn run(mut self) {
         let inner = self.inner.clone();
-        let stop = inner.stop.clone();
+        let stop = inner.tasks.stop.clone();
         tokio::select! {
             () = stop.cancelled() => {}
             started = self.start() => match started {
@@ -121,7 +112,6 @@ impl Startup {
     }
 
     async fn start(&mut self) -> Result<(), Error> {
-        let system = |what| move |source: std::io::Error| Error::System { what, source: Arc::new(source) };
         let disk = match &self.disk {
             Some(disk) => disk.clone(),
             None => {
@@ -133,16 +123,28 @@ impl Startup {
                 Arc::new(disk.map_err(system("cannot create the data directory"))?)
             }
         };
-        self.inner.disk.get_or_init(|| disk.clone());
-        services::start_discovery(&self.inner).await;
-        let restore = services::restore(&self.inner, &disk);
+        self.inner.storage.disk.get_or_init(|| disk.clone());
+        self.inner.member.start_discovery().await;
+        let Inner { options, extensions, peers, status, tasks, .. } = &*self.inner;
+        let restore = Restore {
+            source: extensions.restore.clone(),
+            disk: disk.clone(),
+            peers: peers.clone(),
+            membership: options.membership.clone(),
+            addresses: options.announce.clone(),
+            blocking: tasks.blocking(),
+            node: status.clone(),
+        };
         let (directory, remembered) = self.open_data_dir(&disk, &restore).await?;
         restore.finish(&directory).await?;
         let reclaimer = match self.executor {
             Executor::Thread => Reclaimer::threaded().map_err(system("cannot start a thread"))?,
             Executor::Inline | Executor::Later(_) => Reclaimer::inline(),
         };
-        self.start_raft(directory, remembered, disk, reclaimer).await
+        let replication = self.start_raft(directory, remembered, disk, reclaimer).await?;
+        self.form_or_wait(&replication.raft).await?;
+        self.catch_up_and_configure(replication).await;
+        Ok(())
     }
 
     /// Opens the data directory, first forming or joining a cluster if it has no identity. Also returns the last entry
@@ -153,7 +155,6 @@ impl Startup {
         restore: &Restore,
     ) -> Result<(DataDir, Option<LogId>), Error> {
         let storage = |error| Error::Storage(Arc::new(error));
-        let system = |what| move |source: std::io::Error| Error::System { what, source: Arc::new(source) };
         DataDir::finish_quarantine(disk.as_ref()).map_err(storage)?;
         if quorate_storage::has_orphaned_files(disk.as_ref()).map_err(storage)? {
             let why =
@@ -167,7 +168,7 @@ impl Startup {
             let recalled = match directory.data_loss() {
                 Some(why) => CheckResult { lost: Some(why), ..CheckResult::default() },
                 None => {
-                    let report = |why| self.inner.report_startup(why);
+                    let report = |why| self.inner.lifecycle.report_startup(why);
                     let me = identity_of(&directory);
                     directory_check::check(
                         &self.inner.options.membership,
@@ -219,7 +220,7 @@ impl Startup {
     }
 
     fn open(&self, disk: &Arc<dyn Disk>, node_id: NodeId, lock: Option<DirLock>) -> Result<DataDir, Error> {
-        let (budget, defaults) = (memory_limit::budget(&self.inner), LogOptions::default());
+        let (budget, defaults) = (self.inner.memory.budget(), LogOptions::default());
         let options = DataDirOptions {
             node_id,
             log: LogOptions {
@@ -268,196 +269,66 @@ impl Startup {
             |why| {
                 if why != last {
                     last.clone_from(&why);
-                    inner.report_startup(why);
+                    inner.lifecycle.report_startup(why);
                 }
             },
         );
         found.await
     }
 
-    /// Starts Raft and the tasks that depend on it.
+    /// Recovers the data, and starts Raft and the tasks that depend on it.
     async fn start_raft(
         &mut self,
         directory: DataDir,
         remembered: Option<LogId>,
         disk: Arc<dyn Disk>,
         reclaimer: Reclaimer,
-    ) -> Result<(), Error> {
+    ) -> Result<Arc<Replication>, Error> {
         let inner = self.inner.clone();
-        let raft_error = |error| Error::Raft(Arc::new(error));
-        inner.report_startup("recovering the data".into());
-        let identity = inner.peers.transport().identity();
-        let me = identity.node;
-        let origin = Origin { node: me, incarnation: identity.incarnation };
-        let shared = inner.shared.clone();
-        let failover_max = replication::health::failover_max(inner.options.election);
-        let batcher =
-            Batcher::new(origin, inner.options.limits.clone(), inner.context.clients.clone(), failover_max);
-        let backlog_bytes = memory_limit::budget(&inner).log_backlog_bytes();
+        inner.lifecycle.report_startup("recovering the data".into());
+        let backlog_bytes = inner.memory.budget().log_backlog_bytes();
+        let applier = applier(&inner, &directory, reclaimer);
+        let batcher = applier.batcher.clone();
         batcher.set_in_flight_bytes_max(backlog_bytes / 2);
-        let machine = Applier {
-            shared: shared.clone(),
-            batcher: batcher.clone(),
-            context: inner.context.clone(),
-            blocked: inner.blocked_clients.clone(),
-            reclaimer,
-            memory_gate: inner.memory_gate.clone(),
-            divergence: inner.divergence.clone(),
-            flush_holds: Some(FlushHolds {
-                snapshots: directory.snapshots.clone(),
-                period: inner.extensions.holds.flush,
-            }),
-            own_level: inner.options.feature_level,
-        };
-        let machine = Traced::new(machine, self.tracer(&disk, &directory.log).await);
         let components = RaftComponents {
+            machine: Traced::new(applier, self.tracer(&disk, &directory.log).await),
             log: directory.log.clone(),
             snapshots: directory.snapshots.clone(),
-            machine,
             transport: inner.peers.transport().clone(),
             executor: self.executor,
             marker: directory.marker.clone(),
-            acknowledges_memory: shared.durability.acknowledges_memory.clone(),
+            acknowledges_memory: inner.shared.durability.acknowledges_memory.clone(),
             peer_committed: remembered,
             missing: directory.corrupt_tail.as_ref().and_then(|tail| tail.last),
         };
         addresses::seed_transport(&inner.options.membership, inner.peers.transport());
-        let progress = log_progress(inner.clone(), shared.clone(), directory.log.clone());
+        let options = raft_options(&inner).with_log_backlog(backlog_bytes);
         let started = tokio::select! {
             biased;
-            started = Raft::start(me, raft_options(&inner).with_log_backlog(backlog_bytes), components) => started,
-            never = progress => match never {},
+            started = Raft::start(batcher.origin().node, options, components) => started,
+            never = log_progress(&inner, directory.log.clone()) => match never {},
         };
-        // No `.await` until `running` is set: a stop would cancel this task, and nothing would shut Raft down.
-        let raft = started.map_err(raft_error)?;
-        inner.context.requests.raft.get_or_init(|| raft.instruments().clone());
-        let (notifications, blocked) = (inner.context.notifications.clone(), inner.blocked_clients.clone());
-        raft.observe_clients(move || {
-            let has_blocked = blocked.has_blocked() || !blocked.readers().is_empty();
-            has_blocked || notifications.has_listeners() || notifications.tracking.is_on()
-        });
-        let probed_disk = self.disk.is_none().then(|| disk.clone());
-        let time = ClusterClock::new(inner.clock.clone(), shared.clock());
-        let (leader, proposals) = Leader::new(time, inner.peers.clone());
-        let read_indexes = ReadIndexQueue::new(inner.options.limits.hold);
-        let source = ReadIndexSource {
-            raft: raft.clone(),
-            leader: leader.clone(),
-            shared: shared.clone(),
-            peers: inner.peers.clone(),
-            lease_unanswered: Arc::default(),
-            wall: inner.clock.clone(),
-            lease_ends: Arc::default(),
-            lease_reads: Arc::default(),
-        };
-        let cluster = Arc::new(Cluster {
-            me,
-            cluster_id: identity.cluster,
-            raft: raft.clone(),
-            shared: shared.clone(),
-            peers: inner.peers.clone(),
-            local: inner.clone(),
-            leader: leader.clone(),
-            batcher: batcher.clone(),
-            change_lock: tokio::sync::Mutex::new(()),
-            priority: inner.extensions.settings.leader_priority,
-        });
-        let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.critical_tasks);
-        let driver = Forwarder {
-            peers: inner.peers.clone(),
-            batcher: batcher.clone(),
-            raft: raft.clone(),
-            leader: leader.clone(),
-            shared: shared.clone(),
-        };
-        let leading =
-            leader.clone().run(raft.clone(), shared.clone(), move || seeds(), proposals, stop.clone());
-        tasks.spawn("leader", leading);
-        tasks.spawn("batches", driver.run(stop.clone()));
-        tasks.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
-        tasks.spawn("leader priority", cluster.clone().follow_priorities(stop.clone()));
-        services::follow_voters(&inner, &cluster);
-        if self.disk.is_none() {
-            let keeping = ledger::run(directory.ledger.clone(), raft.clone(), stop.clone());
-            tasks.spawn("ledger", keeping);
+        // No `.await` from here on: a stop would cancel this task, and nothing would shut Raft down.
+        let raft = started.map_err(|error| Error::Raft(Arc::new(error)))?;
+        inner.storage.keep_open(directory);
+        Ok(inner.start_with_raft(raft, batcher, self))
+    }
+
+    /// Catches up with a leader, and applies the initial password and the declared files.
+    async fn catch_up_and_configure(&mut self, replication: Arc<Replication>) {
+        let Inner { options, extensions, lifecycle, telemetry, shared, tasks, .. } = &*self.inner;
+        readiness::catch_up(&self.inner, &replication).await;
+        if let Some(password) = &options.first_password {
+            let (is_settled, report) = (|| lifecycle.has_caught_up(), |why| lifecycle.report_startup(why));
+            first_password::propose(password, &replication.batcher, shared, is_settled, report).await;
         }
-        tasks.spawn_once("members", supervision::monitor_peers(inner.clone(), raft.clone()));
-        // It only writes log lines.
-        inner.tasks.spawn(supervision::log_leader_changes(raft.clone(), stop.clone()));
-        tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), batcher.clone()));
-        tasks.spawn("uses", super::access_reports::run(inner.clone(), batcher.clone()));
-        tasks.spawn("subscriptions", supervision::report_subscriptions(inner.clone(), batcher.clone()));
-        let forgetting = departures::report_absent_nodes(inner.clone(), raft.clone(), batcher.clone());
-        tasks.spawn("absent nodes", forgetting);
-        tasks.spawn("departures", departures::detect(inner.clone(), raft.clone()));
-        inner.tasks.spawn(health::log_changes(inner.clone()));
-        tasks.spawn(
-            "silent waiters",
-            supervision::propose_node_timeouts(inner.clone(), raft.clone(), leader.clone()),
-        );
-        let (waits, waiting, waits_stop) = (inner.blocked_clients.clone(), batcher.clone(), stop.clone());
-        let announced = durability::announce_and_end_doubt(raft.clone(), batcher.clone());
-        tasks.spawn("waiting clients", async move {
-            let unblocking = async {
-                announced.await;
-                internal_requests::unblock_abandoned(&waits, &waiting).await;
-            };
-            waits_stop.run_until_cancelled(unblocking).await.unwrap_or_default();
-        });
-        let (read_queue, running_source, read_stop) = (read_indexes.clone(), source.clone(), stop.clone());
-        tasks.spawn("barriers", async move { read_queue.run(running_source, read_stop).await });
-        let NodeOptions { staleness_max, election, .. } = inner.options;
-        let timeout = replication::health::timeout(staleness_max, inner.options.limits.hold, election);
-        let contact = Arc::new(LeaderProbe::new(source.clone(), batcher.clone(), staleness_max, timeout));
-        let (probe, probe_stop) = (contact.clone(), stop.clone());
-        tasks.spawn("contact", async move {
-            probe_stop.run_until_cancelled(probe.run()).await.unwrap_or_default();
-        });
-        let (first_batcher, first_source) = (batcher.clone(), source.clone());
-        let running = Running {
-            identity,
-            raft: raft.clone(),
-            context: inner.context.clone(),
-            shared,
-            batcher,
-            leader,
-            read_index: read_indexes,
-            source,
-            contact,
-            cluster,
-            directory: Mutex::new(Some(directory)),
-        };
-        assert!(inner.running.set(running).is_ok(), "consensus is started once");
-        inner.tasks.spawn(durability::log_warnings(inner.clone()));
-        inner.tasks.spawn(last_copy::watch_files(inner.clone()));
-        inner.tasks.spawn(telemetry::run(inner.clone(), probed_disk));
-        // Address discovery is needed only until the node has caught up with a leader.
-        let settling = inner.clone();
-        let is_settled = move || settling.has_caught_up();
-        let discovery =
-            addresses::discover_peers(inner.options.membership.clone(), inner.peers.clone(), is_settled);
-        let discovery_stop = stop.clone();
-        inner
-            .tasks
-            .spawn(async move { discovery_stop.run_until_cancelled(discovery).await.unwrap_or_default() });
-        inner.context.clients.set_number(rules::number_of(identity.node));
-        inner.critical_tasks.spawn("relay", relay::run(inner.clone()));
-        // Supervise Raft before waiting below, which would never end if Raft had stopped.
-        inner.critical_tasks.spawn("consensus", supervision::wait_for_raft_exit(raft.clone()));
-        self.form_or_wait(&raft).await?;
-        readiness::catch_up(&inner, &first_source).await;
-        if let Some(password) = &inner.options.first_password {
-            let is_settled = || inner.has_caught_up();
-            let report = |why| inner.report_startup(why);
-            first_password::propose(password, &first_batcher, &inner.shared, is_settled, report).await;
+        if !lifecycle.has_caught_up() {
+            let catching_up = readiness::catch_up_later(self.inner.clone(), replication.clone());
+            tasks.critical.spawn_once("readiness", catching_up);
         }
-        if !inner.has_caught_up() {
-            inner
-                .critical_tasks
-                .spawn_once("readiness", readiness::catch_up_later(inner.clone(), first_source));
-        }
-        services::follow_declared_files(&inner).await;
-        Ok(())
+        let target =
+            DeclaredTarget { lifecycle: lifecycle.clone(), replication, telemetry: telemetry.clone() };
+        target.follow(extensions.declared.clone(), tasks).await;
     }
 
     /// Marks the data directory as in use until a graceful shutdown, and reports where the last run died.
@@ -467,8 +338,8 @@ impl Startup {
         }
         let (trace, inner) = (Arc::new(ApplyTrace::open(disk.clone())), self.inner.clone());
         let ending = trace.clone();
-        self.inner.tasks.spawn(async move {
-            inner.stop.cancelled().await;
+        self.inner.tasks.tracker.spawn(async move {
+            inner.tasks.stop.cancelled().await;
             if !matches!(*inner.lifecycle.phase(), Phase::Failed(_)) {
                 ending.finish();
             }
@@ -484,7 +355,7 @@ impl Startup {
         let mut members = raft.members_watch();
         // A node with a log reports its members shortly. It must not form the cluster again: a peer that has lost its
         // disk would get its old id back and forget its vote.
-        let has_log = inner.running.get().is_some_and(Running::has_log);
+        let has_log = inner.storage.has_log();
         // Until then it is still recovering: its members are unknown, not empty.
         if !has_log || inner.lifecycle.stage() != Stage::Recovering {
             inner.lifecycle.advance(Transition::RaftStarted);
@@ -506,7 +377,7 @@ impl Startup {
                     Err(error) => return Err(Error::Raft(Arc::new(error))),
                 }
             }
-            inner.report_startup("waiting for contact with the cluster".into());
+            inner.lifecycle.report_startup("waiting for contact with the cluster".into());
             tokio::select! {
                 Ok(()) = members.changed() => {}
                 () = tokio::time::sleep(Duration::from_millis(200)) => {}
@@ -519,14 +390,33 @@ impl Startup {
 
 /// Logs the progress of recovery: loading a snapshot, then applying up to `snapshot_log_bytes` of entries, or more if
 /// the last snapshot failed.
-async fn log_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> Infallible {
+async fn log_progress(inner: &Inner, log: Log) -> Infallible {
     loop {
         tokio::time::sleep(PROGRESS_LOG_INTERVAL).await;
-        let (applied, last) = (shared.applied(), log.state().last.map_or(0, |last| last.index));
-        inner.report_startup(match applied {
+        let (applied, last) = (inner.shared.applied(), log.state().last.map_or(0, |last| last.index));
+        inner.lifecycle.report_startup(match applied {
             0 => "recovering the data: loading the snapshot".to_owned(),
             applied => format!("recovering the data: applied {applied} of {last} log entries"),
         });
+    }
+}
+
+/// Returns the state machine of this incarnation, with its batcher.
+fn applier(inner: &Inner, directory: &DataDir, reclaimer: Reclaimer) -> Applier {
+    let Inner { options, context, .. } = inner;
+    let PeerIdentity { node, incarnation, .. } = inner.peers.transport().identity();
+    let (origin, failover_max) = (Origin { node, incarnation }, health::failover_max(options.election));
+    let (snapshots, period) = (directory.snapshots.clone(), inner.extensions.holds.flush);
+    Applier {
+        shared: inner.shared.clone(),
+        batcher: Batcher::new(origin, options.limits.clone(), context.clients.clone(), failover_max),
+        context: context.clone(),
+        blocked: inner.clients.blocked.clone(),
+        reclaimer,
+        memory_gate: inner.memory.gate.clone(),
+        divergence: inner.member.divergence.clone(),
+        flush_holds: Some(FlushHolds { snapshots, period }),
+        own_level: options.feature_level,
     }
 }
 

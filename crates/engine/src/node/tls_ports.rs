@@ -15,6 +15,6 @@ impl Node {
             let answers = self.inner.peers.client_ops(node, remote_clients::encode(&[b"TLSPORT"])).await?;
             Some((node.0, u16::try_from(*answers.first()?).ok()?))
         };
-        join_all(self.inner.reachable_peers().into_iter().map(query)).await.into_iter().flatten().collect()
+        join_all(self.reachable_peers().into_iter().map(query)).await.into_iter().flatten().collect()
     }
 }

@@ -14,9 +14,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
+use super::Error;
 use crate::apply::shared::SharedState;
-use crate::node::Error;
+
+/// The status message of a removed node.
+pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it. To use this host again, check that \
+     quorate doctor on a member shows a quorum, move this node's data directory away, and add the host as a new node \
+     with an unused number";
 
 /// The lifecycle phase of a node.
 #[derive(Debug, Clone)]
@@ -148,6 +154,9 @@ impl Transition {
 
 /// The current stage of a node. Reading it takes no lock, because sessions do so for every request.
 pub(crate) struct Lifecycle {
+    /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
+    pub(crate) run_id: String,
+    pub(crate) started: Instant,
     /// An index into [`Stage::ALL`]. Changed only under the lock of `phase`.
     stage: AtomicU8,
     phase: watch::Sender<Phase>,
@@ -159,8 +168,10 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(crate) fn new(shared: Arc<SharedState>) -> Lifecycle {
+    pub(crate) fn new(shared: Arc<SharedState>, run_id: String) -> Lifecycle {
         Lifecycle {
+            run_id,
+            started: Instant::now(),
             stage: AtomicU8::new(Stage::Recovering as u8),
             phase: watch::Sender::new(Phase::Starting("opening the data directory".into())),
             changed: Notify::new(),
@@ -175,6 +186,16 @@ impl Lifecycle {
             Stage::Serving if self.shared.is_loading() => Stage::Reloading,
             stage => stage,
         }
+    }
+
+    /// Returns whether this node is known to have been removed from its cluster.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.stored() == Stage::Removed
+    }
+
+    /// See [`Stage::has_caught_up`].
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.stored().has_caught_up()
     }
 
     fn stored(&self) -> Stage {
@@ -205,6 +226,13 @@ impl Lifecycle {
             true
         });
         self.changed.notify_waiters();
+    }
+
+    /// Records what startup is waiting for, and logs a change.
+    pub(crate) fn report_startup(&self, why: String) {
+        if self.set_waiting_for(&why) {
+            tracing::info!("{why}");
+        }
     }
 
     /// Records what startup is waiting for. Returns whether that is new.
@@ -256,7 +284,7 @@ mod tests {
     use super::*;
 
     fn after(transitions: impl IntoIterator<Item = Transition>) -> Lifecycle {
-        let lifecycle = Lifecycle::new(SharedState::new());
+        let lifecycle = Lifecycle::new(SharedState::new(), String::new());
         transitions.into_iter().for_each(|transition| lifecycle.advance(transition));
         lifecycle
     }

@@ -1,18 +1,25 @@
-//! Reports this node's memory limit and memory pressure through the log, so that the cluster's memory ceiling follows.
+//! This node's memory limit and memory pressure, and their reports through the log, which the memory ceiling follows.
 //!
 //! A node reports before it becomes ready, and again when either changes, the cluster reaches the feature level, or the
-//! leader has reported it as down ([`super::departures`]). It writes nothing while the replicated value is right.
+//! leader has reported it as down (`clients::departures`). It writes nothing while the replicated value is right.
 //! [`quorate_machine::state::voter_memory`] derives the ceiling.
 
-use std::sync::Arc;
+mod monitor;
+
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_commands::{MemoryCeiling, MemoryReport, State};
+use tokio::sync::watch;
 
+use super::{Lifecycle, ReplicationCell, Tasks};
+use crate::apply::memory_gate::MemoryGate;
+use crate::apply::shared::SharedState;
 use crate::host::budget::Budget;
 use crate::host::memory;
-use crate::node::Inner;
+use crate::replication::peers::Peers;
 use crate::requests::batcher::Batcher;
+use crate::session::ServerContext;
 use quorate_machine::state::internal;
 use quorate_machine::state::machine::Replicated;
 
@@ -23,71 +30,122 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a start waits for the first reports of the other voters.
 const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The node's memory budget.
-pub(crate) fn budget(inner: &Inner) -> Budget {
-    Budget::of(limit(inner))
+pub(crate) struct Memory {
+    /// The setting `process-memory-max`.
+    pub(crate) process_memory_max: u64,
+    pub(crate) is_simulated: bool,
+    pub(crate) gate: Arc<MemoryGate>,
+    /// The most data that this node can hold, while it is near its memory limit.
+    pub(crate) data_bytes_max: watch::Sender<Option<usize>>,
+    /// Reads the allocator's allocated bytes, for `INFO memory`.
+    pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    pub(crate) context: Arc<ServerContext>,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) peers: Peers,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) replication: ReplicationCell,
 }
 
-/// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.
-pub(crate) async fn report_at_start(inner: &Inner) {
-    let Some(running) = inner.running.get() else { return };
-    inner.context.memory.set_limit(limit(inner));
-    if tokio::time::timeout(REPORT_TIMEOUT, report(inner, &running.batcher)).await != Ok(true) {
-        return;
-    }
-    let mut applied = inner.shared.applied.subscribe();
-    let others = async {
-        while !inner.shared.read_async(|replicated| replicated.memory.is_complete()).await {
-            let _closed = applied.changed().await;
+impl Memory {
+    /// `is_archived`: whether the archiver may use its share.
+    pub(crate) fn start_monitor(self: &Arc<Self>, tasks: &Tasks, is_archived: bool) {
+        if !self.is_simulated {
+            tasks.critical.spawn("memory", monitor::run(self.clone(), is_archived, tasks.stop.clone()));
         }
-    };
-    // A voter that is down reports when it is back.
-    let _in_time = tokio::time::timeout(OTHER_VOTERS_TIMEOUT, others).await;
-}
+    }
 
-/// Keeps the replicated report up to date until the node stops.
-pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
-    let mut rounds = inner.peers.transport().ticker().every(CHECK_INTERVAL);
-    let mut pressure = inner.data_bytes_max.subscribe();
-    let mut warned = None;
-    let reporting = async {
+    pub(crate) fn start_reports(self: &Arc<Self>, tasks: &Tasks, batcher: Arc<Batcher>) {
+        tasks.spawn_critical("memory limit", self.clone().keep_reported(batcher));
+    }
+
+    /// The node's memory budget.
+    pub(crate) fn budget(&self) -> Budget {
+        Budget::of(self.limit())
+    }
+
+    /// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.
+    pub(crate) async fn report_at_start(&self, batcher: &Batcher) {
+        self.context.memory.set_limit(self.limit());
+        if tokio::time::timeout(REPORT_TIMEOUT, self.report(batcher)).await != Ok(true) {
+            return;
+        }
+        let mut applied = self.shared.applied.subscribe();
+        let others = async {
+            while !self.shared.read_async(|replicated| replicated.memory.is_complete()).await {
+                let _closed = applied.changed().await;
+            }
+        };
+        // A voter that is down reports when it is back.
+        let _in_time = tokio::time::timeout(OTHER_VOTERS_TIMEOUT, others).await;
+    }
+
+    /// Keeps the replicated report up to date.
+    async fn keep_reported(self: Arc<Self>, batcher: Arc<Batcher>) {
+        let mut rounds = self.peers.transport().ticker().every(CHECK_INTERVAL);
+        let mut pressure = self.data_bytes_max.subscribe();
+        let mut warned = None;
         loop {
             tokio::select! {
                 biased;
-                _ = rounds.tick() => inner.context.memory.set_limit(limit(&inner)),
+                _ = rounds.tick() => self.context.memory.set_limit(self.limit()),
                 Ok(()) = pressure.changed() => {}
             }
             // Until then the replicated value may be an old one.
-            if inner.has_caught_up() {
-                report(&inner, &pipeline).await;
-                warn_of_maxmemory(&inner, &mut warned).await;
+            if self.lifecycle.has_caught_up() {
+                self.report(&batcher).await;
+                self.warn_of_maxmemory(&mut warned).await;
             }
         }
-    };
-    inner.stop.run_until_cancelled(reporting).await;
-}
+    }
 
-/// Reports the limit and the pressure if they differ from the replicated ones. Returns whether a report was applied.
-async fn report(inner: &Inner, pipeline: &Batcher) -> bool {
-    let (level, memory) = (inner.shared.level(), &inner.context.memory);
-    if level < State::MEMORY_CEILING {
-        return false;
+    /// Reports the limit and the pressure if they differ from the replicated ones. Returns whether a report was applied.
+    async fn report(&self, batcher: &Batcher) -> bool {
+        let (level, memory) = (self.shared.level(), &self.context.memory);
+        if level < State::MEMORY_CEILING {
+            return false;
+        }
+        let pressure = self.data_bytes_max.borrow().filter(|_| level >= State::MEMORY_BUDGET);
+        let own = memory.limit().map(|limit_bytes| {
+            let data_bytes_max = pressure.filter(|bytes| *bytes < MemoryCeiling::of_limit(limit_bytes));
+            MemoryReport { limit_bytes, data_bytes_max: data_bytes_max.map(|bytes| bytes as u64) }
+        });
+        let me = batcher.origin().node;
+        let is_known = match (self.shared.read_async(|replicated| replicated.memory.report_of(me)).await, own)
+        {
+            (Some(known), Some(own)) => is_close(known, own, memory.stored_bytes() as u64),
+            (known, own) => known == own,
+        };
+        if is_known || batcher.write_internal(internal::memory_limit(own)).await.is_err() {
+            return false;
+        }
+        tracing::debug!(report = ?own, "replicated the memory limit of this node");
+        true
     }
-    let pressure = inner.data_bytes_max.borrow().filter(|_| level >= State::MEMORY_BUDGET);
-    let own = memory.limit().map(|limit_bytes| {
-        let data_bytes_max = pressure.filter(|bytes| *bytes < MemoryCeiling::of_limit(limit_bytes));
-        MemoryReport { limit_bytes, data_bytes_max: data_bytes_max.map(|bytes| bytes as u64) }
-    });
-    let me = pipeline.origin().node;
-    let is_known = match (inner.shared.read_async(|replicated| replicated.memory.report_of(me)).await, own) {
-        (Some(known), Some(own)) => is_close(known, own, memory.stored_bytes() as u64),
-        (known, own) => known == own,
-    };
-    if is_known || pipeline.write_internal(internal::memory_limit(own)).await.is_err() {
-        return false;
+
+    /// Logs once for each value that `maxmemory` is above the ceiling.
+    async fn warn_of_maxmemory(&self, warned: &mut Option<(usize, usize)>) {
+        let unreachable = |replicated: &Replicated| {
+            let ceiling = replicated.memory.full_ceiling().filter(|_| replicated.memory.is_complete())?;
+            Some((replicated.state.settings.maxmemory(), ceiling))
+                .filter(|(maxmemory, _)| *maxmemory > ceiling)
+        };
+        let now = self.shared.read_async(unreachable).await;
+        if let Some((maxmemory, ceiling)) = now.filter(|_| std::mem::replace(warned, now) != now) {
+            tracing::warn!(
+                maxmemory,
+                ceiling,
+                "maxmemory cannot be reached: data is evicted, or writes are rejected, at the lower memory ceiling. Lower \
+             maxmemory, or give the voters more memory"
+            );
+        }
+        *warned = now;
     }
-    tracing::debug!(report = ?own, "replicated the memory limit of this node");
-    true
+
+    /// The memory limit of this node. A simulated node has only its setting.
+    fn limit(&self) -> Option<u64> {
+        let setting = self.process_memory_max;
+        if self.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) }
+    }
 }
 
 /// Whether two reports differ too little for a log entry. Resident memory fluctuates, and so does the memory of a virtual
@@ -102,30 +160,6 @@ fn is_close(known: MemoryReport, own: MemoryReport, stored_bytes: u64) -> bool {
     known.limit_bytes.abs_diff(own.limit_bytes) <= step
         && ceiling(known).abs_diff(ceiling(own)) <= step.max(distance / 2)
         && !has_ended
-}
-
-/// Logs once for each value that `maxmemory` is above the ceiling.
-async fn warn_of_maxmemory(inner: &Inner, warned: &mut Option<(usize, usize)>) {
-    let unreachable = |replicated: &Replicated| {
-        let ceiling = replicated.memory.full_ceiling().filter(|_| replicated.memory.is_complete())?;
-        Some((replicated.state.settings.maxmemory(), ceiling)).filter(|(maxmemory, _)| *maxmemory > ceiling)
-    };
-    let now = inner.shared.read_async(unreachable).await;
-    if let Some((maxmemory, ceiling)) = now.filter(|_| std::mem::replace(warned, now) != now) {
-        tracing::warn!(
-            maxmemory,
-            ceiling,
-            "maxmemory cannot be reached: data is evicted, or writes are rejected, at the lower memory ceiling. Lower \
-             maxmemory, or give the voters more memory"
-        );
-    }
-    *warned = now;
-}
-
-/// The memory limit of this node. A simulated node has only its setting.
-fn limit(inner: &Inner) -> Option<u64> {
-    let setting = inner.options.process_memory_max;
-    if inner.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) }
 }
 
 #[cfg(test)]

@@ -3,23 +3,27 @@
 //! It combines the node's phase, disk and membership with the state of replication ([`crate::replication::health`]).
 //! The server log and the clients' errors name the same cause. A check sends no message and writes no log entry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_mutations::Mutation;
-use quorate_raft::NodeId;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use crate::cluster::formation::Membership;
+use super::replication::IN_DOUBT;
+use super::{Departure, Lifecycle, Phase, REMOVED, Replication, ReplicationCell, Stage, Tasks};
+use crate::apply::shared::SharedState;
+use crate::cluster::LocalNode;
+use crate::membership::admin::{Addresses, NodeReport};
 use crate::membership::rules;
-use crate::node::durability::IN_DOUBT;
-use crate::node::{Departure, Inner, Node, Phase, REMOVED, Running, Stage};
 use crate::replication::health::{Bottleneck, NotReady};
+use crate::replication::peers::Peers;
 use crate::replication::read_index::BEHIND;
 use crate::requests::batcher::{NO_LEADER, OVERLOADED, TIMED_OUT};
 use crate::requests::group::Failure;
+use crate::session::ServerContext;
 
 /// The reply to a request that has timed out behind a long entry, before it could enter the log.
 const BUSY: &str =
@@ -31,30 +35,27 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const LEARNER_CHECKS_FIRST: u32 = 3;
 const LEARNER_CHECKS_REPEAT: u32 = 3600;
 
-impl Node {
-    /// Whether this node can serve reads and writes now. `/readyz` reports this result.
-    ///
-    /// The readiness timeout is the smaller of `staleness_max` and `limits.hold`, but at least two seconds and four
-    /// election timeouts: five seconds by default. A node that stays ready serves a request within three such timeouts.
-    ///
-    /// # Errors
-    /// The reason why it cannot.
-    pub fn readiness(&self) -> Result<(), NotReady> {
-        self.inner.health()?;
-        match self.inner.lifecycle.departure() {
-            Departure::Staying => Ok(()),
-            Departure::Announced | Departure::Draining => Err(NotReady::Draining),
-        }
-    }
-
-    /// Makes the node report that it is draining, while it still accepts and serves clients.
-    pub fn announce_shutdown(&self) {
-        self.inner.lifecycle.announce_departure();
-    }
+/// What a node says of itself.
+pub(crate) struct Status {
+    pub(crate) announced: Addresses,
+    pub(crate) feature_level: u32,
+    /// The process id, or 0 in a simulation.
+    pub(crate) pid: u32,
+    pub(crate) context: Arc<ServerContext>,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) peers: Peers,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) replication: ReplicationCell,
 }
 
-impl Inner {
-    /// [`Node::readiness`], apart from draining.
+impl Status {
+    /// Logs each change of readiness and of its cause. Also warns of learners among the `expected_voters`, which are
+    /// node numbers.
+    pub(crate) fn start_log(self: &Arc<Self>, tasks: &Tasks, expected_voters: BTreeSet<u32>) {
+        tasks.tracker.spawn(log_changes(self.clone(), expected_voters, tasks.stop.clone()));
+    }
+
+    /// The node's readiness, apart from draining.
     pub(crate) fn health(&self) -> Result<(), NotReady> {
         let stage = self.lifecycle.stage();
         let waiting = || NotReady::Starting("waiting for a leader".into());
@@ -66,22 +67,24 @@ impl Inner {
             Phase::Stopped => NotReady::Ended("stopped".into()),
             Phase::Failed(error) => NotReady::Ended(error.to_string()),
         };
-        let Some(running) = self.running.get().filter(|_| !matches!(stage, Stage::Removed | Stage::Ended))
+        let Some(replication) =
+            self.replication.get().filter(|_| !matches!(stage, Stage::Removed | Stage::Ended))
         else {
             return Err(described());
         };
-        let (metrics, members) = (running.raft.metrics(), running.raft.members());
+        let (metrics, members) = (replication.raft.metrics(), replication.raft.members());
         if let Some(error) = &metrics.error {
             return Err(NotReady::Ended(error.to_string()));
         }
         if metrics.disk_full {
             return Err(NotReady::DiskFull);
         }
-        if let Some(number) = self.peers.introductions.lock().rival(running.identity.cluster, Instant::now())
+        if let Some(number) =
+            self.peers.introductions.lock().rival(replication.identity.cluster, Instant::now())
         {
             return Err(NotReady::OtherCluster { number });
         }
-        if running.is_waiting_in_doubt() && running.raft.missing_entry().is_none() {
+        if replication.is_waiting_in_doubt() && replication.raft.missing_entry().is_none() {
             return Err(NotReady::Starting(IN_DOUBT.into()));
         }
         match stage {
@@ -89,12 +92,12 @@ impl Inner {
                 return Err(described());
             }
             Stage::Removed | Stage::Ended => return Err(described()),
-            Stage::Leaderless if running.contact.has_quorum() => {
-                running.check_replication()?;
+            Stage::Leaderless if replication.probe.has_quorum() => {
+                replication.check_replication()?;
                 return Err(NotReady::Starting("catching up with the leader".into()));
             }
             Stage::Leaderless => {
-                let corrupt = running.raft.missing_entry().map(|entry| {
+                let corrupt = replication.raft.missing_entry().map(|entry| {
                     format!(
                         "waiting for a leader that has entry {}, which is corrupt on this node",
                         entry.index
@@ -108,30 +111,71 @@ impl Inner {
         if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.is_alive(id)) {
             return Ok(());
         }
-        running.check_replication()?;
+        replication.check_replication()?;
         if metrics.is_full(&members) {
             return Err(NotReady::QuorumDiskFull);
         }
         // An operator who replaces one disk after another waits for readiness before taking the next voter away.
-        match rules::former_voter(&members, running.identity.node) {
+        match rules::former_voter(&members, replication.identity.node) {
             Some(former) => Err(NotReady::AwaitingVote { former: former.0 }),
             None => Ok(()),
         }
     }
+}
 
-    /// Members that `peers` lists and that do not vote under any id, and wait for an operator to promote them.
-    fn listed_learners(&self, running: &Running) -> BTreeSet<NodeId> {
-        let Membership::Static { peers, .. } = &self.options.membership else { return BTreeSet::new() };
-        let mut learners = rules::unpromoted(&running.raft.members());
-        learners.retain(|id| self.extensions.managed.is_none() && peers.contains_key(&rules::number_of(*id)));
-        learners
+impl LocalNode for Status {
+    fn report(&self) -> NodeReport {
+        let health = self.health();
+        let replication = self.replication.get();
+        let metrics = replication.map(|replication| replication.raft.metrics()).unwrap_or_default();
+        let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
+        NodeReport {
+            version: env!("CARGO_PKG_VERSION").into(),
+            uptime_seconds: self.lifecycle.started.elapsed().as_secs(),
+            incarnation: replication.map_or(0, |replication| replication.identity.incarnation),
+            term: metrics.term,
+            leader: metrics.leader.map(|leader| leader.0),
+            last_log: metrics.last_log.unwrap_or(0),
+            applied: replication.map_or(0, |replication| replication.shared.applied()),
+            snapshot: index(metrics.snapshot),
+            first_log: metrics.purged.map_or(0, |id| id.index + 1),
+            log_bytes: metrics.log_bytes,
+            keys: self.shared.keys(),
+            memory_bytes: self.shared.memory_bytes(),
+            clients: self.context.clients.len() as u64,
+            ready: health.is_ok(),
+            trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
+            draining: self.lifecycle.departure() != Departure::Staying,
+            feature_level: self.feature_level,
+            pid: self.pid,
+        }
+    }
+
+    fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
+        self.replication.get().map(|replication| replication.clocks_ahead()).unwrap_or_default()
+    }
+
+    fn is_apply_paused(&self) -> bool {
+        self.context.memory.pauses.is_paused()
+    }
+
+    fn drain(&self, on: bool) -> bool {
+        self.lifecycle.set_draining(on)
+    }
+
+    fn announced(&self) -> &Addresses {
+        &self.announced
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.feature_level
     }
 }
 
-impl Running {
+impl Replication {
     /// Checks the state of replication, and names a pause or a long command if the node only waits for that.
     fn check_replication(&self) -> Result<(), NotReady> {
-        self.contact.check().map_err(|cause| match cause {
+        self.probe.check().map_err(|cause| match cause {
             NotReady::Lagging { bottleneck: Bottleneck::Apply, .. } | NotReady::WritesStalled => {
                 let long = || self.context.long_commands.longest();
                 match self.context.memory.pauses.is_paused() {
@@ -149,13 +193,13 @@ impl Running {
         let Failure::Refused(text) = &failure else { return failure };
         let has_timed_out = [NO_LEADER, TIMED_OUT, OVERLOADED, BEHIND].contains(&text.as_str());
         let is_paused = self.context.memory.pauses.is_paused();
-        if has_timed_out && (is_paused || self.shared.is_busy()) && self.contact.has_quorum() {
+        if has_timed_out && (is_paused || self.shared.is_busy()) && self.probe.has_quorum() {
             return Failure::Refused(if is_paused { PAUSED } else { BUSY }.into());
         }
         if text != NO_LEADER && text != TIMED_OUT {
             return failure;
         }
-        match self.contact.check() {
+        match self.probe.check() {
             Ok(()) => failure,
             Err(NotReady::NoLeader) => Failure::Refused(NO_LEADER.into()),
             Err(cause) => {
@@ -165,18 +209,17 @@ impl Running {
     }
 }
 
-/// Logs each change of readiness and of its cause, and warns of nodes in `peers` that do not vote.
-pub(crate) async fn log_changes(inner: Arc<Inner>) {
-    let mut rounds = inner.peers.transport().ticker().every(LOG_INTERVAL);
+async fn log_changes(status: Arc<Status>, expected_voters: BTreeSet<u32>, stop: CancellationToken) {
+    let mut rounds = status.peers.transport().ticker().every(LOG_INTERVAL);
     let (mut logged, mut was_paused) = (None, false);
     let (mut learners, mut checks) = (BTreeSet::new(), 0_u32);
-    while inner.stop.run_until_cancelled(rounds.tick()).await.is_some() {
-        let Some(running) = inner.running.get() else { continue };
-        let is_paused = inner.context.memory.pauses.is_paused();
+    while stop.run_until_cancelled(rounds.tick()).await.is_some() {
+        let Some(replication) = status.replication.get() else { continue };
+        let is_paused = status.context.memory.pauses.is_paused();
         if !std::mem::replace(&mut was_paused, is_paused) && is_paused {
-            tracing::warn!(captures = inner.context.memory.captures.get(), "{}", NotReady::ApplyPaused);
+            tracing::warn!(captures = status.context.memory.captures.get(), "{}", NotReady::ApplyPaused);
         }
-        match inner.health() {
+        match status.health() {
             // These have log lines of their own.
             Err(NotReady::Starting(_) | NotReady::Ended(_)) => {}
             Err(cause) => {
@@ -188,13 +231,14 @@ pub(crate) async fn log_changes(inner: Arc<Inner>) {
                 if logged.take().is_some() {
                     tracing::info!("ready again");
                 }
-                let now = inner.listed_learners(running);
+                let mut now = rules::unpromoted(&replication.raft.members());
+                now.retain(|id| expected_voters.contains(&rules::number_of(*id)));
                 checks = if now == learners { (checks + 1) % LEARNER_CHECKS_REPEAT } else { 0 };
                 learners = now;
                 if checks == LEARNER_CHECKS_FIRST && !learners.is_empty() {
                     let ids = learners.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
                     tracing::warn!(
-                        voters = rules::voters(&running.raft.members()).len(),
+                        voters = rules::voters(&replication.raft.members()).len(),
                         "nodes listed in peers are learners and do not count towards the quorum; unless \
                          that is intended, run: quorate cluster promote {ids}"
                     );

@@ -1,10 +1,15 @@
-//! The dedicated Tokio runtime of Raft, so that clients cannot starve it.
+//! The node's tasks, and the Tokio runtime that they share with Raft. It is dedicated, so that clients cannot starve it.
 
 use std::sync::Arc;
 
+use quorate_raft::CriticalTasks;
+use quorate_service::{Blocking, restart_on_panic};
+use quorate_storage::Executor;
 use tokio::runtime::{Handle, Runtime};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use crate::node::Error;
+use super::Error;
 
 /// Raft's tasks form a chain. A second thread caused 25 % more context switches per write, 50 % more per read, and
 /// lower throughput. Long commands are applied elsewhere ([`crate::apply::long_commands`]).
@@ -14,11 +19,70 @@ const RAFT_THREADS: usize = 1;
 /// transfers and the memory monitor need a few of these threads.
 const BLOCKING_THREADS_MAX: usize = 16;
 
+/// Spawns a node's tasks. Clones share the stop signal.
+#[derive(Clone)]
+pub(crate) struct Tasks {
+    pub(crate) handle: Handle,
+    pub(crate) stop: CancellationToken,
+    /// The tasks that a shutdown waits for.
+    pub(crate) tracker: TaskTracker,
+    /// The tasks whose exit stops the node.
+    pub(crate) critical: CriticalTasks,
+    /// In a simulation, nothing may depend on the real host or process.
+    pub(crate) is_simulated: bool,
+    /// `None` if the node runs on its caller's runtime.
+    _runtime: Option<Arc<RaftRuntime>>,
+}
+
+impl Tasks {
+    pub(crate) fn new(executor: Executor) -> Result<Tasks, Error> {
+        let runtime = match executor {
+            Executor::Thread => Some(Arc::new(RaftRuntime::new()?)),
+            Executor::Inline | Executor::Later(_) => None,
+        };
+        let handle = runtime.as_deref().map_or_else(Handle::current, RaftRuntime::handle);
+        let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
+        let critical = CriticalTasks::default().until(&stop, &tracker);
+        let is_simulated = matches!(executor, Executor::Later(_));
+        Ok(Tasks { handle, stop, tracker, critical, is_simulated, _runtime: runtime })
+    }
+
+    /// Spawns work that may end, and drops it when the node stops.
+    pub(super) fn spawn(&self, work: impl Future + Send + 'static) {
+        self.tracker.spawn(self.until_stop(work));
+    }
+
+    /// Spawns work that must not end, and drops it when the node stops.
+    pub(super) fn spawn_critical(&self, name: &'static str, work: impl Future + Send + 'static) {
+        self.critical.spawn(name, self.until_stop(work));
+    }
+
+    /// Runs a service until the node stops, and restarts it after a panic.
+    pub(super) fn spawn_service<F>(&self, name: &'static str, start: impl Fn() -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn_critical(name, restart_on_panic(name, start, || ()));
+    }
+
+    /// Returns where blocking work runs.
+    pub(crate) fn blocking(&self) -> Blocking {
+        if self.is_simulated { Blocking::Inline } else { Blocking::Threads }
+    }
+
+    fn until_stop<F: Future>(&self, work: F) -> impl Future<Output = ()> + use<F> {
+        let (stop, work) = (self.stop.clone(), Box::pin(work));
+        async move {
+            stop.run_until_cancelled(work).await;
+        }
+    }
+}
+
 /// Shuts down without blocking, because it may be dropped on one of its own threads or in async code.
-pub(crate) struct RaftRuntime(Option<Runtime>);
+struct RaftRuntime(Option<Runtime>);
 
 impl RaftRuntime {
-    pub(crate) fn new() -> Result<RaftRuntime, Error> {
+    fn new() -> Result<RaftRuntime, Error> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(RAFT_THREADS)
             .max_blocking_threads(BLOCKING_THREADS_MAX)
@@ -32,7 +96,7 @@ impl RaftRuntime {
         Ok(RaftRuntime(Some(runtime)))
     }
 
-    pub(crate) fn handle(&self) -> Handle {
+    fn handle(&self) -> Handle {
         self.0.as_ref().expect("the runtime is taken only on drop").handle().clone()
     }
 }

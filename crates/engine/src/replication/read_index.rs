@@ -366,7 +366,7 @@ mod tests {
     /// A cluster of one.
     async fn start(clock: Suspended) -> (Node, ReadIndexSource) {
         let node = single_node(Components { clock: Box::new(clock), ..Components::real() }).await;
-        let source = node.inner.running.get().expect("it serves").source.clone();
+        let source = node.inner.replication.get().expect("it serves").source.clone();
         (node, source)
     }
 

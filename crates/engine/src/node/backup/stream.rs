@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::reject;
 use crate::membership::admin::{Refusal, RefusalKind};
-use crate::node::{Node, last_copy};
+use crate::node::Node;
 
 /// How long the reader may take for one chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -57,25 +57,28 @@ impl Node {
     /// # Errors
     /// There is no leader, another backup is being streamed, or the node is not running.
     pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
-        let running = match self.apply_acknowledged().await {
-            Ok(running) => {
-                running.cluster.refresh_old_timestamp().await;
-                running
+        let replication = match self.apply_acknowledged().await {
+            Ok(replication) => {
+                replication.cluster.refresh_old_timestamp().await;
+                replication
             }
             Err(refusal) => {
-                let is_last_copy = last_copy::check_files(&self.inner).await;
-                let running = self.inner.running.get().filter(|_| is_last_copy).ok_or(refusal)?;
+                let is_last_copy = self.inner.storage.check_files().await;
+                let replication = self.inner.replication.get().filter(|_| is_last_copy).ok_or(refusal)?;
                 tracing::warn!(
                     "streaming a backup without a leader; it may lack the latest acknowledged writes"
                 );
-                running
+                replication
             }
         };
-        let captured = running.raft.capture_snapshot().await;
+        let captured = replication.raft.capture_snapshot().await;
         let captured = captured.map_err(|error| reject(RefusalKind::Unavailable, error.to_string()))?;
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
         let context = self.inner.context.clone();
-        self.inner.spawn(async move { encode(captured, sender, &context.memory.abort_backups).await });
+        self.inner
+            .tasks
+            .handle
+            .spawn(async move { encode(captured, sender, &context.memory.abort_backups).await });
         Ok(BackupStream { chunks, is_complete: false })
     }
 }

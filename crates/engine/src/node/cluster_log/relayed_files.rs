@@ -21,7 +21,7 @@ const OPEN_FILES_MAX: usize = 16;
 type Files = Mutex<BTreeMap<String, OpenFile>>;
 
 /// The open files, by snapshot id.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct RelayedFiles(Arc<Files>);
 
 struct OpenFile {
@@ -42,7 +42,7 @@ impl RelayedFiles {
             }
             Entry::Vacant(vacant) => {
                 let file = Arc::new(node.open_backup(vacant.key())?);
-                node.inner.spawn(close_when_idle(Arc::downgrade(&self.0), vacant.key().clone()));
+                node.inner.tasks.handle.spawn(close_when_idle(Arc::downgrade(&self.0), vacant.key().clone()));
                 vacant.insert(OpenFile { file, is_in_use: true })
             }
         };

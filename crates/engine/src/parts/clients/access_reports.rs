@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_keyspace::{AccessClock, Blob, CursorFormat, DbIndex, Millis};
 use quorate_machine::state::internal;
 
-use super::inner::Inner;
+use super::Clients;
 use crate::apply::shared::SharedState;
 use crate::clients::key_access::{CatchUp, KeyAccesses};
 use crate::requests::batcher::Batcher;
@@ -20,16 +20,15 @@ const SCANNED_KEYS_MAX: usize = 4096;
 const REPORTED_KEYS_MAX: usize = 8192;
 const REPORTED_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) async fn run(inner: Arc<Inner>, batcher: Arc<Batcher>) {
-    let accesses = &inner.context.key_accesses;
+pub(super) async fn run(clients: Arc<Clients>, batcher: Arc<Batcher>) {
+    let accesses = &clients.context.key_accesses;
     let reporting = async {
         loop {
             internal_requests::touch(&accesses.next().await, &batcher).await;
             tokio::time::sleep(REPORT_INTERVAL).await;
         }
     };
-    let both = async { tokio::join!(reporting, catch_up(accesses, &inner.shared, &batcher)) };
-    inner.stop.run_until_cancelled(both).await;
+    tokio::join!(reporting, catch_up(accesses, &clients.shared, &batcher));
 }
 
 /// Reports the earlier reads whenever an LRU or LFU policy is set.

@@ -14,10 +14,10 @@ use futures_util::future::join_all;
 use quorate_commands::State;
 use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use crate::node::Inner;
+use crate::parts::Replication;
 use crate::replication::peers::Peers;
-use crate::requests::batcher::Batcher;
 use quorate_machine::state::internal;
 use quorate_machine::state::machine::Replicated;
 
@@ -29,16 +29,13 @@ const PINGS: usize = 2;
 const PING_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Marks peers as dead whose connections have all closed and that reply to no ping.
-pub(crate) async fn detect(inner: Arc<Inner>, raft: Raft) {
-    let (peers, me) = (&inner.peers, inner.peers.transport().identity().node);
+pub(super) async fn detect(peers: Peers, raft: Raft) {
+    let me = peers.transport().identity().node;
     let mut departures = peers.transport().departures();
-    let detecting = async {
-        while departures.changed().await.is_ok() {
-            let others = raft.members().nodes.into_keys().filter(|node| *node != me);
-            join_all(others.map(|node| check(peers, node))).await;
-        }
-    };
-    inner.stop.run_until_cancelled(detecting).await;
+    while departures.changed().await.is_ok() {
+        let others = raft.members().nodes.into_keys().filter(|node| *node != me);
+        join_all(others.map(|node| check(&peers, node))).await;
+    }
 }
 
 async fn check(peers: &Peers, node: NodeId) {
@@ -53,15 +50,15 @@ async fn check(peers: &Peers, node: NodeId) {
 }
 
 /// On the leader: reports the nodes that are dead or have long been unreachable.
-pub(crate) async fn report_absent_nodes(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Batcher>) {
-    let peers = &inner.peers;
+pub(super) async fn report_absent_nodes(replication: Arc<Replication>, stop: CancellationToken) {
+    let Replication { raft, batcher, peers, shared, .. } = &*replication;
     let mut rounds = peers.transport().ticker().every(CHECK_INTERVAL);
     let (mut leadership, mut deaths) = (raft.leadership(), peers.deaths());
-    let (me, began) = (pipeline.origin().node, Instant::now());
+    let (me, began) = (batcher.origin().node, Instant::now());
     loop {
         tokio::select! {
             biased;
-            () = inner.stop.cancelled() => return,
+            () = stop.cancelled() => return,
             _ = rounds.tick() => {}
             Ok(()) = deaths.changed() => {}
             Ok(()) = leadership.changed() => {}
@@ -83,9 +80,9 @@ pub(crate) async fn report_absent_nodes(inner: Arc<Inner>, raft: Raft, pipeline:
                     has_memory.then(|| internal::voter_down(node)),
                 ]
             };
-            for report in inner.shared.read_async(reports).await.into_iter().flatten() {
+            for report in shared.read_async(reports).await.into_iter().flatten() {
                 // If the write fails, the next round repeats it.
-                let _repeated = pipeline.write_internal(report).await;
+                let _ = batcher.write_internal(report).await;
             }
         }
     }

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::clients::notifications::outbox::Outgoing;
 use crate::clients::notifications::tracking::redirect_broke;
 use crate::membership::rules;
-use crate::node::Inner;
+use crate::parts::Replication;
 use crate::session::{OutputLimits, remote_clients};
 
 /// How long a send is retried.
@@ -22,20 +23,21 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How often other nodes are notified that this node has monitors.
 const MONITOR_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(inner: Arc<Inner>) {
+pub(super) async fn run(replication: Arc<Replication>, stop: CancellationToken) {
     tokio::select! {
-        () = inner.stop.cancelled() => {}
-        () = relay_messages(&inner) => {}
-        () = announce_monitors(&inner) => {}
+        () = stop.cancelled() => {}
+        () = relay_messages(&replication) => {}
+        () = announce_monitors(&replication) => {}
     }
 }
 
-async fn relay_messages(inner: &Inner) {
-    let relay = &inner.context.clients.relay;
+async fn relay_messages(replication: &Replication) {
+    let relay = &replication.context.clients.relay;
     let mut in_flight = FuturesUnordered::new();
     loop {
         let messages = relay.take();
-        in_flight.extend(messages.into_iter().map(|(number, messages)| deliver(inner, number, messages)));
+        in_flight
+            .extend(messages.into_iter().map(|(number, messages)| deliver(replication, number, messages)));
         tokio::select! {
             _arrived = timeout(MONITOR_ANNOUNCE_INTERVAL, relay.arrived()) => {}
             Some(()) = in_flight.next() => {}
@@ -43,13 +45,15 @@ async fn relay_messages(inner: &Inner) {
     }
 }
 
-async fn announce_monitors(inner: &Inner) {
+async fn announce_monitors(replication: &Replication) {
     loop {
         sleep(MONITOR_ANNOUNCE_INTERVAL).await;
-        if inner.context.notifications.monitors.has_local() {
-            let watches = remote_clients::encode_monitor_announcement(inner.context.clients.number());
-            let calls =
-                inner.reachable_peers().into_iter().map(|node| inner.peers.client_ops(node, watches.clone()));
+        if replication.context.notifications.monitors.has_local() {
+            let watches = remote_clients::encode_monitor_announcement(replication.context.clients.number());
+            let calls = replication
+                .reachable_peers()
+                .into_iter()
+                .map(|node| replication.peers.client_ops(node, watches.clone()));
             // A node that misses this is notified in the next round.
             let _heard = futures_util::future::join_all(calls).await;
         }
@@ -57,21 +61,21 @@ async fn announce_monitors(inner: &Inner) {
 }
 
 /// Sends messages to a node, followed by those that are queued meanwhile.
-async fn deliver(inner: &Inner, number: u32, messages: Vec<Outgoing>) {
+async fn deliver(replication: &Replication, number: u32, messages: Vec<Outgoing>) {
     let mut next = Some(messages);
     while let Some(messages) = next {
-        let answers = send(inner, number, &messages).await;
-        handle_undelivered(messages, answers.as_deref(), &inner.context.tunables().output_limits);
-        next = inner.context.clients.relay.next(number);
+        let answers = send(replication, number, &messages).await;
+        handle_undelivered(messages, answers.as_deref(), &replication.context.tunables().output_limits);
+        next = replication.context.clients.relay.next(number);
     }
 }
 
-async fn send(inner: &Inner, number: u32, messages: &[Outgoing]) -> Option<Vec<i64>> {
+async fn send(replication: &Replication, number: u32, messages: &[Outgoing]) -> Option<Vec<i64>> {
     let (body, deadline) = (remote_clients::encode_outgoing(messages), Instant::now() + SEND_TIMEOUT);
     loop {
-        let node = inner.reachable_peers().into_iter().rfind(|node| rules::number_of(*node) == number);
+        let node = replication.reachable_peers().into_iter().rfind(|node| rules::number_of(*node) == number);
         if let Some(node) = node
-            && let Some(answers) = inner.peers.client_ops(node, body.clone()).await
+            && let Some(answers) = replication.peers.client_ops(node, body.clone()).await
         {
             return Some(answers);
         }

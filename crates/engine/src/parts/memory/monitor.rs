@@ -10,10 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use tokio_util::sync::CancellationToken;
+
+use super::Memory;
 use crate::apply::compaction::Urgency;
 use crate::host::budget::Pressure;
 use crate::host::{memory, process};
-use crate::node::{Inner, Stage};
+use crate::parts::Stage;
 
 /// How often a node that uses more than half of its limit measures.
 const NEAR_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,22 +27,23 @@ const LASTING_SAMPLES: usize = 3;
 const QUIET_WRITES_MAX: f64 = 1000.0;
 
 /// Measures and compacts until the node stops.
-pub(crate) async fn run(inner: Arc<Inner>) {
-    let mut monitor = Monitor::default();
-    while !inner.stop.is_cancelled() {
-        let node = inner.clone();
-        let round = tokio::task::spawn_blocking(move || (monitor.round(&node), monitor));
+pub(super) async fn run(part: Arc<Memory>, is_archived: bool, stop: CancellationToken) {
+    let mut monitor = Monitor { is_archived, ..Monitor::default() };
+    while !stop.is_cancelled() {
+        let measured = part.clone();
+        let round = tokio::task::spawn_blocking(move || (monitor.round(&measured), monitor));
         let Ok((pause, after)) = round.await else { return };
         monitor = after;
         if let Some(pause) = pause {
-            let next = inner.peers.transport().ticker().next(pause);
-            inner.stop.run_until_cancelled(tokio::time::sleep_until(next)).await;
+            let next = part.peers.transport().ticker().next(pause);
+            stop.run_until_cancelled(tokio::time::sleep_until(next)).await;
         }
     }
 }
 
 #[derive(Debug, Default)]
 struct Monitor {
+    is_archived: bool,
     pressure: Pressure,
     /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
     overheads: VecDeque<usize>,
@@ -52,11 +56,11 @@ struct Monitor {
 
 impl Monitor {
     /// Returns the interval until the next round, or `None` while compaction continues.
-    fn round(&mut self, inner: &Inner) -> Option<Duration> {
-        let memory = &inner.context.memory;
-        let limit = self.measure(inner);
+    fn round(&mut self, part: &Memory) -> Option<Duration> {
+        let memory = &part.context.memory;
+        let limit = self.measure(part);
         let (budget, stats) = (memory.budget(), memory.allocator_stats().unwrap_or_default());
-        let (writes, now) = (inner.shared.writes(), Instant::now());
+        let (writes, now) = (part.shared.writes(), Instant::now());
         let is_quiet = self.writes.replace((writes, now)).is_some_and(|(before, at)| {
             ((writes - before) as f64) < QUIET_WRITES_MAX * (now - at).as_secs_f64()
         });
@@ -66,17 +70,17 @@ impl Monitor {
             true => Urgency::Quiet,
             false => Urgency::Busy,
         };
-        if inner.memory_gate.compactor.run(&inner.shared, memory, urgency) {
+        if part.gate.compactor.run(&part.shared, memory, urgency) {
             return None;
         }
         Some(if memory.measured.used_bytes.load(Relaxed) > limit / 2 { NEAR_INTERVAL } else { FAR_INTERVAL })
     }
 
     /// Publishes the measurements and the memory pressure. Returns the tightest limit.
-    fn measure(&mut self, inner: &Inner) -> u64 {
-        let (context, setting) = (&inner.context, inner.options.process_memory_max);
+    fn measure(&mut self, part: &Memory) -> u64 {
+        let (context, setting) = (&part.context, part.process_memory_max);
         let (memory, measured) = (&context.memory, &context.memory.measured);
-        let was_loading = inner.shared.is_loading();
+        let was_loading = part.shared.is_loading();
         let mut usage = memory::tightest_usage(setting);
         measured.limit_bytes.store(usage.max, Relaxed);
         let budget = memory.budget();
@@ -86,18 +90,18 @@ impl Monitor {
             usage = memory::tightest_usage(setting);
         }
         let (resident, had_captures) = (process::resident_bytes(), memory.captures.get() > 0);
-        inner.measure_log();
+        measure_log(part);
         let parts = context.memory_parts(memory.sample(resident));
         measured.used_bytes.store(usage.used, Relaxed);
         measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);
-        measured.is_archived.store(inner.extensions.holds.is_archived, Relaxed);
+        measured.is_archived.store(self.is_archived, Relaxed);
         context.measure_claimed_bytes(resident);
-        if was_loading || inner.shared.is_loading() {
+        if was_loading || part.shared.is_loading() {
             self.settled_samples = 0;
             return usage.max;
         }
         // A script's heap and removed values are about to be freed.
-        if inner.shared.is_busy() || memory.garbage.get() > 0 {
+        if part.shared.is_busy() || memory.garbage.get() > 0 {
             return usage.max;
         }
         if !had_captures && memory.captures.get() == 0 {
@@ -113,7 +117,7 @@ impl Monitor {
         self.overheads.push_back(lasting.saturating_sub(stored));
         let overhead = self.overheads.iter().copied().min().unwrap_or(0);
         measured.overhead_bytes.store(overhead, Relaxed);
-        self.settled_samples = match inner.lifecycle.stage() {
+        self.settled_samples = match part.lifecycle.stage() {
             Stage::Configuring | Stage::Serving => self.settled_samples.saturating_add(1),
             // A replay needs memory that it frees afterwards.
             Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Leaderless => 0,
@@ -123,16 +127,16 @@ impl Monitor {
             return usage.max;
         }
         let data_max = self.pressure.update(budget, stored, stored + overhead);
-        inner.data_bytes_max.send_if_modified(|known| std::mem::replace(known, data_max) != data_max);
-        self.log_changes(inner, &usage, stored + overhead);
+        part.data_bytes_max.send_if_modified(|known| std::mem::replace(known, data_max) != data_max);
+        self.log_changes(part, &usage, stored + overhead);
         usage.max
     }
 
-    fn log_changes(&mut self, inner: &Inner, usage: &memory::Usage, lasting_bytes: usize) {
-        let budget = inner.context.memory.budget();
+    fn log_changes(&mut self, part: &Memory, usage: &memory::Usage, lasting_bytes: usize) {
+        let budget = part.context.memory.budget();
         let (percent, max_bytes, limit) = (usage.percent(), usage.max, usage.limit);
         let is_full = lasting_bytes >= budget.pressure_bytes();
-        inner.peers.is_under_pressure.store(is_full, Relaxed);
+        part.peers.is_under_pressure.store(is_full, Relaxed);
         if is_full && !std::mem::replace(&mut self.is_above_pressure, true) {
             tracing::warn!(
                 percent,
@@ -146,4 +150,12 @@ impl Monitor {
             tracing::info!(percent, max_bytes, "memory usage is back to normal");
         }
     }
+}
+
+/// Publishes the memory of the log. Batches that wait to be proposed here count as unwritten entries.
+fn measure_log(part: &Memory) {
+    let Some(replication) = part.replication.get() else { return };
+    let (log, measured) = (replication.raft.log_memory(), &part.context.memory.measured);
+    measured.log_backlog_bytes.store((log.backlog_bytes + replication.leader.inbox_bytes()) as u64, Relaxed);
+    measured.log_cache_bytes.store(log.cache_bytes as u64, Relaxed);
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use quorate_raft::{Campaign, Members, NodeId};
 
+use super::Telemetry;
 use crate::metrics::{ElectionCause, Event, EventKind, NodeMetrics};
-use crate::node::Inner;
 
 const EVENTS_MAX: usize = 64;
 
@@ -43,25 +43,25 @@ impl History {
 }
 
 /// Records changes of the leader and of the membership until Raft stops.
-pub(super) async fn watch(inner: &Inner) {
-    let Some(running) = inner.running.get() else { return };
-    let (mut leadership, mut members) = (running.raft.leadership(), running.raft.members_watch());
+pub(super) async fn watch(telemetry: &Telemetry) {
+    let Some(replication) = telemetry.replication.get() else { return };
+    let (mut leadership, mut members) = (replication.raft.leadership(), replication.raft.members_watch());
     let (mut known_leader, mut known_members) = (None, Arc::<Members>::default());
     loop {
-        let is_caught_up = inner.has_caught_up();
+        let is_caught_up = telemetry.status.lifecycle.has_caught_up();
         let now = *leadership.borrow_and_update();
         if let Some(leader) = now.leader
             && known_leader.replace((now.term, leader)) != Some((now.term, leader))
             && (is_caught_up || now.leader_is_me)
         {
-            let cause = now.leader_is_me.then(|| match running.raft.instruments().campaign(now.term) {
+            let cause = now.leader_is_me.then(|| match replication.raft.instruments().campaign(now.term) {
                 Some(Campaign::Transfer) => ElectionCause::Transfer,
                 Some(Campaign::LeaderExited) => ElectionCause::LeaderExited,
                 None if is_caught_up => ElectionCause::Timeout,
                 None => ElectionCause::Startup,
             });
-            let (time_ms, kind) = (inner.time_ms(), EventKind::LeaderElected);
-            inner.telemetry.history.lock().push(Event {
+            let (time_ms, kind) = (telemetry.time_ms(), EventKind::LeaderElected);
+            telemetry.records.history.lock().push(Event {
                 time_ms,
                 kind,
                 node: leader.0,
@@ -72,7 +72,7 @@ pub(super) async fn watch(inner: &Inner) {
         let before = std::mem::replace(&mut known_members, Arc::clone(&members.borrow_and_update()));
         if is_caught_up && !before.nodes.is_empty() {
             for (kind, node) in changes(&before, &known_members) {
-                inner.record_event(kind, node);
+                telemetry.record_event(kind, node);
             }
         }
         let changed = tokio::select! {

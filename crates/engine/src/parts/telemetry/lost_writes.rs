@@ -1,14 +1,9 @@
-//! Two situations in which one node may hold the only copy of acknowledged writes.
+//! Notices that the cluster has lost writes which one node has applied.
 //!
-//! **Its files were deleted.** The data is then only in memory. The node keeps serving, because stopping would lose it,
-//! and reports the missing file. A backup of it needs neither its disk nor a quorum.
-//!
-//! **The cluster has lost writes that this node has applied.** Raft stops, because the logs contradict each other. The
-//! node leaves its data directory as it is, and notifies its peers before it exits, at every start. They report the loss
-//! until that member runs again or is replaced.
+//! Raft stops on that node, because the logs contradict each other. The node leaves its data directory as it is, and
+//! notifies its peers before it exits, at every start. They report the loss until that member runs again or is replaced.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,14 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
+use super::Telemetry;
 use crate::membership::admin::NodeReport;
-use crate::node::{Inner, Node};
 
 /// The report section that carries a [`Witness`]. Older versions reject it.
 pub(super) const SECTION: &str = "lost-writes";
 /// How long a witness waits for a peer to take its notice.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member that has applied entries which the cluster has lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,22 +29,16 @@ struct Witness {
     entry: u64,
 }
 
-/// What this node knows of either situation.
+/// The notices that this node has received, and whether it has sent its own.
 #[derive(Debug, Default)]
-pub(crate) struct LastCopy {
-    missing_file: Mutex<Option<String>>,
+pub(crate) struct LostWrites {
     witnesses: Mutex<BTreeMap<u64, Witness>>,
     notified: OnceCell<()>,
 }
 
-impl LastCopy {
-    /// Returns a data file that was missing at the last check.
-    pub(super) fn missing_file(&self) -> Option<String> {
-        self.missing_file.lock().clone()
-    }
-
+impl LostWrites {
     /// Returns the last lost entry that each witness has, by node ID, as long as it is a member.
-    pub(super) fn lost_writes(&self, is_member: impl Fn(NodeId) -> bool) -> BTreeMap<u64, u64> {
+    pub(super) fn by_member(&self, is_member: impl Fn(NodeId) -> bool) -> BTreeMap<u64, u64> {
         let witnesses = self.witnesses.lock();
         witnesses
             .values()
@@ -77,7 +65,7 @@ impl LastCopy {
     }
 
     /// Takes a peer's report. A witness that is ready after a restart has the cluster's log.
-    pub(super) fn record_report(&self, node: NodeId, report: &NodeReport) {
+    pub(crate) fn record_report(&self, node: NodeId, report: &NodeReport) {
         let has_rejoined = |witness: &Witness| {
             witness.node == node.0 && report.ready && report.incarnation > witness.incarnation
         };
@@ -85,60 +73,19 @@ impl LastCopy {
     }
 }
 
-impl Node {
-    /// Returns a file in the data directory that was deleted or moved, and that the next start needs.
-    pub fn missing_file(&self) -> Option<String> {
-        self.inner.last_copy.missing_file()
+impl Telemetry {
+    /// Notifies the peers if Raft has stopped because the cluster has lost writes. Call it before the peer port closes.
+    pub(crate) async fn notify_peers_of_loss(&self) {
+        let Some(replication) = self.replication.get() else { return };
+        let Some(entry) = replication.raft.lost_entry() else { return };
+        let (node, incarnation) = (replication.identity.node.0, replication.identity.incarnation);
+        let notice =
+            serde_json::to_value(Witness { node, incarnation, entry: entry.index }).unwrap_or_default();
+        let notify = || async move {
+            self.collect_reports::<()>(SECTION, notice, NOTICE_TIMEOUT).await;
+        };
+        self.records.lost_writes.notified.get_or_init(notify).await;
     }
-}
-
-/// Checks that the data files exist, until the node stops.
-pub(super) async fn watch_files(inner: Arc<Inner>) {
-    let mut rounds = inner.peers.transport().ticker().every(CHECK_INTERVAL);
-    let watching = async {
-        loop {
-            rounds.tick().await;
-            check_files(&inner).await;
-        }
-    };
-    inner.stop.run_until_cancelled(watching).await;
-}
-
-/// Returns whether a data file is missing now, and logs a change.
-pub(super) async fn check_files(inner: &Inner) -> bool {
-    let parts = inner.running.get().and_then(|running| {
-        running.directory.lock().as_ref().map(|open| (open.log.clone(), open.snapshots.clone()))
-    });
-    let Some((log, snapshots)) = parts else { return false };
-    let missing = inner.blocking().run(move || quorate_storage::missing_file(&log, &snapshots)).await;
-    // A node that has stopped may be quarantining its files.
-    if inner.stop.is_cancelled() {
-        return false;
-    }
-    let before = std::mem::replace(&mut *inner.last_copy.missing_file.lock(), missing.clone());
-    match (before, &missing) {
-        (None, Some(file)) => tracing::error!(
-            file,
-            "files in data-dir were deleted or moved, and a restart would lose this node's data; save it with \
-             `quorate backup` before you stop the node"
-        ),
-        (Some(_), None) => tracing::info!("data-dir has all files that the node needs again"),
-        _ => {}
-    }
-    missing.is_some()
-}
-
-/// Notifies the peers if Raft has stopped because the cluster has lost writes. Call it before the peer port closes.
-pub(super) async fn notify_peers_of_loss(inner: &Arc<Inner>) {
-    let Some(running) = inner.running.get() else { return };
-    let Some(entry) = running.raft.lost_entry() else { return };
-    let (node, incarnation) = (running.identity.node.0, running.identity.incarnation);
-    let notice = serde_json::to_value(Witness { node, incarnation, entry: entry.index }).unwrap_or_default();
-    let me = Node { inner: inner.clone() };
-    let notify = || async move {
-        me.collect_reports::<()>(SECTION, notice, NOTICE_TIMEOUT).await;
-    };
-    inner.last_copy.notified.get_or_init(notify).await;
 }
 
 #[cfg(test)]
@@ -149,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_loss_is_reported_until_its_witness_runs_again_or_is_replaced() {
-        let known = LastCopy::default();
+        let known = LostWrites::default();
         for node in 1..=3 {
             known.record_witness(json!({ "node": node, "incarnation": 5, "entry": 100 + node }), NodeId(1));
         }
@@ -157,9 +104,9 @@ mod tests {
         let report = |incarnation, ready| NodeReport { incarnation, ready, ..NodeReport::default() };
         known.record_report(NodeId(2), &report(5, true));
         known.record_report(NodeId(2), &report(6, false));
-        assert_eq!(known.lost_writes(|_| true), [(2, 102), (3, 103)].into());
+        assert_eq!(known.by_member(|_| true), [(2, 102), (3, 103)].into());
         known.record_report(NodeId(2), &report(6, true));
-        assert_eq!(known.lost_writes(|_| true), [(3, 103)].into());
-        assert_eq!(known.lost_writes(|node| node != NodeId(3)), [].into());
+        assert_eq!(known.by_member(|_| true), [(3, 103)].into());
+        assert_eq!(known.by_member(|node| node != NodeId(3)), [].into());
     }
 }

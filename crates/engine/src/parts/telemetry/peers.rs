@@ -1,4 +1,4 @@
-//! Each peer's round trip, last contact and lag, from the pings of `node::supervision`.
+//! Each peer's round trip, last contact and lag, from the pings of `parts::membership`.
 //!
 //! A peer answers a ping from memory, so its disk does not affect the round trip.
 

@@ -15,9 +15,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::shutdowns;
+use super::{Telemetry, lost_writes, shutdowns};
 use crate::metrics::{MissingReport, NodeMetrics, Reports, SlowRequests};
-use crate::node::{Node, last_copy};
 use crate::replication::peers::{SECTION, json};
 use crate::services::declared;
 
@@ -26,7 +25,8 @@ const SLOW: &str = "slow";
 /// How long a member may take to send one of the node's own sections.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Builder = dyn Fn(Node, Value) -> BoxFuture<'static, Value> + Send + Sync;
+/// Builds a section from its argument, unless the node is gone.
+type Builder = dyn Fn(Value) -> Option<BoxFuture<'static, Value>> + Send + Sync;
 
 /// The sections that were added to the node's own.
 #[derive(Default)]
@@ -50,31 +50,23 @@ pub(crate) enum ReportError {
     Malformed(#[from] serde_json::Error),
 }
 
-impl Node {
-    /// Returns the metrics of all members. It waits up to a second for each, and needs no quorum.
-    pub async fn cluster_metrics(&self) -> Reports<NodeMetrics> {
+impl Telemetry {
+    pub(crate) async fn cluster_metrics(&self) -> Reports<NodeMetrics> {
         self.collect_reports(METRICS, Value::Null, REPORT_TIMEOUT).await
     }
 
-    /// Returns the recent slow requests of all members. It waits up to a second for each, and needs no quorum.
-    pub async fn slow_requests(&self) -> SlowRequests {
-        let threshold = self.inner.context.tunables().slow;
+    pub(crate) async fn slow_requests(&self) -> SlowRequests {
+        let threshold = self.context.tunables().slow;
         let threshold_us = threshold.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
         SlowRequests::merge(threshold_us, self.collect_reports(SLOW, Value::Null, REPORT_TIMEOUT).await)
     }
 
-    /// Adds a section that members can [collect](Node::collect_reports). `build` runs on Raft's runtime, so it must not
-    /// block. It must not own a [`Node`], which would then never be freed.
-    pub fn add_report_section(
-        &self,
-        name: &'static str,
-        build: impl Fn(Node, Value) -> BoxFuture<'static, Value> + Send + Sync + 'static,
-    ) {
-        self.inner.telemetry.sections.0.lock().insert(name, Arc::new(build));
+    pub(crate) fn add_section(&self, name: &'static str, build: Arc<Builder>) {
+        self.records.sections.0.lock().insert(name, build);
     }
 
     /// Requests a section from all members at once, including this node. Its ID is 0 until it has one.
-    pub async fn collect_reports<T: DeserializeOwned>(
+    pub(crate) async fn collect_reports<T: DeserializeOwned>(
         &self,
         section: &str,
         argument: Value,
@@ -88,17 +80,29 @@ impl Node {
         reports.into_iter().map(|(node, report)| (node, report.and_then(decode))).collect()
     }
 
+    /// Replies to a peer's request for a section.
+    pub(crate) async fn serve_report(&self, from: Peer, body: &[u8]) -> Result<Bytes, ReportError> {
+        // The admin channel is also open to nodes that have yet to join.
+        if from.identity.cluster == 0 || from.identity.cluster != self.peers.transport().identity().cluster {
+            return Err(ReportError::NotMember);
+        }
+        self.build(serde_json::from_slice(body)?).await
+    }
+
+    fn id(&self) -> NodeId {
+        self.replication.get().map_or_else(NodeId::default, |replication| replication.identity.node)
+    }
+
     async fn collect(&self, request: Request, timeout: Duration) -> Reports<Bytes> {
-        let me = self.id().unwrap_or_default();
-        let running = self.inner.running.get().filter(|_| !self.inner.is_removed());
-        let members = running.map(|running| running.raft.members()).unwrap_or_default();
+        let me = self.id();
+        let replication = self.replication.get().filter(|_| !self.status.lifecycle.is_removed());
+        let members = replication.map(|replication| replication.raft.members()).unwrap_or_default();
         let body = json(&request);
-        let ask = |node: NodeId| {
-            let call =
-                self.inner.peers.transport().call(node, Channel::Admin, SECTION, body.clone(), timeout);
+        let query = |node: NodeId| {
+            let call = self.peers.transport().call(node, Channel::Admin, SECTION, body.clone(), timeout);
             async move { (node.0, call.await.map_err(missing)) }
         };
-        let others = join_all(members.nodes.into_keys().filter(|node| *node != me).map(ask));
+        let others = join_all(members.nodes.into_keys().filter(|node| *node != me).map(query));
         let (own, others) = tokio::join!(tokio::time::timeout(timeout, self.build(request)), others);
         let own = match own {
             Ok(built) => built.map_err(|error| MissingReport::Unsupported(error.to_string())),
@@ -110,38 +114,29 @@ impl Node {
     }
 
     async fn build(&self, Request { section, argument }: Request) -> Result<Bytes, ReportError> {
-        let inner = &self.inner;
         Ok(match section.as_str() {
-            METRICS => json(&inner.metrics()),
-            declared::SECTION => json(&inner.extensions.declared.fingerprints()),
+            METRICS => json(&self.metrics()),
+            declared::SECTION => json(&self.declared.fingerprints()),
             shutdowns::SECTION => {
-                inner.telemetry.shutdowns.record(&argument);
+                self.records.shutdowns.record(&argument);
                 json(&())
             }
-            last_copy::SECTION => {
-                inner.last_copy.record_witness(argument, self.id().unwrap_or_default());
+            lost_writes::SECTION => {
+                self.records.lost_writes.record_witness(argument, self.id());
                 json(&())
             }
-            SLOW => {
-                json(&inner.context.requests.slow_requests(self.id().unwrap_or_default().0, inner.time_ms()))
-            }
+            SLOW => json(&self.context.requests.slow_requests(self.id().0, self.time_ms())),
             name => {
-                let build = inner.telemetry.sections.0.lock().get(name).cloned();
-                let build = build.ok_or(ReportError::UnknownSection(section))?;
-                json(&build(self.clone(), argument).await)
+                let build = self.records.sections.0.lock().get(name).cloned();
+                json(
+                    &build
+                        .and_then(|build| build(argument))
+                        .ok_or(ReportError::UnknownSection(section))?
+                        .await,
+                )
             }
         })
     }
-}
-
-/// Answers a peer's request for a section.
-pub(crate) async fn serve_report(node: &Node, from: Peer, body: &[u8]) -> Result<Bytes, ReportError> {
-    // The admin channel is also open to nodes that have yet to join.
-    if from.identity.cluster == 0 || from.identity.cluster != node.inner.peers.transport().identity().cluster
-    {
-        return Err(ReportError::NotMember);
-    }
-    node.build(serde_json::from_slice(body)?).await
 }
 
 fn missing(error: CallError) -> MissingReport {

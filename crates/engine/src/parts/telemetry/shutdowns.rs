@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::node::Node;
+use super::Telemetry;
 
 /// The report section that carries a notice. Its argument is the sender's ID. Older versions reject it.
 pub(super) const SECTION: &str = "shutdown";
@@ -32,17 +32,12 @@ impl Shutdowns {
     }
 }
 
-impl Node {
+impl Telemetry {
     /// Notifies the other members that this node is about to stop gracefully.
-    pub async fn notify_peers_of_shutdown(&self) {
-        if let Some(me) = self.id() {
-            self.collect_reports::<()>(SECTION, me.0.into(), NOTICE_TIMEOUT).await;
+    pub(crate) async fn notify_peers_of_shutdown(&self) {
+        if let Some(replication) = self.replication.get() {
+            self.collect_reports::<()>(SECTION, replication.identity.node.0.into(), NOTICE_TIMEOUT).await;
         }
-    }
-
-    /// Returns the members that have shut down gracefully within the last minute.
-    pub fn restarting_members(&self) -> BTreeSet<u64> {
-        self.inner.telemetry.shutdowns.restarting()
     }
 }
 

@@ -1,0 +1,135 @@
+//! The tasks that keep the cluster informed of this node's clients, and that clean up after the clients of dead nodes.
+
+mod access_reports;
+mod departures;
+mod relay;
+mod stalls;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_commands::State;
+use quorate_machine::log::batch::{self, Origin};
+use quorate_machine::state::machine::Replicated;
+use quorate_raft::NodeId;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::membership::PING_INTERVAL;
+use super::{Lifecycle, Replication, ReplicationCell, Tasks, Telemetry};
+use crate::apply::shared::SharedState;
+use crate::clients::blocked::BlockedClients;
+use crate::membership::rules;
+use crate::replication::leader::Proposal;
+use crate::replication::peers::{LIVENESS_TIMEOUT, Peers};
+use crate::requests::batcher::Batcher;
+use crate::requests::internal_requests;
+use crate::session::ServerContext;
+
+pub(crate) struct Clients {
+    pub(crate) blocked: Arc<BlockedClients>,
+    pub(crate) context: Arc<ServerContext>,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) peers: Peers,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) tasks: Tasks,
+}
+
+impl Clients {
+    pub(crate) fn start_stall_watch(
+        self: &Arc<Self>,
+        replication: ReplicationCell,
+        telemetry: Arc<Telemetry>,
+    ) {
+        self.tasks.critical.spawn("stalls", stalls::watch(self.clone(), replication, telemetry));
+    }
+
+    /// Lets Raft ask whether any client here waits for the effects of other nodes' writes.
+    pub(crate) fn register_with(&self, raft: &quorate_raft::Raft) {
+        self.context.requests.raft.get_or_init(|| raft.instruments().clone());
+        let (notifications, blocked) = (self.context.notifications.clone(), self.blocked.clone());
+        raft.observe_clients(move || {
+            let has_blocked = blocked.has_blocked() || !blocked.readers().is_empty();
+            has_blocked || notifications.has_listeners() || notifications.tracking.is_on()
+        });
+    }
+
+    /// Starts writing key accesses, ended subscriptions and dead nodes to the log.
+    pub(crate) fn start_reports(self: &Arc<Self>, replication: &Arc<Replication>) {
+        let (tasks, Replication { raft, batcher, .. }) = (&self.tasks, &**replication);
+        tasks.spawn_critical("key accesses", access_reports::run(self.clone(), batcher.clone()));
+        tasks.spawn_critical("subscriptions", self.clone().report_subscriptions(batcher.clone()));
+        let absent = departures::report_absent_nodes(replication.clone(), tasks.stop.clone());
+        tasks.critical.spawn("absent nodes", absent);
+        tasks.spawn_critical("departures", departures::detect(self.peers.clone(), raft.clone()));
+    }
+
+    /// Starts removing blocked clients that are gone: those of unreachable nodes, and this node's own.
+    pub(crate) fn start_unblocking(&self, replication: &Arc<Replication>) {
+        let (blocked, replication, stop) =
+            (self.blocked.clone(), replication.clone(), self.tasks.stop.clone());
+        self.tasks.critical.spawn("node timeouts", propose_node_timeouts(replication.clone(), stop));
+        self.tasks.spawn_critical("blocked clients", async move {
+            replication.announce_and_end_doubt().await;
+            internal_requests::unblock_abandoned(&blocked, &replication.batcher).await;
+        });
+    }
+
+    pub(crate) fn start_relay(&self, replication: &Arc<Replication>) {
+        self.context.clients.set_number(rules::number_of(replication.identity.node));
+        self.tasks.critical.spawn("relay", relay::run(replication.clone(), self.tasks.stop.clone()));
+    }
+
+    /// Writes ended subscriptions to the log.
+    async fn report_subscriptions(self: Arc<Self>, batcher: Arc<Batcher>) {
+        let me = batcher.origin().node.0;
+        // Until then, the applied log may lack the subscriptions of an earlier incarnation.
+        self.lifecycle.wait_for_start().await;
+        if self.shared.read_async(|replicated| replicated.state.subscriptions.has(me)).await {
+            self.context.notifications.request_recount();
+        }
+        internal_requests::count_subscriptions(&self.context.notifications, &batcher).await;
+    }
+}
+
+/// On the leader: proposes a node timeout for unreachable nodes. It removes their blocked clients before more elements
+/// are popped for them, and returns their pending deliveries.
+async fn propose_node_timeouts(replication: Arc<Replication>, stop: CancellationToken) {
+    let Replication { raft, leader, peers, shared, .. } = &*replication;
+    let me = peers.transport().identity().node;
+    let mut rounds = peers.transport().ticker().every(PING_INTERVAL);
+    let mut leading_since: Option<Instant> = None;
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            _ = rounds.tick() => {}
+        }
+        if !raft.leadership().borrow().leader_is_me {
+            leading_since = None;
+            continue;
+        }
+        // A new leader needs time to hear from its peers.
+        if leading_since.get_or_insert_with(Instant::now).elapsed() < LIVENESS_TIMEOUT {
+            continue;
+        }
+        // For each origin: whether it has blocked clients, or only pending deliveries.
+        let origins = |replicated: &Replicated| -> BTreeMap<Origin, bool> {
+            let State { waiters, hand_overs, .. } = &replicated.state;
+            let pending = hand_overs.iter().map(|one| ((one.node, one.incarnation), false));
+            let waiting = waiters.iter().map(|(_, waiter)| ((waiter.node, waiter.incarnation), true));
+            let all = pending.chain(waiting);
+            all.map(|((node, incarnation), waits)| (Origin { node: NodeId(node), incarnation }, waits))
+                .collect()
+        };
+        let origins = shared.read_async(origins).await;
+        for (origin, waits) in origins {
+            if origin.node != me && !peers.is_alive(origin.node) {
+                if waits {
+                    tracing::warn!(node = %origin.node, "peer unreachable; removing its blocked clients from the wait queues");
+                }
+                // If the proposal is rejected, the next round repeats it.
+                leader.propose(Proposal { data: batch::node_timeout(origin), on_rejected: Box::new(|_| ()) });
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The parts of a node. Each owns its state, starts its own tasks, and is given the layers and parts that it uses.
+//!
+//! | part | responsibility | parts that it uses |
+//! |---|---|---|
+//! | [`Tasks`] | the runtime, and the signal that stops all tasks | – |
+//! | [`Lifecycle`] | the stage of this run | – |
+//! | [`Storage`] | the data directory | tasks |
+//! | [`Replication`] | Raft, with the write path and the read path | storage |
+//! | [`Memory`] | the memory limit and memory pressure | lifecycle, replication |
+//! | [`Status`] | readiness, and the node's report | lifecycle, replication |
+//! | [`Telemetry`] | metrics, events, and reports of all members | status, storage |
+//! | [`Clients`] | what the cluster must know of this node's clients | lifecycle, replication, telemetry |
+//! | [`Supervisor`] | every way in which the node ends | clients, storage, telemetry |
+//! | [`Member`] | discovery, pings and removal | status, telemetry, supervisor |
+//!
+//! No part can name the node: `node/inner.rs` wires them.
+
+mod clients;
+mod error;
+mod lifecycle;
+mod membership;
+mod memory;
+mod replication;
+pub(crate) mod services;
+mod status;
+mod storage;
+mod supervisor;
+mod tasks;
+mod telemetry;
+
+pub(crate) use self::clients::Clients;
+pub use self::error::Error;
+pub(crate) use self::lifecycle::{Departure, Lifecycle, REMOVED, Transition};
+pub use self::lifecycle::{Phase, Stage};
+pub(crate) use self::membership::Member;
+pub(crate) use self::memory::Memory;
+pub(crate) use self::replication::{Replication, ReplicationCell, sleep_until};
+pub(crate) use self::status::Status;
+pub(crate) use self::storage::Storage;
+pub(crate) use self::supervisor::Supervisor;
+pub(crate) use self::tasks::Tasks;
+pub(crate) use self::telemetry::Telemetry;
