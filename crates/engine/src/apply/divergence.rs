@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_majority_says_who_has_diverged() {
+    fn the_majority_decides_which_node_has_diverged() {
         let divergence = Divergence::default();
         let voters = [NodeId(2), NodeId(3)];
         divergence.computed(10, 7);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn few_checks_are_remembered() {
+    fn the_number_of_remembered_checks_is_bounded() {
         let divergence = Divergence::default();
         for index in 0..100 {
             divergence.computed(index, index);

@@ -77,7 +77,7 @@ mod tests {
     use quorate_machine::state::internal::set_first_password;
 
     #[test]
-    fn debug_shows_nothing() {
+    fn debug_output_hides_the_password() {
         assert_eq!(format!("{:?}", FirstPassword::new("secret")), "FirstPassword(…)");
     }
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_put_in_place_once_and_overwrites_nothing() {
+    fn the_first_password_is_set_once_and_overwrites_none() {
         let mut state = State::new(Seed([0; 16]));
         let admits =
             |state: &State, password: &[u8]| state.users.authenticate(b"default", password).is_some();

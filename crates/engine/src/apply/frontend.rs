@@ -99,7 +99,7 @@ impl<'a> ClientFrontend<'a> {
         publish_index();
         for (client, replies) in self.replies {
             // A closed connection needs no replies.
-            let _gone = client.send(Ok(replies));
+            let _ = client.send(Ok(replies));
         }
         self.wakes.finish();
     }

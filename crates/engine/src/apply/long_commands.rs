@@ -78,14 +78,14 @@ mod tests {
     use crate::{Components, Node};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn other_tasks_of_the_thread_go_on_from_the_first_long_one_on() {
+    async fn other_tasks_keep_running_once_a_long_step_starts() {
         let run = tokio::spawn(async {
-            let (done, told) = std::sync::mpsc::channel();
+            let (done, finished) = std::sync::mpsc::channel();
             tokio::spawn(async move { done.send(()) });
             let mut ran = Vec::new();
             let run = |(): &mut (), number| {
                 // Only another thread can have done it by now.
-                ran.push((number, number > 2 && told.recv_timeout(Duration::from_secs(20)).is_ok()));
+                ran.push((number, number > 2 && finished.recv_timeout(Duration::from_secs(20)).is_ok()));
                 if number < 4 { Ok(()) } else { Err(number) }
             };
             (run_each(&mut (), 1..9, |(), number| *number == 3, run), ran)
@@ -95,16 +95,16 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn short_steps_that_add_up_give_the_thread_away() {
+    async fn many_short_steps_release_the_thread() {
         let run = tokio::spawn(async {
-            let (done, told) = std::sync::mpsc::channel();
+            let (done, finished) = std::sync::mpsc::channel();
             tokio::spawn(async move { done.send(()) });
             let step = |(): &mut (), number| match number {
                 0 => {
                     std::thread::sleep(2 * INLINE_TIMEOUT);
                     Ok(())
                 }
-                _ => told.recv_timeout(Duration::from_secs(20)),
+                _ => finished.recv_timeout(Duration::from_secs(20)),
             };
             run_each(&mut (), 0..2, |(), _| false, step)
         });
@@ -113,16 +113,16 @@ mod tests {
 
     /// Returns whether the consensus thread stays responsive for long enough that each periodic task has run.
     fn is_responsive(node: &Node) -> bool {
-        let (done, told) = std::sync::mpsc::channel();
+        let (done, finished) = std::sync::mpsc::channel();
         node.inner.tasks.handle.spawn(async move {
             tokio::time::sleep(Duration::from_millis(1500)).await;
-            let _late = done.send(());
+            let _ = done.send(());
         });
-        told.recv_timeout(Duration::from_secs(20)).is_ok()
+        finished.recv_timeout(Duration::from_secs(20)).is_ok()
     }
 
     #[test]
-    fn consensus_goes_on_while_a_long_command_is_applied_or_a_long_read_runs() {
+    fn consensus_continues_during_a_long_command_or_a_long_read() {
         let runtime = Runtime::new().expect("threads");
         let node = runtime.block_on(single_node(Components::real()));
         let command = node.inner.shared.write();

@@ -37,7 +37,7 @@ impl Reclaimer {
     pub(crate) fn free(&self, values: Vec<Garbage>, pending: &Counter) {
         if let Some(queue) = self.queue.as_ref().filter(|_| !values.is_empty()) {
             // Without its thread the values come back in the error and are dropped here.
-            let _rest = queue.send(pending.count(1, values));
+            let _ = queue.send(pending.count(1, values));
         }
     }
 }

@@ -240,7 +240,7 @@ impl SharedState {
                 return reader(&replicated);
             }
             // A failed entry publishes no index, hence the timeout.
-            let _next = tokio::time::timeout(READ_RETRY_INTERVAL, applied.changed()).await;
+            let _ = tokio::time::timeout(READ_RETRY_INTERVAL, applied.changed()).await;
         }
     }
 

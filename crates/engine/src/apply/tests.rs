@@ -201,8 +201,8 @@ impl TestNode {
 /// Builds delivery acks: some deliveries are received, some lost.
 fn acks(state: &State, number: usize) -> Slot {
     let open = state.hand_overs.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
-    let told: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
-    Slot::Internal(ack_deliveries(&told))
+    let acks: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
+    Slot::Internal(ack_deliveries(&acks))
 }
 
 /// Whether one of the parts may wait, and be served by another.
@@ -295,7 +295,7 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
 
 /// It runs as a whole, but it must not add any multiple of the limit.
 #[test]
-fn a_transaction_has_a_bound_to_what_it_adds() {
+fn the_data_that_a_transaction_adds_is_bounded() {
     let settings = [(&b"maxmemory"[..], &b"2000000"[..]), (b"maxmemory-policy", b"allkeys-lru")];
     let mut node = TestNode::new(1, Settings::default(), &settings);
     let commands = vec!["SETBIT a 1200000000 1", "SETBIT b 1200000000 1", "SETBIT c 1200000000 1", "GET c"];

@@ -108,7 +108,7 @@ impl ServerContext {
     #[doc(hidden)]
     pub fn set_cluster_emulation(&self, emulation: &Arc<impl ClusterEmulation + 'static>) {
         let emulation = Arc::downgrade(emulation);
-        let _already_set = self.hooks.cluster.set(emulation);
+        let _ = self.hooks.cluster.set(emulation);
     }
 
     pub(crate) fn cluster_emulation(&self) -> Option<Arc<dyn ClusterEmulation>> {
@@ -122,18 +122,18 @@ impl ServerContext {
 
     /// Enables `MIGRATE` through these connections. Only the first call counts.
     pub fn set_migrate_targets(&self, targets: Arc<dyn Targets>) {
-        let _already_set = self.hooks.targets.set(targets);
+        let _ = self.hooks.targets.set(targets);
     }
 
     /// Enables `CONFIG SET loglevel`. Only the first call counts.
     pub fn set_log(&self, log: Arc<dyn Log>) {
-        let _already_set = self.hooks.log.set(log);
+        let _ = self.hooks.log.set(log);
     }
 
     /// Tells the node how to make the allocator return freed memory to the system. The node calls `release` between
     /// dropping its data and loading a snapshot. Only the first call counts.
     pub fn set_memory_release(&self, release: fn()) {
-        let _already_set = self.hooks.release_memory.set(release);
+        let _ = self.hooks.release_memory.set(release);
     }
 
     pub(crate) fn release_memory(&self) {

@@ -68,7 +68,7 @@ impl KeyAccesses {
     pub(crate) async fn caught_up(&self) {
         let mut progress = self.catch_up.subscribe();
         let done = async { progress.wait_for(|progress| *progress == CatchUp::Done).await.is_ok() };
-        let _timed_out = tokio::time::timeout(CATCH_UP_TIMEOUT, done).await;
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, done).await;
     }
 
     pub(crate) fn push(&self, db: DbIndex, key: &[u8]) {

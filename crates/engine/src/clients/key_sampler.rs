@@ -42,7 +42,7 @@ pub(crate) struct KeySampler {
     group_reads: AtomicU64,
     reservoir: Mutex<Vec<Option<Sample>>>,
     ended: Mutex<VecDeque<Interval>>,
-    /// The intervals since each stream was last read through a group.
+    /// The intervals since each stream was last read through a consumer group.
     streams: Mutex<BTreeMap<Key, u32>>,
 }
 
@@ -180,7 +180,7 @@ impl KeySampler {
         HotKeys { per_second: rate(ended.iter().map(|interval| interval.requests).sum()), keys }
     }
 
-    /// Returns the streams that were read through a group in about the last minute.
+    /// Returns the streams that were read through a consumer group in about the last minute.
     pub(crate) fn streams(&self) -> Vec<(DbIndex, Vec<u8>)> {
         self.streams.lock().keys().cloned().collect()
     }

@@ -88,7 +88,7 @@ impl Pause {
                 let cause = if self.holds(false) { Outcomes::ALL_PAUSED } else { Outcomes::WRITES_PAUSED };
                 incidents.record(IncidentKind::RequestFailed, cause, &client.source());
             }
-            let _still_paused = tokio::time::timeout(INCIDENT_INTERVAL, self.wait(writes)).await;
+            let _ = tokio::time::timeout(INCIDENT_INTERVAL, self.wait(writes)).await;
         }
     }
 

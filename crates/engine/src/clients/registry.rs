@@ -379,7 +379,7 @@ impl ConnectedClient {
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, SeqCst);
         if !blocked {
-            // The client has asked for this wait, so the requests behind it are not late.
+            // The client has requested this wait, so the requests behind it are not late.
             self.presence.renew();
         }
         if blocked && self.is_revoked() {

@@ -2,7 +2,7 @@
 //! could. Only a stall can make a write late ([`super::presence`]). A wait that all nodes share, behind a script or an
 //! fsync, is none.
 //!
-//! The batcher records the time without a working link to a leader, and `node::stalls` all other causes. A freeze of the
+//! The batcher records the time without a working link to a leader, and `parts::clients::stalls` all other causes. A freeze of the
 //! process shows as a gap between the calls of [`Stalls::note_running`].
 
 use std::collections::VecDeque;

@@ -7,6 +7,6 @@ use quorate_resp::Protocol;
 pub struct Style {
     /// The protocol that the connection speaks at this request.
     pub protocol: Protocol,
-    /// Whether the client asked for no reply (`CLIENT REPLY OFF` or `SKIP`).
+    /// Whether the client wants no reply (`CLIENT REPLY OFF` or `SKIP`).
     pub silent: bool,
 }

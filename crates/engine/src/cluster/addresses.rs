@@ -106,8 +106,7 @@ impl Cluster {
         let targets = leader.map_or(&there[..], std::slice::from_ref);
         let call = Call::SetAddresses { node: self.me.0, addresses };
         // A failure is retried in the next round.
-        let _answers =
-            join_all(targets.iter().map(|(node, _)| self.peers.call(*node, &call, RPC_TIMEOUT))).await;
+        let _ = join_all(targets.iter().map(|(node, _)| self.peers.call(*node, &call, RPC_TIMEOUT))).await;
     }
 
     /// Records the members' current peer addresses in the membership. Runs on the leader.

@@ -130,7 +130,7 @@ impl Cluster {
     /// Executes a change. Runs on the leader.
     pub(crate) async fn change(&self, call: Call) -> Result<Done, Refusal> {
         let changed = async {
-            let _one_at_a_time = self.change_lock.lock().await;
+            let _guard = self.change_lock.lock().await;
             self.change_locked(call).await
         };
         tokio::time::timeout(CALL_TIMEOUT, changed).await.unwrap_or_else(|_| {
@@ -199,7 +199,7 @@ impl Cluster {
             return Ok(NodeId(joined.map_err(unreachable)??.node));
         }
         // Raising the feature level holds this lock too, so no node is admitted against the old level.
-        let _one_at_a_time = self.change_lock.lock().await;
+        let _guard = self.change_lock.lock().await;
         self.catch_up().await?;
         let level = self.shared.level();
         if join.feature_level < level {
@@ -256,7 +256,7 @@ impl Cluster {
         let info = rules::admitted(&members, id, info(&addresses));
         self.raft.add_learner(id, info).await.map_err(failed)?;
         // The next change must see the new member. The watch fails only if consensus has stopped.
-        let _ended = self.raft.members_watch().wait_for(|now| now.nodes.contains_key(&id)).await.is_err();
+        let _ = self.raft.members_watch().wait_for(|now| now.nodes.contains_key(&id)).await;
         tracing::info!(node = id.0, peer = addresses.peer, "node added as a learner");
         Ok((
             id,
@@ -335,9 +335,9 @@ impl Cluster {
     async fn await_successor_timestamp(&self) {
         let mut applied = self.shared.applied.subscribe();
         let by_another = |_: &u64| self.shared.proposers().timestamped.node != self.me.0;
-        let goes_on = async { applied.wait_for(by_another).await.is_ok() };
+        let has_resumed = async { applied.wait_for(by_another).await.is_ok() };
         // Without this node's reply the new leader only waits briefly.
-        let _late = tokio::time::timeout(TIMESTAMP_TIMEOUT, goes_on).await;
+        let _ = tokio::time::timeout(TIMESTAMP_TIMEOUT, has_resumed).await;
     }
 
     async fn transfer(

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_compared_with_what_a_leader_counted_on() {
+    fn a_log_is_compared_with_the_entries_that_it_has_acknowledged() {
         let mine = LocalLog { last: LogId::new(3, 1, 10), term: 3 };
         let leader = |confirmed, term| NodeHistory { confirmed, term, ..NodeHistory::default() };
         assert_eq!(lost_tail(&[], mine), None);

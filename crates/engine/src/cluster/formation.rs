@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_cluster_that_was_begun_by_a_node_that_lost_its_disk_is_formed_all_the_same() {
+    async fn a_cluster_forms_although_its_founder_lost_its_disk() {
         let peers = free_addresses(3);
         let start = async |number| {
             start(Membership::Static { number, peers: peers.clone() }, &peers[&number], Components::real())

@@ -53,7 +53,7 @@ pub(crate) async fn invite(peers: &Peers, member: NodeId, own_address: &str) {
     let Some(address) = peers.transport().address_of(member) else { return };
     let invitation = Invitation { node: member.0, through: addresses::advertised(own_address).to_owned() };
     // The next rejected ping repeats it.
-    let _repeated = peers.call_address::<()>(&address, INVITE, &invitation, INVITE_TIMEOUT).await;
+    let _ = peers.call_address::<()>(&address, INVITE, &invitation, INVITE_TIMEOUT).await;
 }
 
 /// Keeps an invitation if it is meant for this node, whose number is `number`, and the node has no identity.

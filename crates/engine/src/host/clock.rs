@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn between_two_clocks_any_time_is_as_good() {
+    async fn any_time_between_two_clocks_needs_no_correction() {
         let clock = SharedClock::new(Box::new(ManualClock(Arc::new(AtomicI64::new(5_000)))));
         clock.sample(NodeId(2), Millis(1_000), Duration::ZERO);
         let wishes = [500, 1_500, 7_000].map(|time| clock.slew_target(1, Millis(time)));

@@ -409,7 +409,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_lost_disk_gives_a_new_id_and_the_old_place() {
+    fn a_node_that_lost_its_disk_gets_a_new_id_and_replaces_its_old_one() {
         let before = members(&[1, 2, 3], &[]);
         let alive = view(&[(1, 0), (2, 0)]);
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", false), Ok((NodeId(3), true)));

@@ -138,17 +138,17 @@ impl Backend for Node {
 
     async fn claim(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
         let Some(replication) = self.inner.replication.get() else { return Ok(()) };
-        let receipts = replication.batcher.acks();
-        while !receipts.is_fresh(ticket) {
+        let acks = replication.batcher.acks();
+        while !acks.is_fresh(ticket) {
             // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
             // the element go to another client.
             let requested_at = tokio::time::Instant::now();
             let renewal = internal::renew_delivery(ticket);
             let is_renewed = replication.batcher.write_internal(renewal).await.is_ok();
             if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
-                return Err(receipts.give_up(ticket));
+                return Err(acks.give_up(ticket));
             }
-            receipts.renewed(ticket, requested_at);
+            acks.renewed(ticket, requested_at);
         }
         Ok(())
     }
@@ -217,8 +217,8 @@ impl Backend for Node {
             StartWait::Long => hold,
         };
         if !remaining.is_zero() {
-            let _still_starting =
-                tokio::time::timeout(remaining, self.inner.lifecycle.wait_for_start()).await;
+            // After the timeout, the caller finds that the node is still starting.
+            let _ = tokio::time::timeout(remaining, self.inner.lifecycle.wait_for_start()).await;
         }
     }
 

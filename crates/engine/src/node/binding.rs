@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_may_be_missing_if_the_list_says_so_and_another_is_there() {
+    async fn an_optional_address_may_be_missing_if_another_is_bound() {
         let ok = |sockets: &[&str]| Ok(sockets.iter().map(|at| (*at).to_owned()).collect());
         let cases = [
             ("127.0.0.1:2", ok(&["127.0.0.1:2 false"])),

@@ -12,8 +12,8 @@ use crate::host::pressure;
 use crate::metrics::{GroupBacklog, HostPressure, HotKey, HotKeys, LongCommand, UnreadOutput};
 use crate::node::Node;
 
-/// The most groups of one stream that are examined.
-const GROUPS_MAX: usize = 32;
+/// The most consumer groups of one stream that are examined.
+const CONSUMER_GROUPS_MAX: usize = 32;
 
 impl Node {
     /// Probes whether a peer accepts connections while a large message does not get to it and back.
@@ -73,14 +73,14 @@ impl Node {
         .collect()
     }
 
-    /// Returns the groups with pending entries, of the streams that this node's clients have recently read through a
-    /// group. It waits while an entry is applied.
+    /// Returns the consumer groups with pending entries, of the streams that this node's clients have recently read
+    /// through one. It waits while an entry is applied.
     pub async fn group_backlogs(&self) -> Vec<GroupBacklog> {
         let mut backlogs = Vec::new();
         for (db, name) in self.inner.context.key_sampler.streams() {
             let of_stream = |keyspace: &Keyspace| {
                 let stream = keyspace.db(db).stored(&name)?.value().as_stream()?;
-                let groups = stream.groups().take(GROUPS_MAX).filter_map(|group| {
+                let groups = stream.groups().take(CONSUMER_GROUPS_MAX).filter_map(|group| {
                     let oldest = group.pending_from(quorate_keyspace::StreamId::MIN).next()?.id;
                     Some(GroupBacklog {
                         db: db.as_u8(),

@@ -312,8 +312,8 @@ impl Node {
         self.kill().await;
     }
 
-    /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before it is told to
-    /// stop, the node fails and [`Node::phase`] reports the cause.
+    /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before the node
+    /// stops, the node fails and [`Node::phase`] reports the cause.
     pub fn critical_tasks(&self) -> &CriticalTasks {
         &self.inner.tasks.critical
     }

@@ -111,7 +111,7 @@ fn the_head_of_a_snapshot_has_pressure_and_stopped_voters_from_level_6_on() {
 
 /// Covers all layers of a snapshot: decoding and encoding a released one reproduces its bytes.
 #[test]
-fn a_backup_is_written_again_as_it_was() {
+fn a_released_backup_round_trips_byte_for_byte() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/v1/backup");
     let mut reader = SnapshotReader::open_file(&file).expect("a backup");
     let head = reader.next_block().expect("a whole file").expect("a head");
@@ -138,9 +138,9 @@ fn a_backup_is_written_again_as_it_was() {
 
 #[test]
 fn calls_between_nodes_are_those_of_the_released_version() {
-    let pong = |asker_is_member| {
+    let pong = |sender_is_member| {
         let checks = vec![(100, 0x1122_3344_5566_7788), (200, 2)];
-        Pong { wall: Millis(-5), applied: 7, sender_is_member: asker_is_member, checks }.encode().to_vec()
+        Pong { wall: Millis(-5), applied: 7, sender_is_member, checks }.encode().to_vec()
     };
     let written = [
         ("pong", pong(true)),
@@ -254,10 +254,10 @@ fn messages_in_json_are_understood_by_the_released_version_and_understand_it() {
         kept::check_file(file, &serde_json::to_vec_pretty(&all).expect("JSON"));
     }
     let kept: Value = serde_json::from_slice(&std::fs::read(path).expect("a file")).expect("JSON");
-    for Message { name, json, round_trip: again } in messages() {
+    for Message { name, json, round_trip } in messages() {
         let old = &kept[name];
         assert!(is_subset(old, &json), "{name} is {json}, and was {old}. {}", kept::PROMISE);
-        let read = again(old).unwrap_or_else(|| panic!("{name} is not read: {old}. {}", kept::PROMISE));
+        let read = round_trip(old).unwrap_or_else(|| panic!("{name} is not read: {old}. {}", kept::PROMISE));
         assert!(is_subset(old, &read), "{name} is read as {read}, and was {old}. {}", kept::PROMISE);
     }
 }

@@ -216,7 +216,7 @@ async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
     let index = decode_u64(body).ok_or("the message is malformed")?;
     let replication = node.replication.get().ok_or("the node is starting")?;
     // On timeout, report the progress so far.
-    let _in_time = tokio::time::timeout(PROGRESS_TIMEOUT, replication.wait_durable(index)).await;
+    let _ = tokio::time::timeout(PROGRESS_TIMEOUT, replication.wait_durable(index)).await;
     Ok(Bytes::copy_from_slice(&replication.durable().to_le_bytes()))
 }
 

@@ -53,7 +53,7 @@ fn identity_of(directory: &DataDir) -> PeerIdentity {
 fn position_of(directory: &DataDir) -> directory_check::LocalLog {
     let log = directory.log.state();
     let covered = directory.snapshots.list().into_iter().filter_map(|info| info.manifest.last_log_id).max();
-    // A corrupt last group is fetched again, which needs no new identity.
+    // A corrupt last commit group is fetched again, which needs no new identity.
     let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.last);
     directory_check::LocalLog {
         last: log.last.max(covered).max(corrupt).unwrap_or_default(),
@@ -75,7 +75,7 @@ async fn restore_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<q
     );
     let (done, saved) = oneshot::channel();
     let on_saved = move |result| {
-        let _receiver_dropped = done.send(result);
+        let _ = done.send(result);
     };
     directory.log.save_vote(Vote { leader, committed: false }, on_saved);
     // If the log was closed meanwhile, the node stops anyway.
@@ -214,7 +214,7 @@ impl Startup {
         self.inner.peers.transport().set_identity(identity_of(&directory));
         if let Some(durable) = durable {
             // If the forming node has stopped waiting, it retries.
-            let _gone = durable.send(());
+            let _ = durable.send(());
         }
         Ok((directory, None))
     }

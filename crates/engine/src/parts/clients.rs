@@ -11,7 +11,7 @@ use std::sync::Arc;
 use quorate_commands::State;
 use quorate_machine::log::batch::{self, Origin};
 use quorate_machine::state::machine::Replicated;
-use quorate_raft::NodeId;
+use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -44,8 +44,8 @@ impl Clients {
         self.tasks.critical.spawn("stalls", stalls::watch(self.clone(), replication, telemetry));
     }
 
-    /// Lets Raft ask whether any client here waits for the effects of other nodes' writes.
-    pub(crate) fn register_with(&self, raft: &quorate_raft::Raft) {
+    /// Gives the request statistics Raft's instruments, and lets Raft check whether a client waits for other nodes' writes.
+    pub(crate) fn register_with(&self, raft: &Raft) {
         self.context.requests.raft.get_or_init(|| raft.instruments().clone());
         let (notifications, blocked) = (self.context.notifications.clone(), self.blocked.clone());
         raft.observe_clients(move || {

@@ -72,11 +72,11 @@ impl Memory {
         let mut applied = self.shared.applied.subscribe();
         let others = async {
             while !self.shared.read_async(|replicated| replicated.memory.is_complete()).await {
-                let _closed = applied.changed().await;
+                let _ = applied.changed().await;
             }
         };
         // A voter that is down reports when it is back.
-        let _in_time = tokio::time::timeout(OTHER_VOTERS_TIMEOUT, others).await;
+        let _ = tokio::time::timeout(OTHER_VOTERS_TIMEOUT, others).await;
     }
 
     /// Keeps the replicated report up to date.
@@ -135,7 +135,7 @@ impl Memory {
                 maxmemory,
                 ceiling,
                 "maxmemory cannot be reached: data is evicted, or writes are rejected, at the lower memory ceiling. Lower \
-             maxmemory, or give the voters more memory"
+                 maxmemory, or give the voters more memory"
             );
         }
         *warned = now;

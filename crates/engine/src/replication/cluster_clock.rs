@@ -110,8 +110,8 @@ struct LeaderTerm {
 impl State {
     /// Returns the clock and its slew target, if this node publishes time in `term`.
     fn clock_of(&mut self, term: u64, wall: &SharedClock) -> Option<(&mut LeaderClock, Option<Millis>)> {
-        let office = self.leading.as_ref().filter(|office| office.leader.term == term)?;
-        let others = rules::others_in_quorum(&office.members.borrow());
+        let leading = self.leading.as_ref().filter(|leading| leading.leader.term == term)?;
+        let others = rules::others_in_quorum(&leading.members.borrow());
         let clock = self.clock.as_mut()?;
         let target = wall.slew_target(others, clock.now());
         Some((clock, target))
@@ -182,13 +182,13 @@ impl ClusterClock {
     pub(crate) fn read_time(&self, term: u64, applied: impl FnOnce() -> Millis) -> Option<Millis> {
         let mut state = self.state.lock();
         let applied = applied();
-        let office = state.leading.as_ref().filter(|office| office.leader.term == term)?;
-        if !office.expiry_by_log {
+        let leading = state.leading.as_ref().filter(|leading| leading.leader.term == term)?;
+        if !leading.expiry_by_log {
             return state.legacy_read_time(term, applied, &self.wall);
         }
         // Until this leader's first timestamp is applied, the state's clock may predate a full stop.
-        (office.began <= applied || Mutation::EarlierTerm.is_on())
-            .then_some(applied.max(office.read_time_max))
+        (leading.began <= applied || Mutation::EarlierTerm.is_on())
+            .then_some(applied.max(leading.read_time_max))
     }
 
     /// Follows a timestamp of the current leader, or a peer's time. A repeated value is ignored, so the clock keeps
@@ -232,7 +232,7 @@ impl ClusterClock {
     pub(crate) fn report_to(&self, successor: LeaderId) -> Option<ClockReport> {
         let mut state = self.state.lock();
         state.successor = successor.max(state.successor);
-        if state.leading.as_ref().is_some_and(|office| office.leader < successor) {
+        if state.leading.as_ref().is_some_and(|leading| leading.leader < successor) {
             state.leading = None;
         }
         let time = state.clock.as_ref()?.now();
@@ -332,7 +332,8 @@ impl ClusterClock {
         }
         // Of two clocks the earlier one is taken, and its error would shorten TTLs at the next full stop.
         let near = Duration::from_millis(NEAR_CLOCKS_MS.unsigned_abs());
-        let _one_is_missing = tokio::time::timeout_at(soon, self.wall.until_certain(all, near)).await;
+        // A voter may be down.
+        let _ = tokio::time::timeout_at(soon, self.wall.until_certain(all, near)).await;
         let mut clock = self.lower_bound;
         // The newest timestamp may have just arrived, whatever this node's uptime.
         clock.raise(applied.max(self.wall.median_at_least()));

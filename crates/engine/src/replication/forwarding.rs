@@ -35,8 +35,8 @@ pub(crate) struct Forwarder {
 impl Forwarder {
     /// Runs until `stop`.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let looking = stop.run_until_cancelled(self.poll());
-        tokio::join!(self.connect(stop.clone()), looking);
+        let polling = stop.run_until_cancelled(self.poll());
+        tokio::join!(self.connect(stop.clone()), polling);
     }
 
     /// Expires requests and watches the disks, independently of connection attempts.

@@ -211,7 +211,7 @@ impl Leader {
             batch::tick(timestamp)
         };
         // A rejected tick is harmless: another follows, or the next leader proposes its own.
-        let _refused = raft.propose(data, |_| ()).await;
+        let _ = raft.propose(data, |_| ()).await;
     }
 
     async fn propose_one(
@@ -359,5 +359,5 @@ impl TickSchedule {
 async fn next_entry(applied: &mut watch::Receiver<u64>, listened: Instant) {
     tokio::time::sleep_until(listened + OBSERVE_INTERVAL).await;
     // The state outlives this task.
-    let _closed = applied.changed().await;
+    let _ = applied.changed().await;
 }

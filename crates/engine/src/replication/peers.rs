@@ -21,7 +21,7 @@
 //! Admin    86 clients      type, or –                        lines of CLIENT LIST
 //! Admin    87 client ops   requests for remote clients       i64 each
 //! Admin    88 invite       JSON Invitation                   JSON null
-//! Admin    89 section      JSON: a report's name             JSON: that report (`node::telemetry`)
+//! Admin    89 section      JSON: a report's name             JSON: that report (`parts::telemetry`)
 //! Admin    90 log query    JSON Query (`node::cluster_log`)  u8 0 and the data, or u8 1 and a JSON Refusal
 //! Admin    95 introduce    JSON Introduction                 JSON Introduction
 //! ```
@@ -111,12 +111,12 @@ impl Pong {
         let (words, rest) = bytes.as_chunks::<8>();
         let mut words = words.iter().map(|word| u64::from_le_bytes(*word));
         let (wall, applied) = (Millis(words.next()? as i64), words.next()?);
-        let asker_is_member = words.next()? == 0;
+        let sender_is_member = words.next()? == 0;
         let mut checks = Vec::new();
         while let Some(index) = words.next() {
             checks.push((index, words.next()?));
         }
-        rest.is_empty().then_some(Pong { wall, applied, sender_is_member: asker_is_member, checks })
+        rest.is_empty().then_some(Pong { wall, applied, sender_is_member, checks })
     }
 }
 
@@ -131,7 +131,7 @@ pub(crate) struct ClockReport {
 
 impl ClockReport {
     pub(crate) fn encode(report: Option<ClockReport>) -> Bytes {
-        let words = report.into_iter().flat_map(|word| [word.time.0 as u64, word.led]);
+        let words = report.into_iter().flat_map(|report| [report.time.0 as u64, report.led]);
         words.flat_map(u64::to_le_bytes).collect()
     }
 
@@ -260,7 +260,7 @@ pub(crate) struct Peers {
     last_pong: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     /// Nodes that last reported that they take no clients, because they are starting, draining or partitioned.
     unready: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Nodes whose process has ended, until they reply again (`node::departures`).
+    /// Nodes whose process has ended, until they reply again (`parts::clients::departures`).
     dead: watch::Sender<BTreeSet<NodeId>>,
     paces: Arc<Mutex<BTreeMap<NodeId, Pace>>>,
     priorities: Arc<Mutex<BTreeMap<NodeId, u64>>>,
@@ -387,8 +387,8 @@ impl Peers {
     pub(crate) async fn ping(&self, node: NodeId, within: Duration) -> Result<Pong, CallError> {
         let pressure = if self.is_under_pressure.load(Ordering::Relaxed) { REJECTS_DATA } else { 0 };
         let body = [&[pressure], self.own_address.as_bytes()].concat().into();
-        let answer = self.transport.call(node, Channel::Control, PING, body, within).await?;
-        let pong = Pong::decode(&answer).ok_or_else(malformed)?;
+        let response = self.transport.call(node, Channel::Control, PING, body, within).await?;
+        let pong = Pong::decode(&response).ok_or_else(malformed)?;
         self.last_pong.lock().insert(node, Instant::now());
         self.dead.send_if_modified(|dead| dead.remove(&node));
         Ok(pong)
@@ -401,8 +401,8 @@ impl Peers {
         within: Duration,
     ) -> Result<ReadIndex, CallError> {
         let body = support.map(|support| support.encode()).unwrap_or_default();
-        let answer = self.transport.call(leader, Channel::Control, READ_INDEX, body, within).await?;
-        ReadIndex::decode(&answer).ok_or_else(malformed)
+        let response = self.transport.call(leader, Channel::Control, READ_INDEX, body, within).await?;
+        ReadIndex::decode(&response).ok_or_else(malformed)
     }
 
     /// Requests a read index and a lease from the leader.
@@ -412,8 +412,8 @@ impl Peers {
         promise: LeadershipAck,
         within: Duration,
     ) -> Result<(ReadIndex, Option<Lease>), CallError> {
-        let answer = self.transport.call(leader, Channel::Control, LEASE, promise.encode(), within).await?;
-        decode_lease(&answer).ok_or_else(malformed)
+        let response = self.transport.call(leader, Channel::Control, LEASE, promise.encode(), within).await?;
+        decode_lease(&response).ok_or_else(malformed)
     }
 
     /// Waits, with a timeout, until a node has fsynced `index`. Returns the last index that it has applied and fsynced.
@@ -424,9 +424,9 @@ impl Peers {
         within: Duration,
     ) -> Result<u64, CallError> {
         let body = Bytes::copy_from_slice(&index.to_le_bytes());
-        let answer =
+        let response =
             self.transport.call(node, Channel::Control, PROGRESS, body, PROGRESS_TIMEOUT + within).await?;
-        decode_u64(&answer).ok_or_else(malformed)
+        decode_u64(&response).ok_or_else(malformed)
     }
 
     /// Queries a node's cluster time, as the leader of `term`. `None` if it has none, fails to reply, or is too old to
@@ -439,7 +439,7 @@ impl Peers {
     /// Runs an admin call on a node.
     pub(crate) async fn call(&self, node: NodeId, call: &Call, within: Duration) -> Result<Done, Refusal> {
         let body = json(call);
-        let answer = self.transport.call(node, Channel::Admin, CALL, body, within).await;
+        let response = self.transport.call(node, Channel::Admin, CALL, body, within).await;
         let unreachable = |error: CallError| Refusal {
             kind: if matches!(error, CallError::Timeout { .. }) {
                 RefusalKind::Timeout
@@ -448,8 +448,8 @@ impl Peers {
             },
             detail: format!("node {}: {error}", node.0),
         };
-        let answer = answer.map_err(unreachable)?;
-        parse::<Result<Done, Refusal>>(&answer).map_err(unreachable)?
+        let response = response.map_err(unreachable)?;
+        parse::<Result<Done, Refusal>>(&response).map_err(unreachable)?
     }
 
     /// Returns the `leader-priority` in a node's last report, or 0.
@@ -464,8 +464,8 @@ impl Peers {
 
     /// Fetches a node's whole report, and records its priority and the state of its disk.
     pub(crate) async fn peer_report(&self, node: NodeId, within: Duration) -> Option<PeerReport> {
-        let answer = self.transport.call(node, Channel::Admin, REPORT, Bytes::new(), within).await.ok()?;
-        let report: PeerReport = parse(&answer).ok()?;
+        let response = self.transport.call(node, Channel::Admin, REPORT, Bytes::new(), within).await.ok()?;
+        let report: PeerReport = parse(&response).ok()?;
         self.priorities.lock().insert(node, report.leader_priority);
         self.disks.record(node, report.disk);
         Some(report)
@@ -473,16 +473,17 @@ impl Peers {
 
     /// Lists a node's clients, optionally of one type.
     pub(crate) async fn clients(&self, node: NodeId, kind: Bytes) -> Option<String> {
-        let answer = self.transport.call(node, Channel::Admin, CLIENTS, kind, CLIENTS_TIMEOUT).await.ok()?;
-        String::from_utf8(answer.into()).ok()
+        let response =
+            self.transport.call(node, Channel::Admin, CLIENTS, kind, CLIENTS_TIMEOUT).await.ok()?;
+        String::from_utf8(response.into()).ok()
     }
 
     /// Runs operations on a node's clients. Returns one result per request.
     pub(crate) async fn client_ops(&self, node: NodeId, requests: Bytes) -> Option<Vec<i64>> {
-        let answer =
+        let response =
             self.transport.call(node, Channel::Admin, CLIENT_OPS, requests, CLIENTS_TIMEOUT).await.ok()?;
-        let (answers, rest) = answer.as_chunks::<8>();
-        rest.is_empty().then(|| answers.iter().map(|answer| i64::from_le_bytes(*answer)).collect())
+        let (replies, rest) = response.as_chunks::<8>();
+        rest.is_empty().then(|| replies.iter().map(|reply| i64::from_le_bytes(*reply)).collect())
     }
 
     /// Sends a JSON request to the node at `address`, whose identity may be unknown.
@@ -493,8 +494,8 @@ impl Peers {
         request: &impl Serialize,
         within: Duration,
     ) -> Result<A, CallError> {
-        let answer = self.transport.call_addr(address, kind, json(request), within).await?;
-        parse(&answer)
+        let response = self.transport.call_addr(address, kind, json(request), within).await?;
+        parse(&response)
     }
 }
 
@@ -552,9 +553,9 @@ mod tests {
 
     #[test]
     fn a_clock_report_round_trips() {
-        let word = ClockReport { time: Millis(-5), led: 7 };
-        let bytes = ClockReport::encode(Some(word));
-        assert_eq!(ClockReport::decode(&bytes), Some(word));
+        let report = ClockReport { time: Millis(-5), led: 7 };
+        let bytes = ClockReport::encode(Some(report));
+        assert_eq!(ClockReport::decode(&bytes), Some(report));
         assert_eq!(ClockReport::decode(&ClockReport::encode(None)), None);
         assert_eq!(ClockReport::decode(&bytes[..15]), None);
     }
@@ -571,9 +572,9 @@ mod tests {
 
     #[test]
     fn a_pong_round_trips() {
-        for asker_is_member in [true, false] {
+        for sender_is_member in [true, false] {
             let checks = vec![(1, 2), (3, 4)];
-            let pong = Pong { wall: Millis(-5), applied: 7, sender_is_member: asker_is_member, checks };
+            let pong = Pong { wall: Millis(-5), applied: 7, sender_is_member, checks };
             let bytes = pong.encode();
             assert_eq!(Pong::decode(&bytes), Some(pong));
             assert_eq!(Pong::decode(&bytes[..24]).map(|pong| pong.checks), Some(Vec::new()));

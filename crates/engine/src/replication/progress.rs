@@ -78,7 +78,7 @@ impl Progress {
         let mut durable = follower.durable.subscribe();
         let _waiting = follower.register(index, |follower| spawn(Box::pin(follower.poll(query))));
         // The sender lives in the follower, which `_waiting` holds.
-        let _reached = durable.wait_for(|durable| *durable >= index).await;
+        let _ = durable.wait_for(|durable| *durable >= index).await;
     }
 
     /// Forgets nodes that are no longer members.
@@ -142,63 +142,63 @@ mod tests {
 
     /// A node whose responses the test supplies.
     struct FakePeer {
-        questions: mpsc::UnboundedSender<(u64, tokio::sync::oneshot::Sender<Option<u64>>)>,
+        queries: mpsc::UnboundedSender<(u64, tokio::sync::oneshot::Sender<Option<u64>>)>,
         tasks: AtomicUsize,
     }
 
     impl FakePeer {
         async fn reached(self: &Arc<FakePeer>, progress: &Progress, index: u64) {
-            let asked = Arc::clone(self);
-            let ask = move |index| {
+            let peer = Arc::clone(self);
+            let query = move |index| {
                 let (answer, answered) = tokio::sync::oneshot::channel();
-                asked.questions.send((index, answer)).expect("the test lives on");
+                peer.queries.send((index, answer)).expect("the test lives on");
                 answered.map(Result::unwrap_or_default)
             };
             let spawn = |task| {
                 self.tasks.fetch_add(1, SeqCst);
                 tokio::spawn(task);
             };
-            progress.wait_durable(NODE, index, ask, spawn).await;
+            progress.wait_durable(NODE, index, query, spawn).await;
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_is_polled_once_at_a_time_and_only_while_clients_wait() {
         let progress = Arc::new(Progress::default());
-        let (questions, mut asked) = mpsc::unbounded_channel();
-        let node = Arc::new(FakePeer { questions, tasks: AtomicUsize::new(0) });
+        let (queries, mut received) = mpsc::unbounded_channel();
+        let node = Arc::new(FakePeer { queries, tasks: AtomicUsize::new(0) });
         let waits = |index: u64| {
             let (progress, node) = (Arc::clone(&progress), Arc::clone(&node));
             tokio::spawn(async move { node.reached(&progress, index).await })
         };
         let seven = waits(7);
-        let (index, answer) = asked.recv().await.expect("a question");
+        let (index, answer) = received.recv().await.expect("a query");
         let others: Vec<_> = [9, 7, 8].map(waits).into_iter().collect();
         tokio::task::yield_now().await;
-        assert_eq!((index, asked.try_recv().is_err()), (7, true), "one at a time");
+        assert_eq!((index, received.try_recv().is_err()), (7, true), "one at a time");
         answer.send(Some(8)).expect("it listens");
         seven.await.expect("it ends");
-        let (index, answer) = asked.recv().await.expect("a question");
+        let (index, answer) = received.recv().await.expect("a query");
         assert_eq!((index, progress.durable(NODE)), (9, 8));
         // A failed query, a response without progress, and finally one with progress.
         answer.send(None).expect("it listens");
-        asked.recv().await.expect("a question").1.send(Some(3)).expect("it listens");
+        received.recv().await.expect("a query").1.send(Some(3)).expect("it listens");
         assert_eq!(progress.durable(NODE), 8, "what is known does not go back");
-        asked.recv().await.expect("a question").1.send(Some(12)).expect("it listens");
+        received.recv().await.expect("a query").1.send(Some(12)).expect("it listens");
         for other in others {
             other.await.expect("it ends");
         }
         node.reached(&progress, 11).now_or_never().expect("that is known");
-        assert!(asked.try_recv().is_err());
+        assert!(received.try_recv().is_err());
         // Polling stops while no client waits.
         assert_eq!(node.tasks.load(SeqCst), 1);
         let gone = waits(20);
-        let (_, answer) = asked.recv().await.expect("a question");
+        let (_, answer) = received.recv().await.expect("a query");
         gone.abort();
         assert!(gone.await.is_err());
         answer.send(Some(12)).expect("it listens");
         tokio::time::sleep(RETRY_BACKOFF * 2).await;
-        assert!(asked.try_recv().is_err(), "who is gone is not asked for");
+        assert!(received.try_recv().is_err(), "no query is sent for a client that has left");
         progress.retain(|_| false);
         assert_eq!((progress.durable(NODE), node.tasks.load(SeqCst)), (0, 2));
     }

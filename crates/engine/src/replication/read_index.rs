@@ -187,7 +187,7 @@ impl ReadIndexQueue {
                         waiters.append(&mut self.take_waiting().0);
                     }
                     for (_, waiter) in waiters.drain(..) {
-                        let _gone = waiter.send(Ok(time));
+                        let _ = waiter.send(Ok(time));
                     }
                     break;
                 }
@@ -205,7 +205,7 @@ impl ReadIndexQueue {
                 let (late, patient): (Vec<_>, Vec<_>) =
                     waiters.into_iter().partition(|(since, _)| now - *since >= self.hold);
                 for (_, waiter) in late {
-                    let _gone = waiter.send(Err(Failure::Refused(NO_LEADER.into())));
+                    let _ = waiter.send(Err(Failure::Refused(NO_LEADER.into())));
                 }
                 waiters = patient;
                 if waiters.is_empty() {
@@ -240,7 +240,7 @@ async fn release_late(
             hold.saturating_sub(since.elapsed()),
             source.wait_applied(read_index, requested),
         );
-        let _gone = waiter.send(reached.await.map_err(|_| Failure::Refused(BEHIND.into())));
+        let _ = waiter.send(reached.await.map_err(|_| Failure::Refused(BEHIND.into())));
     }
 }
 

@@ -510,7 +510,7 @@ impl Batcher {
                 None => inner.queued.push_back(waiting),
                 Some(text) => {
                     inner.queued_bytes = inner.queued_bytes.saturating_sub(waiting.bytes);
-                    let _gone = waiting.reply.send(Err(Failure::Refused(text.into())));
+                    let _ = waiting.reply.send(Err(Failure::Refused(text.into())));
                 }
             }
         }
@@ -574,9 +574,9 @@ impl Batcher {
 }
 
 fn fail(groups: Vec<PendingGroup>, failure: &Failure) {
-    for handed in groups {
+    for pending in groups {
         let refused = Mutation::FalseRefusal.is_on().then(|| Failure::Refused(NO_LEADER.into()));
-        let _gone = handed.reply.send(Err(refused.unwrap_or_else(|| failure.clone())));
+        let _ = pending.reply.send(Err(refused.unwrap_or_else(|| failure.clone())));
     }
 }
 

@@ -66,7 +66,8 @@ pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, batcher: &Batche
 
 /// Writes a no-op entry, so that the log has a current timestamp. Does nothing without a leader.
 pub(crate) async fn refresh_timestamp(batcher: &Batcher) {
-    let _at_worst_as_before = batcher.write_internal(internal::ack_deliveries(&[])).await;
+    // If the write fails, the timestamp stays as old as it was.
+    let _ = batcher.write_internal(internal::ack_deliveries(&[])).await;
 }
 
 /// Builds the group that unblocks waiters whose clients are gone.
@@ -121,5 +122,5 @@ pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], batcher: &Batcher) {
         Slot::Write { db: keys[0].0, command, request, style: STYLE, caller: None }
     });
     // A failed report is dropped: later reads report the keys again.
-    let _told = batcher.write(requests.collect::<Vec<_>>().into()).await;
+    let _ = batcher.write(requests.collect::<Vec<_>>().into()).await;
 }

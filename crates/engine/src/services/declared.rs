@@ -175,7 +175,7 @@ impl<T: Target> Reconciler<T> {
     /// for a delay.
     pub(crate) async fn apply_at_start(&mut self, report: impl Fn(String)) {
         loop {
-            let _in_time = tokio::time::timeout(STARTUP_TIMEOUT, self.check_all()).await;
+            let _ = tokio::time::timeout(STARTUP_TIMEOUT, self.check_all()).await;
             let is_open = self.cluster.configuration().await.is_open();
             let Some(kind) = self.files.requiring_login().filter(|_| is_open) else { return };
             report(format!(

@@ -75,7 +75,8 @@ impl Discovery<'_> {
                 missing.retain(|address| !self.peers.introductions.lock().has_met(address));
             }
         };
-        let _some_are_down = timeout(RPC_TIMEOUT, all_met).await;
+        // Some peers may be down.
+        let _ = timeout(RPC_TIMEOUT, all_met).await;
     }
 
     /// Handles another node's introduction, and returns this node's.

@@ -184,7 +184,8 @@ impl Restore {
         let (done, result) = oneshot::channel();
         let thread = std::thread::Builder::new().name("quorate-restore".into()).stack_size(STACK_BYTES);
         thread.spawn(move || {
-            let _node_stopped = done.send(work());
+            // The node may have stopped meanwhile.
+            let _ = done.send(work());
         })?;
         result.await.map_err(|_| io::Error::other("the restore thread panicked"))
     }

@@ -124,7 +124,8 @@ pub trait Backend: Send + Sync + 'static {
                     tokio::time::sleep(START_POLL_INTERVAL).await;
                 }
             };
-            let _still_starting = tokio::time::timeout(START_TIMEOUT, started).await;
+            // After the timeout, the caller finds that the node is still starting.
+            let _ = tokio::time::timeout(START_TIMEOUT, started).await;
         }
     }
 

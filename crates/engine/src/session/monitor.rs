@@ -29,7 +29,7 @@ impl Drop for MonitorGuard {
 impl<B: Backend> Session<B> {
     pub(super) async fn monitor(&mut self) {
         if self.monitor.is_none() {
-            // Announce the monitor before replying, so that it misses nothing. `crate::node::relay` repeats this.
+            // Announce the monitor before replying, so that it misses nothing. `parts::clients::relay` repeats this.
             let number = self.backend.context().clients.number();
             self.backend.ask_elsewhere(None, remote_clients::encode_monitor_announcement(number)).await;
             let notifications = Arc::clone(&self.backend.context().notifications);

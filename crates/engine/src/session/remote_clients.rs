@@ -13,7 +13,7 @@
 //! ```
 //!
 //! An unknown client or request yields 0; only a malformed message is an error. Requests are sent by
-//! `Backend::ask_elsewhere` and `crate::node::relay`.
+//! `Backend::ask_elsewhere` and `parts::clients::relay`.
 
 use bytes::{Bytes, BytesMut};
 use quorate_commands::Args;
@@ -24,12 +24,19 @@ use super::{blocking, client};
 use crate::clients::notifications::outbox::Outgoing;
 use crate::clients::notifications::tracking;
 
+#[derive(Debug, thiserror::Error)]
+#[error("the message is malformed")]
+pub(crate) struct MalformedRequests;
+
 /// Handles another node's requests in order.
-pub(crate) async fn handle_requests<B: Backend>(backend: &B, body: &[u8]) -> Result<Bytes, String> {
+pub(crate) async fn handle_requests<B: Backend>(
+    backend: &B,
+    body: &[u8],
+) -> Result<Bytes, MalformedRequests> {
     let (mut body, mut decoder) = (BytesMut::from(body), Decoder::new(Limits::default()));
     let mut answers = BytesMut::new();
     while !body.is_empty() {
-        let request = decoder.decode(&mut body).ok().flatten().ok_or("the message is malformed")?;
+        let request = decoder.decode(&mut body).ok().flatten().ok_or(MalformedRequests)?;
         answers.extend_from_slice(&handle_request(backend, &request).await.to_le_bytes());
     }
     Ok(answers.freeze())

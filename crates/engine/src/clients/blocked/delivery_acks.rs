@@ -126,9 +126,9 @@ impl DeliveryAcks {
     }
 
     /// Acks as lost the unknown deliveries in an installed snapshot: their replies were in skipped entries.
-    pub(crate) fn on_snapshot_installed<'a>(&self, hand_overs: impl Iterator<Item = &'a PendingDelivery>) {
+    pub(crate) fn on_snapshot_installed<'a>(&self, deliveries: impl Iterator<Item = &'a PendingDelivery>) {
         let mut inner = self.inner.lock();
-        for delivery in hand_overs.filter(|delivery| self.is_own(delivery)) {
+        for delivery in deliveries.filter(|delivery| self.is_own(delivery)) {
             let ticket = delivery.ticket;
             if !inner.pending.contains_key(&ticket) && inner.unsent.iter().all(|(due, _)| *due != ticket) {
                 inner.queue(ticket, false);
@@ -218,50 +218,50 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_delivery_is_acked_once() {
-        let (receipts, state) = (DeliveryAcks::new(ORIGIN), given(1..5));
-        receipts.on_batch_applied(Instant::now());
-        state.hand_overs.iter().for_each(|one| receipts.add_pending(one));
-        assert_eq!(receipts.take(), None, "nothing is known yet");
-        receipts.ack(Ticket(1), true);
-        receipts.ack(Ticket(1), false);
-        receipts.ack(Ticket(9), false);
+        let (acks, state) = (DeliveryAcks::new(ORIGIN), given(1..5));
+        acks.on_batch_applied(Instant::now());
+        state.hand_overs.iter().for_each(|one| acks.add_pending(one));
+        assert_eq!(acks.take(), None, "nothing is known yet");
+        acks.ack(Ticket(1), true);
+        acks.ack(Ticket(1), false);
+        acks.ack(Ticket(9), false);
         let began = Instant::now();
-        receipts.send_due().await;
+        acks.send_due().await;
         assert!(began.elapsed() >= PIGGYBACK_DELAY, "the ack waits for a batch to piggyback on");
-        receipts.ack(Ticket(2), false);
+        acks.ack(Ticket(2), false);
         let began = Instant::now();
-        receipts.send_due().await;
+        acks.send_due().await;
         assert_eq!(began.elapsed(), Duration::ZERO, "a loss is sent at once");
-        assert_eq!(receipts.take(), Some(ack_deliveries(&[(Ticket(1), true), (Ticket(2), false)])));
-        assert_eq!(receipts.take(), None);
-        assert!(!receipts.is_empty(), "two deliveries are pending");
+        assert_eq!(acks.take(), Some(ack_deliveries(&[(Ticket(1), true), (Ticket(2), false)])));
+        assert_eq!(acks.take(), None);
+        assert!(!acks.is_empty(), "two deliveries are pending");
         // Tickets 3 and 4 in the snapshot are known; 5 and 6 were served in skipped entries.
-        receipts.ack(Ticket(3), true);
-        receipts.on_snapshot_installed(given(3..7).hand_overs.iter());
+        acks.ack(Ticket(3), true);
+        acks.on_snapshot_installed(given(3..7).hand_overs.iter());
         let batch = [(Ticket(3), true), (Ticket(5), false), (Ticket(6), false)];
-        assert_eq!(receipts.take(), Some(ack_deliveries(&batch)));
-        receipts.ack(Ticket(4), true);
-        assert!(receipts.take().is_some() && receipts.is_empty());
+        assert_eq!(acks.take(), Some(ack_deliveries(&batch)));
+        acks.ack(Ticket(4), true);
+        assert!(acks.take().is_some() && acks.is_empty());
     }
 
     /// An old delivery may have been put back and given to another client.
     #[tokio::test(start_paused = true)]
     async fn only_provably_fresh_deliveries_are_written() {
-        let (receipts, state) = (DeliveryAcks::new(ORIGIN), given(1..4));
-        let give = |ticket| receipts.add_pending(state.hand_overs.get(Ticket(ticket)).expect("it is open"));
+        let (acks, state) = (DeliveryAcks::new(ORIGIN), given(1..4));
+        let give = |ticket| acks.add_pending(state.hand_overs.get(Ticket(ticket)).expect("it is open"));
         give(1);
-        assert!(!receipts.is_fresh(Ticket(1)), "no batch of this node was applied");
-        receipts.on_batch_applied(Instant::now());
+        assert!(!acks.is_fresh(Ticket(1)), "no batch of this node was applied");
+        acks.on_batch_applied(Instant::now());
         give(2);
         tokio::time::advance(DELIVERY_AGE_MAX / 2).await;
-        assert!(receipts.is_fresh(Ticket(2)));
+        assert!(acks.is_fresh(Ticket(2)));
         tokio::time::advance(DELIVERY_AGE_MAX).await;
-        receipts.on_batch_applied(Instant::now());
-        assert!(!receipts.is_fresh(Ticket(2)), "it was made before that");
-        receipts.renewed(Ticket(2), Instant::now());
-        assert!(receipts.is_fresh(Ticket(2)));
-        assert_eq!(receipts.give_up(Ticket(1)), Some(Millis(1005)));
-        assert_eq!(receipts.take(), Some(ack_deliveries(&[(Ticket(1), false)])));
+        acks.on_batch_applied(Instant::now());
+        assert!(!acks.is_fresh(Ticket(2)), "it was made before that");
+        acks.renewed(Ticket(2), Instant::now());
+        assert!(acks.is_fresh(Ticket(2)));
+        assert_eq!(acks.give_up(Ticket(1)), Some(Millis(1005)));
+        assert_eq!(acks.take(), Some(ack_deliveries(&[(Ticket(1), false)])));
         assert!(DELIVERY_AGE_MAX + Duration::from_millis(500) < PUT_BACK_TIMEOUT);
     }
 }

@@ -220,7 +220,7 @@ impl BlockedClients {
 fn wake(blocked: BlockedClient, outcome: Wake) {
     blocked.client.ticket.store(0, Ordering::SeqCst);
     // A closed connection needs no wake-up.
-    let _gone = blocked.wake.send(outcome);
+    let _ = blocked.wake.send(outcome);
 }
 
 /// Collects the wake-ups of one entry, for the apply task.

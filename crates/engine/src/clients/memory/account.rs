@@ -61,7 +61,7 @@ pub(crate) struct ClientUsage {
     /// Its tracking prefixes.
     pub(crate) prefix_bytes: AtomicUsize,
     pub(super) is_idle: AtomicBool,
-    /// An eviction pass has asked it to free its unused buffers.
+    /// An eviction pass has requested that it free its unused buffers.
     pub(super) must_release: AtomicBool,
     pub(super) is_evicted: AtomicBool,
 }
@@ -139,11 +139,11 @@ impl ClientAccount {
         (node.buffer_bytes_max() / 8 * 5).saturating_sub(taken) / 32
     }
 
-    /// Ready once after an eviction pass has asked the idle connection to free its buffers. The pass wakes the task that
+    /// Ready once after an eviction pass has requested that the idle connection free its buffers. The pass wakes the task that
     /// waits in [`ConnectedClient::pushes_ready`].
     pub fn poll_release(&self) -> Poll<()> {
-        let asked = &self.client.memory.must_release;
-        if asked.load(Relaxed) && asked.swap(false, Relaxed) { Poll::Ready(()) } else { Poll::Pending }
+        let flag = &self.client.memory.must_release;
+        if flag.load(Relaxed) && flag.swap(false, Relaxed) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 

@@ -294,7 +294,7 @@ impl Notifications {
         loop {
             {
                 // The task that popped the last notification holds this lock until it has delivered it.
-                let _held = self.subscribers.lock();
+                let _guard = self.subscribers.lock();
                 if self.queue.lock().is_empty() {
                     return;
                 }

@@ -61,7 +61,7 @@ impl Monitors {
     /// Records, or renews, that another node has monitors.
     pub(crate) fn add_remote(&self, number: u32) {
         self.change(|watchers| {
-            let _before = watchers.remote.insert(number, Instant::now() + REMOTE_MONITOR_TIMEOUT);
+            watchers.remote.insert(number, Instant::now() + REMOTE_MONITOR_TIMEOUT);
         });
     }
 
@@ -89,7 +89,7 @@ impl Monitors {
         let line = self.clients.memory.share_push(line.clone());
         for client in self.watchers.lock().local.values() {
             // A client that is disconnected removes itself.
-            let _sent = client.send_shared(line.clone(), limits);
+            let _ = client.send_shared(line.clone(), limits);
         }
     }
 

@@ -4,7 +4,7 @@
 //! tracking, monitors ──► a node's outbox ──► RPC ──► its clients        one RPC in flight per node, in order
 //! ```
 //!
-//! `crate::node::relay` makes the RPCs. An outbox is bounded by [`OUTBOX_BYTES_MAX`] and by the clients' share of
+//! `parts::clients::relay` makes the RPCs. An outbox is bounded by [`OUTBOX_BYTES_MAX`] and by the clients' share of
 //! memory. An overflow is never silent: a tracking client gets an invalidation of all keys, and a monitor is
 //! disconnected.
 

@@ -86,7 +86,7 @@ impl Subscribers {
         client.set_subscription_counts(own.map_or([0; 3], |own| own.each_ref().map(BTreeSet::len)));
         if !confirmation.is_empty() {
             // A client that exceeds its output limit is disconnected and needs no confirmation.
-            let _sent = client.send(confirmation, limits);
+            let _ = client.send(confirmation, limits);
         }
     }
 
@@ -248,7 +248,7 @@ impl<'a> Encoded<'a> {
     fn send(&mut self, listeners: &Listeners, limits: &OutputLimits) {
         for client in listeners.values() {
             // A client that is disconnected, for example by its output limit, unsubscribes itself.
-            let _sent = client.send_shared(self.form(client), limits);
+            let _ = client.send_shared(self.form(client), limits);
         }
     }
 

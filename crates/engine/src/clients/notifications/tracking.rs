@@ -265,7 +265,7 @@ pub(crate) fn redirect_broke(tracker: &ConnectedClient, redirect: u64, limits: &
         push.push(2);
         push.bulk(b"tracking-redir-broken");
         push.integer(i64::try_from(redirect).unwrap_or(i64::MAX));
-        let _sent = tracker.send(push.take(), limits);
+        let _ = tracker.send(push.take(), limits);
     }
 }
 
@@ -292,7 +292,7 @@ fn invalidate(target: &ConnectedClient, keys: Option<&[&[u8]]>, is_redirected: b
         None => message.null(),
     }
     // A client that is disconnected stops tracking.
-    let _sent = target.send(message.take(), limits);
+    let _ = target.send(message.take(), limits);
 }
 
 /// Returns the keys of a request that its client may cache.

@@ -73,12 +73,12 @@ impl Cluster {
     /// Advertises this node's client addresses, once per start. Its settings may have changed, and the membership of a
     /// restored cluster has only peer addresses.
     async fn announce(&self) -> Result<(), Refusal> {
-        let told = Addresses { peer: String::new(), ..self.local.announced().clone() };
-        if told == Addresses::default() {
+        let addresses = Addresses { peer: String::new(), ..self.local.announced().clone() };
+        if addresses == Addresses::default() {
             return Ok(());
         }
         // Let the leader compare: this node's applied membership may be stale.
-        let done = self.call(Call::SetAddresses { node: self.me.0, addresses: told }).await?;
+        let done = self.call(Call::SetAddresses { node: self.me.0, addresses }).await?;
         if done.changed {
             tracing::info!("advertised this node's client addresses to the cluster");
         }
@@ -91,7 +91,7 @@ impl Cluster {
         if current >= own {
             return;
         }
-        let _nobody_is_let_in = self.change_lock.lock().await;
+        let _guard = self.change_lock.lock().await;
         let members = self.raft.members();
         let others = members.nodes.keys().filter(|node| **node != self.me);
         let reports = join_all(others.map(|node| self.peers.report(*node, REPORT_TIMEOUT))).await;
@@ -102,7 +102,7 @@ impl Cluster {
             let (refused, settled) = oneshot::channel();
             let refused = Box::new(move |why| drop(refused.send(why)));
             self.leader.propose(Proposal { data: batch::level(level), on_rejected: refused });
-            let _applied = settled.await.is_err();
+            let _ = settled.await;
         }
     }
 
@@ -117,7 +117,7 @@ impl Cluster {
             }
         }
         if !remains.is_empty() {
-            let _one_at_a_time = self.change_lock.lock().await;
+            let _guard = self.change_lock.lock().await;
             self.raft.remove_nodes(remains).await.map_err(failed)?;
         }
         // A node that is down again, or still catching up, must not hold up the others.
@@ -143,7 +143,7 @@ impl Cluster {
     /// Leaves a joint configuration whose initiator died or gave up. Until the second entry commits, both voter sets
     /// need a majority, and no other change is possible.
     async fn finish_joint_change(&self) -> Result<(), Refusal> {
-        let _one_at_a_time = self.change_lock.lock().await;
+        let _guard = self.change_lock.lock().await;
         if let [_, target] = self.raft.members().voters.as_slice() {
             self.raft.change_voters(target.clone(), true).await.map_err(failed)?;
             tracing::info!("completed an interrupted membership change");

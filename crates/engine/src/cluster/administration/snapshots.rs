@@ -25,7 +25,8 @@ impl Cluster {
     pub(crate) async fn refresh_old_timestamp(&self) {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
         if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= State::EXPIRY_BY_LOG {
-            let _as_it_is =
+            // After the timeout, the old timestamp has to do.
+            let _ =
                 tokio::time::timeout(TIMESTAMP_TIMEOUT, internal_requests::refresh_timestamp(&self.batcher))
                     .await;
         }

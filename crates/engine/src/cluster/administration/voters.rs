@@ -28,7 +28,7 @@ impl Cluster {
         }
         // Probing an unreachable member is slow, and must not keep nodes from joining.
         let view = self.leader_view().await;
-        let _one_at_a_time = self.change_lock.lock().await;
+        let _guard = self.change_lock.lock().await;
         let members = self.raft.members();
         let declared = self.peers.introductions.lock().wanted_voters(self.cluster_id, Instant::now());
         let target = voters::target(&members, &view, wanted, &declared)?;
@@ -47,7 +47,7 @@ impl Cluster {
 
     /// Removes learners. Runs on the leader.
     pub(crate) async fn remove_learners(&self, nodes: BTreeSet<NodeId>) -> Result<(), Refusal> {
-        let _one_at_a_time = self.change_lock.lock().await;
+        let _guard = self.change_lock.lock().await;
         rules::check_not_joint(&self.raft.members())?;
         self.raft.remove_nodes(nodes).await.map_err(failed)
     }

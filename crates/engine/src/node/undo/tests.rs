@@ -169,7 +169,7 @@ fn any_command_is_undone_and_the_keys_that_it_created_stay() {
 }
 
 #[test]
-fn a_pattern_comes_back_as_it_was() {
+fn keys_that_match_a_pattern_are_restored() {
     for (overwrites, contents) in
         [(false, "u:1=old u:2=new u:4=old u:5=new"), (true, "u:1=old u:2=old u:3=old u:4=old u:5=new")]
     {

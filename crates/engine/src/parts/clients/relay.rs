@@ -55,7 +55,7 @@ async fn announce_monitors(replication: &Replication) {
                 .into_iter()
                 .map(|node| replication.peers.client_ops(node, watches.clone()));
             // A node that misses this is notified in the next round.
-            let _heard = futures_util::future::join_all(calls).await;
+            let _ = futures_util::future::join_all(calls).await;
         }
     }
 }
@@ -90,11 +90,11 @@ async fn send(replication: &Replication, number: u32, messages: &[Outgoing]) -> 
 fn handle_undelivered(messages: Vec<Outgoing>, answers: Option<&[i64]>, limits: &OutputLimits) {
     let answers = answers.filter(|answers| answers.len() == messages.len());
     for (i, message) in messages.into_iter().enumerate() {
-        let Outgoing::Invalidation { tracker: keeper, to, .. } = message else { continue };
+        let Outgoing::Invalidation { tracker, to, .. } = message else { continue };
         match answers.map(|answers| answers[i]) {
-            Some(0) => redirect_broke(&keeper, to, limits),
+            Some(0) => redirect_broke(&tracker, to, limits),
             Some(_) => {}
-            None => keeper.kill(),
+            None => tracker.kill(),
         }
     }
 }
@@ -115,11 +115,15 @@ mod tests {
             (None, true, false),
             (Some(&[]), true, false),
         ] {
-            let keeper = registry.register(ClientOrigin::default());
-            let message = Outgoing::Invalidation { tracker: keeper.handle(), to: 7, keys: None };
+            let tracker = registry.register(ClientOrigin::default());
+            let message = Outgoing::Invalidation { tracker: tracker.handle(), to: 7, keys: None };
             handle_undelivered(vec![message], answers, &limits);
-            let shown = keeper.line(&Default::default()).to_string();
-            assert_eq!((keeper.is_killed(), shown.contains("flags=R")), (is_ended, is_broken), "{answers:?}");
+            let shown = tracker.line(&Default::default()).to_string();
+            assert_eq!(
+                (tracker.is_killed(), shown.contains("flags=R")),
+                (is_ended, is_broken),
+                "{answers:?}"
+            );
         }
     }
 }

@@ -128,12 +128,8 @@ impl Telemetry {
             SLOW => json(&self.context.requests.slow_requests(self.id().0, self.time_ms())),
             name => {
                 let build = self.records.sections.0.lock().get(name).cloned();
-                json(
-                    &build
-                        .and_then(|build| build(argument))
-                        .ok_or(ReportError::UnknownSection(section))?
-                        .await,
-                )
+                let report = build.and_then(|build| build(argument));
+                json(&report.ok_or(ReportError::UnknownSection(section))?.await)
             }
         })
     }

@@ -29,13 +29,13 @@ impl State {
         wall: &SharedClock,
     ) -> Option<Millis> {
         // Until this leader's first timestamp is applied, the state's clock may predate the election or a full stop.
-        if self.leading.as_ref().is_none_or(|office| office.began > plus_grant(applied)) {
+        if self.leading.as_ref().is_none_or(|leading| leading.began > plus_grant(applied)) {
             return None;
         }
         let (clock, target) = self.clock_of(term, wall)?;
         let time = clock.read_time(target, applied);
-        if let Some(office) = &mut self.leading {
-            office.read_time_max = time.max(office.read_time_max);
+        if let Some(leading) = &mut self.leading {
+            leading.read_time_max = time.max(leading.read_time_max);
         }
         Some(time)
     }
@@ -44,8 +44,8 @@ impl State {
 impl ClusterClock {
     /// Stops advancing read times ahead of the timestamps, because the level is about to be raised.
     pub(crate) fn end_legacy_reads(&self) {
-        if let Some(office) = &mut self.state.lock().leading {
-            office.expiry_by_log = true;
+        if let Some(leading) = &mut self.state.lock().leading {
+            leading.expiry_by_log = true;
         }
     }
 

@@ -106,11 +106,11 @@ impl Cluster {
     }
 
     fn ping(&self) {
-        for (asker, asked) in
+        for (sender, receiver) in
             self.up().into_iter().flat_map(|one| self.up().into_iter().map(move |other| (one, other)))
         {
-            if asker != asked {
-                self.of(asker).wall.sample(NodeId(asked), self.of(asked).wall.wall(), Duration::ZERO);
+            if sender != receiver {
+                self.of(sender).wall.sample(NodeId(receiver), self.of(receiver).wall.wall(), Duration::ZERO);
             }
         }
     }
@@ -386,7 +386,7 @@ async fn wrong_clocks_that_agree_are_followed_slowly_and_left_again() {
 
 /// Each case: the clocks' skews, the offset of the last timestamp, and the expected offset of cluster time.
 #[tokio::test(start_paused = true)]
-async fn after_a_full_stop_time_goes_on_from_the_real_time() {
+async fn after_a_full_stop_cluster_time_resumes_from_the_real_time() {
     let cases = [
         ("hours have passed", [0, 0, 0], -DAY / 4, 0),
         ("the leader's clock is ahead", [DAY, 0, 0], -1_000, 0),
@@ -448,7 +448,7 @@ async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_time_is_lost_where_each_leader_hands_over_before_its_first_timestamp_is_heard() {
+async fn no_time_is_lost_if_each_leader_transfers_before_its_first_timestamp_arrives() {
     let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
     cluster.ping();
     for node in [1, 2, 3].repeat(10) {
@@ -476,15 +476,15 @@ async fn a_node_does_not_stay_ahead_of_a_new_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn the_reported_time_is_that_of_correct_wall_clocks() {
-    for (wrong_by, told) in [(0, 0), (DAY, -20)] {
+    for (wrong_by, expected) in [(0, 0), (DAY, -20)] {
         let cluster = Cluster::new([wrong_by; 3], Millis(EPOCH));
         let time = &cluster.of(2).time;
         // A timestamp that arrives late.
         time.observe(Millis(EPOCH - 20));
         let ahead = time.now().expect("it has heard of it").0 - EPOCH;
-        assert_eq!(ahead, told, "the clocks are wrong by {wrong_by}");
+        assert_eq!(ahead, expected, "the clocks are wrong by {wrong_by}");
         advance(Duration::from_millis(30)).await;
-        assert_eq!(time.now().expect("it goes on").0 - EPOCH, told + 30);
+        assert_eq!(time.now().expect("it goes on").0 - EPOCH, expected + 30);
     }
 }
 

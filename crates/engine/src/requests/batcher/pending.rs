@@ -117,6 +117,6 @@ impl LateWrites {
     /// Tells the client that the group has not run, and never will.
     pub(super) fn reject(&self, pending: PendingGroup, why: &'static str) {
         self.count(&pending);
-        let _gone = pending.reply.send(Err(Failure::Refused(why.into())));
+        let _ = pending.reply.send(Err(Failure::Refused(why.into())));
     }
 }

@@ -175,7 +175,7 @@ async fn connections_that_are_ready_together_share_a_batch() {
 }
 
 #[tokio::test]
-async fn a_batch_as_large_as_what_is_in_flight_goes_beside_it() {
+async fn a_batch_as_large_as_those_in_flight_is_sent_at_once() {
     let batcher = batcher(Limits::default());
     let leader = RecordingLeader::default();
     let mut tasks = Vec::new();
@@ -202,7 +202,7 @@ async fn a_batch_as_large_as_what_is_in_flight_goes_beside_it() {
 }
 
 #[tokio::test]
-async fn a_few_wait_for_one_in_flight() {
+async fn a_small_batch_waits_for_the_one_in_flight() {
     let batcher = batcher(Limits::default());
     let leader = RecordingLeader::default();
     batcher.connect(Some(Box::new(leader.clone())));
@@ -219,7 +219,7 @@ async fn a_few_wait_for_one_in_flight() {
 }
 
 #[tokio::test]
-async fn full_batches_go_side_by_side_up_to_the_bound() {
+async fn full_batches_are_sent_concurrently_up_to_the_limit() {
     let limits = Limits { batches_in_flight_max: 2, batch_bytes_eager: 100, ..Limits::default() };
     let batcher = batcher(limits);
     let leader = RecordingLeader::default();
@@ -260,7 +260,7 @@ async fn a_batch_has_no_more_requests_than_versions() {
 }
 
 #[tokio::test]
-async fn everything_open_goes_to_a_new_leader_in_order() {
+async fn batches_in_flight_are_resent_to_a_new_leader_in_order() {
     let limits = Limits { batch_bytes_eager: 1, ..Limits::default() };
     let batcher = batcher(limits);
     let (old, new) = (RecordingLeader::default(), RecordingLeader::default());
@@ -281,7 +281,7 @@ async fn everything_open_goes_to_a_new_leader_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_never_sent_is_refused_and_what_was_sent_is_unknown() {
+async fn unsent_writes_are_rejected_and_sent_ones_have_an_unknown_outcome() {
     let batcher = batcher(Limits::default());
     let leader = RecordingLeader::default();
     batcher.connect(Some(Box::new(leader.clone())));
@@ -357,7 +357,7 @@ async fn waiting_bytes_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_group_that_fits_no_message_is_refused_and_keeps_nobody_waiting() {
+async fn an_oversized_group_is_rejected_and_delays_no_other() {
     let batcher = batcher(Limits { group_bytes_max: 1000, ..Limits::default() });
     batcher.connect(Some(Box::new(RecordingLeader::default())));
     assert_eq!(batcher.write(group(1000)).await, Err(Failure::Refused(TOO_LARGE.into())));
@@ -367,7 +367,7 @@ async fn a_group_that_fits_no_message_is_refused_and_keeps_nobody_waiting() {
 }
 
 #[tokio::test]
-async fn a_stopping_node_refuses_what_waits() {
+async fn a_stopping_node_rejects_queued_writes() {
     let batcher = batcher(Limits::default());
     let waiting = write(&batcher, 1).await;
     batcher.connect(Some(Box::new(RecordingLeader::default())));
@@ -400,7 +400,7 @@ async fn a_failed_assertion_reaches_the_critical_task() {
     assert!(has_failed);
     assert!(looks(batcher.clone()).await);
     batcher.close();
-    assert_eq!(waiting.await.unwrap(), Err(Failure::Unknown), "and those that wait are told");
+    assert_eq!(waiting.await.unwrap(), Err(Failure::Unknown), "waiting clients are notified");
 }
 
 #[tokio::test(start_paused = true)]

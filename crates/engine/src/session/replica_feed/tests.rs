@@ -118,14 +118,14 @@ async fn a_round_after_an_interrupted_one_selects_its_database_again() {
         [vec![b"MULTI"], vec![b"SELECT", b"5"], restore(b"a"), restore(b"b"), vec![b"EXEC"]];
     let mut round = BytesMut::new();
     commands.iter().for_each(|command| encode_request(command, &mut round));
-    let told = async {
+    let received = async {
         while again.unread_bytes() < round.len() {
             again.pushes_ready().await;
             tokio::task::yield_now().await;
         }
         again.kill();
     };
-    let (Disconnected, ()) = tokio::join!(feed.stream_changes(), told);
+    let (Disconnected, ()) = tokio::join!(feed.stream_changes(), received);
     let expected = ["a", "b"].map(|key| ("5".to_owned(), key.to_owned()));
     let stream = feed.stream.backlog_from(1).expect("all is kept");
     assert_eq!(restored(&stream), expected);

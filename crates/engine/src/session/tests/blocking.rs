@@ -113,7 +113,7 @@ async fn a_reader_of_a_stream_waits_for_entries_and_keeps_track_of_it() {
     let (reply, mut reader) = reading.await.expect("it ends");
     // The invalidation of the first, empty read precedes the reply with the new entry.
     assert_eq!(reply, ">2|$10|invalidate|*1|$1|s|%1|$1|s|*1|*2|$3|1-1|*2|$1|f|$1|v|");
-    assert_eq!(reader.pushes(), "", "that is not told again, and what comes later is");
+    assert_eq!(reader.pushes(), "", "that change is not sent again, but a later one is");
     talk.run("XADD s 2-1 f v").await;
     assert_eq!(reader.pushes(), ">2|$10|invalidate|*1|$1|s|");
     assert_eq!(solo.context().stats.lookups.hits.load(Relaxed), 1, "what was not there yet is no hit");

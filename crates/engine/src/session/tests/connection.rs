@@ -53,7 +53,7 @@ async fn hello_chooses_the_protocol() {
 }
 
 #[tokio::test]
-async fn a_password_is_asked_for() {
+async fn a_password_is_required() {
     let solo: Arc<InMemoryBackend> = Arc::default();
     let mut early = TestClient::to(&solo);
     let no_password = "-ERR AUTH <password> called without any password configured for the default user. Are you \

@@ -66,7 +66,7 @@ impl Target for Client {
 fn scripts_of_the_connection_group() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../commands/tests/golden/connection");
     let mut scripts = 0;
-    for script in fs::read_dir(dir).expect("the group's folder") {
+    for script in fs::read_dir(dir).expect("the group's directory") {
         let path = script.expect("a script").path();
         let script = fs::read_to_string(&path).expect("a readable script");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

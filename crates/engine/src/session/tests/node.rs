@@ -43,7 +43,7 @@ async fn info_has_what_clients_read() {
 }
 
 #[tokio::test]
-async fn what_tools_ask_for_is_answered() {
+async fn commands_that_tools_send_get_replies() {
     let mut talk = TestClient::new();
     let replies = [
         ("MODULE LIST", "*0|"),
@@ -168,8 +168,8 @@ async fn snapshots_are_taken_on_request() {
 }
 
 #[tokio::test]
-async fn a_file_is_whole_once_lastsave_has_changed() {
-    let dir = tempfile::tempdir().expect("a folder");
+async fn the_rdb_file_is_complete_once_lastsave_has_changed() {
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("new").join("dump.rdb");
     let solo = Arc::new(InMemoryBackend::with_rdb_file(file.clone()));
     let mut talk = TestClient::to(&solo);
@@ -188,7 +188,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
         );
         let (body, checksum) = bytes.split_last_chunk::<8>().expect("a checksum");
         assert_eq!(u64::from_le_bytes(*checksum), quorate_commands::rdb::crc64(body));
-        assert_eq!(std::fs::read_dir(dir.path().join("new")).expect("the folder").count(), 1);
+        assert_eq!(std::fs::read_dir(dir.path().join("new")).expect("the directory").count(), 1);
         while !talk.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
             tokio::task::yield_now().await;
         }
@@ -201,7 +201,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
     }
     // A directory in the file's place makes the save fail.
     std::fs::remove_file(&file).expect("the file");
-    std::fs::create_dir_all(file.join("full")).expect("a folder");
+    std::fs::create_dir_all(file.join("full")).expect("a directory");
     let reply = talk.run("SAVE").await;
     assert!(reply.starts_with("-ERR cannot write the RDB file: "), "{reply}");
     assert!(talk.text("INFO persistence").await.contains("rdb_last_bgsave_status:err"));

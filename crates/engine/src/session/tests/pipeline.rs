@@ -33,7 +33,7 @@ async fn writes_that_change_nothing_share_a_read_index() {
 }
 
 #[tokio::test]
-async fn requests_go_together() {
+async fn pipelined_requests_are_grouped() {
     check_rounds("GET a\nGET b\nPING\nGET c", (1, 0), "$-1|$-1|+PONG|$-1|").await;
     check_rounds("SET a 1\nGET a\nPING\nINCR a\nGET a", (0, 1), "+OK|$1|1|+PONG|:2|$1|2|").await;
     check_rounds("GET a\nSET a 1\nGET a\nSET a 2\nGET a", (1, 1), "$-1|+OK|$1|1|+OK|$1|2|").await;
@@ -43,7 +43,7 @@ async fn requests_go_together() {
 }
 
 #[tokio::test]
-async fn a_connection_chooses_how_strong_its_reads_are() {
+async fn a_connection_chooses_its_read_mode() {
     check_rounds("GET a\nCLIENT READMODE LOCAL\nGET a\nGET b", (1, 0), "$-1|+OK|$-1|$-1|").await;
     check_rounds("CLIENT READMODE local\nGET a\nCLIENT READMODE DEFAULT\nGET a", (1, 0), "+OK|$-1|+OK|$-1|")
         .await;
@@ -61,7 +61,7 @@ async fn a_database_belongs_to_its_place_in_the_pipeline() {
 }
 
 #[tokio::test]
-async fn errors_take_their_place() {
+async fn error_replies_keep_their_position_in_a_pipeline() {
     let mut talk = TestClient::new();
     let replies = talk.run("SET a x\nINCR a\nNOSUCH 1 2\nGET\nGET a").await;
     let expected = "+OK|-ERR value is not an integer or out of range|\
@@ -125,7 +125,7 @@ async fn commands_behind_much_output_keep_their_place() {
 }
 
 #[tokio::test]
-async fn a_refused_group_is_answered_with_errors() {
+async fn a_rejected_group_gets_error_replies() {
     let mut talk = TestClient::new();
     talk.backend().fail_next(Failure::Refused("CLUSTERDOWN The cluster is down".to_owned()));
     let replies = talk.run("SET a 1\nPING\nGET a").await;

@@ -82,10 +82,10 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
         ack("subscribe", "c0", ":501"),
         "-ERR wrong number of arguments for 'subscribe' command|".to_owned(),
     ];
-    let asked = format!(
+    let requests = format!(
         "UNSUBSCRIBE c0\nPSUBSCRIBE p\nPING\nSUBSCRIBE c0\nSUBSCRIBE {long}\nSUBSCRIBE c0\nSUBSCRIBE"
     );
-    assert_eq!(talk.run(&asked).await, expected.concat());
+    assert_eq!(talk.run(&requests).await, expected.concat());
     // Changes that are logged together fail together.
     solo.fail_next(crate::requests::group::Failure::Refused("CLUSTERDOWN not now".to_owned()));
     assert_eq!((talk.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await.as_str(), talk.closed), ("", true));
@@ -138,7 +138,7 @@ async fn an_unsubscribed_client_gets_no_later_messages() {
 }
 
 #[tokio::test]
-async fn a_connection_takes_its_subscriptions_with_it() {
+async fn subscriptions_end_with_their_connection() {
     let solo: Arc<InMemoryBackend> = Arc::default();
     let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
     one.run("SUBSCRIBE a b\nPSUBSCRIBE *").await;

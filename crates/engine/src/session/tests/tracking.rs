@@ -136,7 +136,7 @@ async fn invalidations_can_be_redirected() {
 }
 
 #[tokio::test]
-async fn few_keys_are_remembered_if_few_are_allowed() {
+async fn the_tracking_table_obeys_its_limit() {
     let (mut one, mut two) = two("").await;
     two.run("CONFIG SET tracking-table-max-keys 1").await;
     one.run("GET a").await;

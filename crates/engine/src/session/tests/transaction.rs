@@ -29,7 +29,7 @@ async fn a_transaction_that_only_reads_shares_a_read_index() {
 }
 
 #[tokio::test]
-async fn reads_before_a_transaction_that_writes_see_what_was_before() {
+async fn reads_before_a_writing_transaction_see_the_earlier_state() {
     let mut talk = TestClient::new();
     let reply = talk.run("GET n\nMULTI\nINCR n\nEXEC\nSELECT 1\nGET n").await;
     assert_eq!(reply, "$-1|+OK|+QUEUED|*1|:1|+OK|$-1|");
@@ -83,7 +83,7 @@ async fn others_see_how_much_is_queued() {
 }
 
 #[tokio::test]
-async fn what_a_transaction_holds_is_bounded() {
+async fn the_size_of_a_transaction_is_bounded() {
     let mut talk = TestClient::new();
     talk.backend().configure(&[("client-query-buffer-limit", "1mb")]);
     let large = "x".repeat(1_048_576 / 4);
@@ -112,7 +112,7 @@ async fn what_a_transaction_holds_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_refused_transaction_is_over() {
+async fn a_rejected_transaction_is_discarded() {
     let mut talk = TestClient::new();
     let solo = talk.backend();
     for commands in ["INCR n", "GET n", "INCR n\nPING", "PING\nGET n"] {

@@ -48,7 +48,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
     set.expect("it is set");
     // The last leader is the first to campaign after a restart.
     while nodes[0].status().await.leader != Some(1) {
-        let _not_yet = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
+        let _ = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
     }
     for node in nodes.drain(..) {
         node.kill().await;
@@ -85,7 +85,7 @@ async fn keys_expire_during_a_full_outage() {
     }
     nodes[0].client().set_for("key", "value", Duration::from_secs(3600)).await.expect("it is set");
     while nodes[0].status().await.leader != Some(1) {
-        let _not_yet = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
+        let _ = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
     }
     for node in nodes.drain(..) {
         node.kill().await;
@@ -136,7 +136,7 @@ async fn a_lock_lasts_its_time_however_often_the_leadership_moves() {
         for node in &nodes {
             let to = node.id().map(|id| id.0);
             // Some come too early after the last.
-            let _moved = node.admin(Call::Transfer { to }).await;
+            let _ = node.admin(Call::Transfer { to }).await;
         }
     };
     let lived = time_to_expire(&nodes, Duration::from_secs(3), transfer).await;
@@ -147,7 +147,7 @@ async fn a_lock_lasts_its_time_however_often_the_leadership_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_goes_on_with_one_node_down_and_the_clock_of_another_a_day_behind() {
+async fn time_advances_with_one_node_down_and_the_clock_of_another_a_day_behind() {
     let behind = SkewedClock(Arc::new((-DAY_MS).into()));
     let mut nodes = cluster("behind", [SkewedClock::default(), behind, SkewedClock::default()]).await;
     nodes.pop().expect("three nodes").kill().await;
@@ -157,8 +157,8 @@ async fn time_goes_on_with_one_node_down_and_the_clock_of_another_a_day_behind()
     assert_eq!(tokio::time::timeout(Duration::from_secs(60), wait).await, Ok(Ok(None)));
     let lived = time_to_expire(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
     assert!(lived >= Duration::from_millis(900), "a lock of 1 s ended after {lived:?}");
-    for asked in &nodes {
-        let status = asked.status().await;
+    for observer in &nodes {
+        let status = observer.status().await;
         let ahead = |node: u64| status.nodes[&node].clock_ahead_ms.expect("it is known");
         assert!(ahead(1).abs() < DAY_MS / 2 && ahead(2) < -DAY_MS / 2, "{} and {}", ahead(1), ahead(2));
     }

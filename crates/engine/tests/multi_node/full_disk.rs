@@ -12,7 +12,7 @@ use crate::site::{Site, in_memory};
 const SLOW_NODE: u32 = 2;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_has_no_room_for_a_vote_can_be_stopped() {
+async fn a_node_whose_disk_is_too_full_for_a_vote_can_be_stopped() {
     let site = Site::new("full disk");
     let mut nodes = BTreeMap::new();
     for number in 1..=3 {

@@ -36,17 +36,17 @@ async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
     let time = Duration::from_millis(3);
     for round in 0..10 {
         for (i, (line, expected)) in reads.iter().enumerate() {
-            let (setting, asking) =
+            let (writer, reader) =
                 (nodes[(i + round) % 3].client(), nodes[(i + round + 1 + round % 2) % 3].client());
             // Another key expires at almost the same time.
             for key in ["k", "other"] {
-                setting.set_for(key, "value", time).await.expect("it is set");
+                writer.set_for(key, "value", time).await.expect("it is set");
             }
-            setting.execute(&["HSET", "h", "field", "value"]).await.expect("it is set");
-            setting.execute(&["HPEXPIRE", "h", "3", "FIELDS", "1", "field"]).await.expect("it will expire");
+            writer.execute(&["HSET", "h", "field", "value"]).await.expect("it is set");
+            writer.execute(&["HPEXPIRE", "h", "3", "FIELDS", "1", "field"]).await.expect("it will expire");
             tokio::time::sleep(time).await;
             let words: Vec<&str> = line.split(' ').collect();
-            let reply = asking.execute(&words).await.expect("a reply");
+            let reply = reader.execute(&words).await.expect("a reply");
             assert_eq!(format!("{reply:?}"), *expected, "{line}, round {round}");
         }
     }

@@ -80,7 +80,7 @@ async fn single_node(name: &str) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn eviction_goes_on_though_nothing_is_written() {
+async fn eviction_continues_without_writes() {
     let node = single_node("evicting").await;
     let keys = (0..5_000).flat_map(|key| [format!("key:{key}"), "value".to_owned()]);
     let fill: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
@@ -97,14 +97,14 @@ async fn eviction_goes_on_though_nothing_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_of_the_time_at_which_it_was_asked_for() {
+async fn a_snapshot_has_the_time_of_its_request() {
     let node = single_node("saved").await;
-    let asked = node.with_state(|state| state.clock.0) + 2_000;
-    while node.time().0 < asked {
+    let requested = node.with_state(|state| state.clock.0) + 2_000;
+    while node.time().0 < requested {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     node.admin(Call::Snapshot { node: None }).await.expect("a snapshot");
     let Ok(Value::Integer(saved)) = node.client().execute(&["LASTSAVE"]).await else { panic!("a time") };
-    assert!(saved >= (asked - 500) / 1_000, "{saved} s is before {asked} ms");
+    assert!(saved >= (requested - 500) / 1_000, "{saved} s is before {requested} ms");
     node.kill().await;
 }

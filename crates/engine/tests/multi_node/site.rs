@@ -18,7 +18,7 @@ impl Site {
     pub(crate) fn new(name: &str) -> Site {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         // Remove what an earlier run has left.
-        let _nothing = std::fs::remove_dir_all(&dir);
+        let _ = std::fs::remove_dir_all(&dir);
         let held: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
         let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
         Site { dir, peers: (1..).zip(addresses).collect() }

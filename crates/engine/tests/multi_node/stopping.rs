@@ -41,12 +41,12 @@ async fn a_demoted_leader_transfers_leadership_first_whichever_node_gets_the_req
     for node in &nodes {
         node.serving().await.expect("it serves");
     }
-    for asks_leader in [false, true] {
+    for is_sent_to_leader in [false, true] {
         let leader = nodes[0].report().leader.expect("a node that serves knows its leader");
-        let is_asked =
-            |node: &&quorate_engine::Node| (node.id().map(|id| id.0) == Some(leader)) == asks_leader;
-        let asked = nodes.iter().find(is_asked).expect("one of the three");
-        let done = asked.admin(Call::Demote { nodes: vec![leader], force: true }).await;
+        let is_receiver =
+            |node: &&quorate_engine::Node| (node.id().map(|id| id.0) == Some(leader)) == is_sent_to_leader;
+        let receiver = nodes.iter().find(is_receiver).expect("one of the three");
+        let done = receiver.admin(Call::Demote { nodes: vec![leader], force: true }).await;
         assert!(done.as_ref().is_ok_and(|done| done.changed), "{done:?}");
         while nodes.iter().any(|node| node.report().leader.is_none_or(|now| now == leader)) {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -10,11 +10,11 @@ use crate::site::Site;
 
 /// A sample of the tasks, so that a lost name is noticed.
 const KNOWN: [&str; 7] = [
-    "barriers",
     "batches",
     "leader",
     "ledger",
     "peer port",
+    "read index",
     "openraft::core::raft_core::RaftCore",
     "openraft::core::sm::worker::Worker",
 ];
@@ -26,7 +26,7 @@ type Nodes = BTreeMap<u32, Node>;
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(STEP_TIMEOUT, work).await;
-    done.unwrap_or_else(|_| panic!("within {STEP_TIMEOUT:?} it did not come to pass that {what}"))
+    done.unwrap_or_else(|_| panic!("timed out after {STEP_TIMEOUT:?} waiting until {what}"))
 }
 
 /// Returns whether ending this task made its node fail. It does not if the task was about to return anyway.
