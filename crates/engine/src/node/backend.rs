@@ -261,12 +261,8 @@ impl Backend for Node {
     async fn snapshot(&self) -> Result<(), String> {
         let replication = self.replication_if_serving().map_err(|failure| failure.to_string())?;
         let node = Some(replication.identity.node.0);
-        replication
-            .cluster
-            .call(Call::Snapshot { node })
-            .await
-            .map(drop)
-            .map_err(|refusal| refusal.to_string())
+        let taken = replication.cluster.call(Call::Snapshot { node }).await;
+        taken.map(drop).map_err(|refusal| refusal.to_string())
     }
 
     async fn durable(&self, here: bool, others: usize, until: Option<tokio::time::Instant>) -> (bool, usize) {

@@ -130,37 +130,24 @@ impl PeerService for Service {
                 }
                 REPORT => {
                     let leader_priority = node.extensions.settings.leader_priority;
+                    let running = node.replication.get();
                     Ok(json(&PeerReport {
                         node: node.status.report(),
                         leader_priority,
                         is_paused: node.context.memory.pauses.is_paused(),
                         disk: node.peers.disks.own(),
-                        unreachable_voters: node
-                            .replication
-                            .get()
-                            .map_or(0, |replication| replication.cluster.unreachable_voters()),
-                        snapshot_ticket: node
-                            .replication
-                            .get()
-                            .and_then(|replication| replication.raft.snapshot_ticket()),
+                        unreachable_voters: running.map_or(0, |running| running.cluster.unreachable_voters()),
+                        snapshot_ticket: running.and_then(|running| running.raft.snapshot_ticket()),
                     }))
                 }
                 SECTION => Ok(node.telemetry.serve_report(from, &body).await?),
                 LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, &relayed_files, from, &body).await),
                 HISTORY => {
                     let start: HistoryQuery = read(&body)?;
-                    let replication = node
-                        .replication
-                        .get()
-                        .filter(|replication| !replication.has_other_history(NodeId(start.node)));
-                    let replication =
-                        replication.map(|replication| (&replication.raft, &*replication.shared));
-                    Ok(json(&directory_check::history_of(
-                        &node.peers,
-                        replication,
-                        &has_reported_clone,
-                        &start,
-                    )))
+                    let running = node.replication.get();
+                    let running = running.filter(|running| !running.has_other_history(NodeId(start.node)));
+                    let running = running.map(|running| (&running.raft, &*running.shared));
+                    Ok(json(&directory_check::history_of(&node.peers, running, &has_reported_clone, &start)))
                 }
                 CLIENTS => {
                     let number = rules::number_of(node.peers.transport().identity().node);

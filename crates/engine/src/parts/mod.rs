@@ -5,7 +5,7 @@
 //! | [`Tasks`] | the runtime, and the signal that stops all tasks | – |
 //! | [`Lifecycle`] | the stage of this run | – |
 //! | [`Storage`] | the data directory | tasks |
-//! | [`Replication`] | Raft, with the write path and the read path | storage |
+//! | [`Replication`] | Raft, with the write path and the read path | storage, telemetry |
 //! | [`Memory`] | the memory limit and memory pressure | lifecycle, replication |
 //! | [`Status`] | readiness, and the node's report | lifecycle, replication |
 //! | [`Telemetry`] | metrics, events, and reports of all members | status, storage |

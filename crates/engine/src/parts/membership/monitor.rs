@@ -139,11 +139,9 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
 
 /// Lets the readiness check tell a slow disk of this node from a problem of the cluster.
 fn note_disk_lag(member: &Member, replication: &Replication) {
-    let lag = member.telemetry.records.peers.lock().highest_applied().saturating_sub(member.shared.applied());
-    replication
-        .probe
-        .disk_lag
-        .store(if lag > 0 && member.telemetry.records.is_disk_slow() { lag } else { 0 }, Relaxed);
+    let records = &member.telemetry.records;
+    let lag = records.peers.lock().highest_applied().saturating_sub(member.shared.applied());
+    replication.probe.disk_lag.store(if lag > 0 && records.is_disk_slow() { lag } else { 0 }, Relaxed);
 }
 
 async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: NodeId, is_voter: bool) {
