@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorate_raft::Raft;
+use quorate_service::Blocking;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

@@ -139,7 +139,7 @@ impl ClientAccount {
         (node.buffer_bytes_max() / 8 * 5).saturating_sub(taken) / 32
     }
 
-    /// Ready once after an eviction pass has requested that the idle connection free its buffers. The pass wakes the task that
+    /// Ready once after an eviction pass has flagged the idle connection to free its buffers. The pass wakes the task that
     /// waits in [`ConnectedClient::pushes_ready`].
     pub fn poll_release(&self) -> Poll<()> {
         let flag = &self.client.memory.must_release;
