@@ -213,7 +213,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_starting_node_learns_the_last_committed_entry() {
         let node = single_node(Components::real()).await;
-        let source = &node.inner.running.get().expect("it serves").source;
+        let source = &node.inner.replication.get().expect("it serves").source;
         let committed = source.raft.committed();
         assert!(committed.is_some());
 
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_compared_with_what_a_leader_counted_on() {
+    fn a_log_is_compared_with_the_entries_that_it_has_acknowledged() {
         let mine = LocalLog { last: LogId::new(3, 1, 10), term: 3 };
         let leader = |confirmed, term| NodeHistory { confirmed, term, ..NodeHistory::default() };
         assert_eq!(lost_tail(&[], mine), None);

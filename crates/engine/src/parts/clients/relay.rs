@@ -1,0 +1,129 @@
+//! Relays invalidations and `MONITOR` lines to clients of other nodes, with one call in flight per node.
+//!
+//! If an invalidation cannot be delivered, the tracking client is disconnected, so it never keeps a stale value because
+//! another node was unreachable. The queues are in `clients::notifications::outbox`, and the receiving side is
+//! `session::remote_clients`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::clients::notifications::outbox::Outgoing;
+use crate::clients::notifications::tracking::redirect_broke;
+use crate::membership::rules;
+use crate::parts::Replication;
+use crate::session::{OutputLimits, remote_clients};
+
+/// How long a send is retried.
+const SEND_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// How often other nodes are notified that this node has monitors.
+const MONITOR_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(replication: Arc<Replication>, stop: CancellationToken) {
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = relay_messages(&replication) => {}
+        () = announce_monitors(&replication) => {}
+    }
+}
+
+async fn relay_messages(replication: &Replication) {
+    let relay = &replication.context.clients.relay;
+    let mut in_flight = FuturesUnordered::new();
+    loop {
+        let messages = relay.take();
+        in_flight
+            .extend(messages.into_iter().map(|(number, messages)| deliver(replication, number, messages)));
+        tokio::select! {
+            _arrived = timeout(MONITOR_ANNOUNCE_INTERVAL, relay.arrived()) => {}
+            Some(()) = in_flight.next() => {}
+        }
+    }
+}
+
+async fn announce_monitors(replication: &Replication) {
+    loop {
+        sleep(MONITOR_ANNOUNCE_INTERVAL).await;
+        if replication.context.notifications.monitors.has_local() {
+            let watches = remote_clients::encode_monitor_announcement(replication.context.clients.number());
+            let calls = replication
+                .reachable_peers()
+                .into_iter()
+                .map(|node| replication.peers.client_ops(node, watches.clone()));
+            // A node that misses this is notified in the next round.
+            let _ = futures_util::future::join_all(calls).await;
+        }
+    }
+}
+
+/// Sends messages to a node, followed by those that are queued meanwhile.
+async fn deliver(replication: &Replication, number: u32, messages: Vec<Outgoing>) {
+    let mut next = Some(messages);
+    while let Some(messages) = next {
+        let answers = send(replication, number, &messages).await;
+        handle_undelivered(messages, answers.as_deref(), &replication.context.tunables().output_limits);
+        next = replication.context.clients.relay.next(number);
+    }
+}
+
+async fn send(replication: &Replication, number: u32, messages: &[Outgoing]) -> Option<Vec<i64>> {
+    let (body, deadline) = (remote_clients::encode_outgoing(messages), Instant::now() + SEND_TIMEOUT);
+    loop {
+        let node = replication.reachable_peers().into_iter().rfind(|node| rules::number_of(*node) == number);
+        if let Some(node) = node
+            && let Some(answers) = replication.peers.client_ops(node, body.clone()).await
+        {
+            return Some(answers);
+        }
+        if Instant::now() >= deadline {
+            return None;
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
+}
+
+/// Handles undelivered invalidations: reports a broken redirect, or disconnects the client if the outcome is unknown.
+fn handle_undelivered(messages: Vec<Outgoing>, answers: Option<&[i64]>, limits: &OutputLimits) {
+    let answers = answers.filter(|answers| answers.len() == messages.len());
+    for (i, message) in messages.into_iter().enumerate() {
+        let Outgoing::Invalidation { tracker, to, .. } = message else { continue };
+        match answers.map(|answers| answers[i]) {
+            Some(0) => redirect_broke(&tracker, to, limits),
+            Some(_) => {}
+            None => tracker.kill(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::{ClientOrigin, ClientRegistry, ServerContext};
+
+    #[test]
+    fn a_tracking_client_gets_its_invalidation_or_is_disconnected() {
+        let limits = ServerContext::new(quorate_commands::Settings::default()).tunables().output_limits;
+        let registry = Arc::new(ClientRegistry::default());
+        // The other node's reply, whether the client is disconnected, and whether its redirect is marked broken.
+        for (answers, is_ended, is_broken) in [
+            (Some(&[1][..]), false, false),
+            (Some(&[0]), false, true),
+            (None, true, false),
+            (Some(&[]), true, false),
+        ] {
+            let tracker = registry.register(ClientOrigin::default());
+            let message = Outgoing::Invalidation { tracker: tracker.handle(), to: 7, keys: None };
+            handle_undelivered(vec![message], answers, &limits);
+            let shown = tracker.line(&Default::default()).to_string();
+            assert_eq!(
+                (tracker.is_killed(), shown.contains("flags=R")),
+                (is_ended, is_broken),
+                "{answers:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Readiness of a node: the single check behind `/readyz`, `quorate health`, the status, the metrics and Sentinel.
+//!
+//! It combines the node's phase, disk and membership with the state of replication ([`crate::replication::health`]).
+//! The server log and the clients' errors name the same cause. A check sends no message and writes no log entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_mutations::Mutation;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::replication::IN_DOUBT;
+use super::{Departure, Lifecycle, Phase, REMOVED, Replication, ReplicationCell, Stage, Storage, Tasks};
+use crate::apply::shared::SharedState;
+use crate::cluster::LocalNode;
+use crate::membership::admin::{Addresses, NodeReport};
+use crate::membership::rules;
+use crate::replication::health::{Bottleneck, NotReady};
+use crate::replication::peers::Peers;
+use crate::replication::read_index::BEHIND;
+use crate::requests::batcher::{NO_LEADER, OVERLOADED, TIMED_OUT};
+use crate::requests::group::Failure;
+use crate::session::ServerContext;
+
+/// The reply to a request that has timed out behind a long entry, before it could enter the log.
+const BUSY: &str =
+    "BUSY Quorate is busy running a script or another long command; the command was not executed";
+/// The same while apply waits for memory.
+const PAUSED: &str = "BUSY Quorate is at its memory limit, and waits for a snapshot or an RDB file; the command was not executed";
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// Checks for which a node in `peers` is a learner before the log warns, and between two such warnings.
+const LEARNER_CHECKS_FIRST: u32 = 3;
+const LEARNER_CHECKS_REPEAT: u32 = 3600;
+
+/// What a node says of itself.
+pub(crate) struct Status {
+    pub(crate) announced: Addresses,
+    pub(crate) feature_level: u32,
+    /// The process id, or 0 in a simulation.
+    pub(crate) pid: u32,
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) context: Arc<ServerContext>,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) peers: Peers,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) replication: ReplicationCell,
+}
+
+impl Status {
+    /// Logs each change of readiness and of its cause. Also warns of learners among the `expected_voters`, which are
+    /// node numbers.
+    pub(crate) fn start_log(self: &Arc<Self>, tasks: &Tasks, expected_voters: BTreeSet<u32>) {
+        tasks.tracker.spawn(log_changes(self.clone(), expected_voters, tasks.stop.clone()));
+    }
+
+    /// The node's readiness, apart from draining.
+    pub(crate) fn health(&self) -> Result<(), NotReady> {
+        let stage = self.lifecycle.stage();
+        let waiting = || NotReady::Starting("waiting for a leader".into());
+        let described = || match &*self.lifecycle.phase() {
+            Phase::Starting(why) => NotReady::Starting(why.clone()),
+            // The stage has just changed.
+            Phase::Serving => waiting(),
+            Phase::Removed { .. } => NotReady::Ended(REMOVED.into()),
+            Phase::Stopped => NotReady::Ended("stopped".into()),
+            Phase::Failed(error) => NotReady::Ended(error.to_string()),
+        };
+        let Some(replication) =
+            self.replication.get().filter(|_| !matches!(stage, Stage::Removed | Stage::Ended))
+        else {
+            return Err(described());
+        };
+        let (metrics, members) = (replication.raft.metrics(), replication.raft.members());
+        if let Some(error) = &metrics.error {
+            return Err(NotReady::Ended(error.to_string()));
+        }
+        if metrics.disk_full {
+            return Err(NotReady::DiskFull);
+        }
+        if let Some(number) =
+            self.peers.introductions.lock().rival(replication.identity.cluster, Instant::now())
+        {
+            return Err(NotReady::OtherCluster { number });
+        }
+        if replication.is_waiting_in_doubt() && replication.raft.missing_entry().is_none() {
+            return Err(NotReady::Starting(IN_DOUBT.into()));
+        }
+        match stage {
+            Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
+                return Err(described());
+            }
+            Stage::Removed | Stage::Ended => return Err(described()),
+            Stage::Leaderless if replication.probe.has_quorum() => {
+                replication.check_replication()?;
+                return Err(NotReady::Starting("catching up with the leader".into()));
+            }
+            Stage::Leaderless => {
+                let corrupt = replication.raft.missing_entry().map(|entry| {
+                    format!(
+                        "waiting for a leader that has entry {}, which is corrupt on this node",
+                        entry.index
+                    )
+                });
+                return Err(corrupt.map_or_else(waiting, NotReady::Starting));
+            }
+            // A short load is a pause, and a long one a lag.
+            Stage::Serving | Stage::Reloading => {}
+        }
+        if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.is_alive(id)) {
+            return Ok(());
+        }
+        replication.check_replication()?;
+        if metrics.is_full(&members) {
+            return Err(NotReady::QuorumDiskFull);
+        }
+        // An operator who replaces one disk after another waits for readiness before taking the next voter away.
+        match rules::former_voter(&members, replication.identity.node) {
+            Some(former) => Err(NotReady::AwaitingVote { former: former.0 }),
+            None => Ok(()),
+        }
+    }
+}
+
+impl LocalNode for Status {
+    fn report(&self) -> NodeReport {
+        let health = self.health();
+        let replication = self.replication.get();
+        let metrics = replication.map(|replication| replication.raft.metrics()).unwrap_or_default();
+        let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
+        let problems = [health.as_ref().err().map(ToString::to_string), self.storage.warning()];
+        NodeReport {
+            version: env!("CARGO_PKG_VERSION").into(),
+            uptime_seconds: self.lifecycle.started.elapsed().as_secs(),
+            incarnation: replication.map_or(0, |replication| replication.identity.incarnation),
+            term: metrics.term,
+            leader: metrics.leader.map(|leader| leader.0),
+            last_log: metrics.last_log.unwrap_or(0),
+            applied: replication.map_or(0, |replication| replication.shared.applied()),
+            snapshot: index(metrics.snapshot),
+            first_log: metrics.purged.map_or(0, |id| id.index + 1),
+            log_bytes: metrics.log_bytes,
+            keys: self.shared.keys(),
+            memory_bytes: self.shared.memory_bytes(),
+            clients: self.context.clients.len() as u64,
+            ready: health.is_ok(),
+            trouble: Vec::from_iter(problems.into_iter().flatten()).join("; "),
+            draining: self.lifecycle.departure() != Departure::Staying,
+            feature_level: self.feature_level,
+            pid: self.pid,
+        }
+    }
+
+    fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
+        self.replication.get().map(|replication| replication.clocks_ahead()).unwrap_or_default()
+    }
+
+    fn is_apply_paused(&self) -> bool {
+        self.context.memory.pauses.is_paused()
+    }
+
+    fn drain(&self, on: bool) -> bool {
+        self.lifecycle.set_draining(on)
+    }
+
+    fn announced(&self) -> &Addresses {
+        &self.announced
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.feature_level
+    }
+}
+
+impl Replication {
+    /// Checks the state of replication, and names a pause or a long command if the node only waits for that.
+    fn check_replication(&self) -> Result<(), NotReady> {
+        self.probe.check().map_err(|cause| match cause {
+            NotReady::Lagging { bottleneck: Bottleneck::Apply, .. } | NotReady::WritesStalled => {
+                let long = || self.context.long_commands.longest();
+                match self.context.memory.pauses.is_paused() {
+                    true => NotReady::ApplyPaused,
+                    false => long().map_or(cause, |long| NotReady::LongCommand { command: long.name }),
+                }
+            }
+            cause => cause,
+        })
+    }
+
+    /// Replaces the reply to a request that has timed out, if the node knows a more exact cause.
+    #[cold]
+    pub(crate) fn with_cause(&self, failure: Failure) -> Failure {
+        let Failure::Refused(text) = &failure else { return failure };
+        let has_timed_out = [NO_LEADER, TIMED_OUT, OVERLOADED, BEHIND].contains(&text.as_str());
+        let is_paused = self.context.memory.pauses.is_paused();
+        if has_timed_out && (is_paused || self.shared.is_busy()) && self.probe.has_quorum() {
+            return Failure::Refused(if is_paused { PAUSED } else { BUSY }.into());
+        }
+        if text != NO_LEADER && text != TIMED_OUT {
+            return failure;
+        }
+        match self.probe.check() {
+            Ok(()) => failure,
+            Err(NotReady::NoLeader) => Failure::Refused(NO_LEADER.into()),
+            Err(cause) => {
+                Failure::Refused(format!("CLUSTERDOWN Not ready: {cause}; the command was not executed"))
+            }
+        }
+    }
+}
+
+async fn log_changes(status: Arc<Status>, expected_voters: BTreeSet<u32>, stop: CancellationToken) {
+    let mut rounds = status.peers.transport().ticker().every(LOG_INTERVAL);
+    let (mut logged, mut was_paused) = (None, false);
+    let (mut learners, mut checks) = (BTreeSet::new(), 0_u32);
+    while stop.run_until_cancelled(rounds.tick()).await.is_some() {
+        let Some(replication) = status.replication.get() else { continue };
+        let is_paused = status.context.memory.pauses.is_paused();
+        if !std::mem::replace(&mut was_paused, is_paused) && is_paused {
+            tracing::warn!(captures = status.context.memory.captures.get(), "{}", NotReady::ApplyPaused);
+        }
+        match status.health() {
+            // These have log lines of their own.
+            Err(NotReady::Starting(_) | NotReady::Ended(_)) => {}
+            Err(cause) => {
+                if logged.replace(discriminant(&cause)) != Some(discriminant(&cause)) {
+                    tracing::warn!("not ready: {cause}");
+                }
+            }
+            Ok(()) => {
+                if logged.take().is_some() {
+                    tracing::info!("ready again");
+                }
+                let mut now = rules::unpromoted(&replication.raft.members());
+                now.retain(|id| expected_voters.contains(&rules::number_of(*id)));
+                checks = if now == learners { (checks + 1) % LEARNER_CHECKS_REPEAT } else { 0 };
+                learners = now;
+                if checks == LEARNER_CHECKS_FIRST && !learners.is_empty() {
+                    let ids = learners.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+                    tracing::warn!(
+                        voters = rules::voters(&replication.raft.members()).len(),
+                        "nodes listed in peers are learners and do not count towards the quorum; unless \
+                         that is intended, run: quorate cluster promote {ids}"
+                    );
+                }
+            }
+        }
+    }
+}
