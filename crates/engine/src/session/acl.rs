@@ -2,10 +2,8 @@
 //!
 //! Rules and users are in `quorate-commands`. An unrestricted user costs one comparison per request.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use quorate_commands::{AclDenied, Args, Category, Command, DenialReason, Error, User};
+use quorate_commands::{AclDenied, Args, Category, Command, DenialReason, Error};
 
 use super::Session;
 use super::acl_log::Context;
@@ -18,16 +16,16 @@ const DEFAULT_LOG_COUNT: i64 = 10;
 impl<B: Backend> Session<B> {
     /// Checks that the connection's user may run a request.
     pub(super) fn check_permission(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
-        let Err(denied) = self.user.check(command, args) else { return Ok(()) };
+        let Err(denied) = self.login.user().check(command, args) else { return Ok(()) };
         let context = if self.multi.is_open() { Context::Multi } else { Context::Toplevel };
-        self.record_denial(context, self.user.name(), denied, command, args);
-        Err(Error::text(format!("NOPERM {}", denied.message(&self.user, command, args, false))))
+        self.record_denial(context, self.login.user().name(), denied, command, args);
+        Err(Error::text(format!("NOPERM {}", denied.message(self.login.user(), command, args, false))))
     }
 
     /// Checks a queued command again at `EXEC`.
     pub(super) fn check_queued(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
-        let Err(denied) = self.user.check(command, args) else { return Ok(()) };
-        self.record_denial(Context::Multi, self.user.name(), denied, command, args);
+        let Err(denied) = self.login.user().check(command, args) else { return Ok(()) };
+        self.record_denial(Context::Multi, self.login.user().name(), denied, command, args);
         let reason = match denied.reason {
             DenialReason::Command => "no permission to execute the command or subcommand",
             DenialReason::Key => "no permission to touch the specified keys",
@@ -61,37 +59,6 @@ impl<B: Backend> Session<B> {
         );
     }
 
-    /// Returns the user, if the command needs it and the user is restricted.
-    pub(super) fn caller(&self, command: &Command) -> Option<Arc<User>> {
-        if command.asks_user { self.caller_of_transaction() } else { None }
-    }
-
-    /// Returns the user, if it is restricted.
-    pub(super) fn caller_of_transaction(&self) -> Option<Arc<User>> {
-        self.restricted.then(|| Arc::clone(&self.user))
-    }
-
-    pub(super) fn set_user(&mut self, user: Arc<User>) {
-        self.restricted = !user.is_unrestricted();
-        self.client.set_user(Arc::clone(&user));
-        self.user = user;
-    }
-
-    /// Reloads the user from the current settings. Closes the connection if the user was deleted.
-    pub(super) fn refresh_user(&mut self) {
-        if self.trusted {
-            return;
-        }
-        match self.tunables.users.get(self.user.name()) {
-            Some(user) if user.born() == self.user.born() => {
-                if !Arc::ptr_eq(user, &self.user) {
-                    self.set_user(Arc::clone(user));
-                }
-            }
-            _ => self.client.revoke(),
-        }
-    }
-
     /// `ACL CAT [category]`
     pub(super) fn acl_cat(&mut self, args: Args<'_>) -> Result<(), Error> {
         let names: Vec<String> = match args.get(2) {
@@ -110,8 +77,8 @@ impl<B: Backend> Session<B> {
             }
             Some(_) => return Err(wrong_subcommand(args)),
         };
-        self.reply.array(names.len());
-        names.iter().for_each(|name| self.reply.bulk(name.as_bytes()));
+        self.output.reply.array(names.len());
+        names.iter().for_each(|name| self.output.reply.bulk(name.as_bytes()));
         Ok(())
     }
 
@@ -133,7 +100,7 @@ impl<B: Backend> Session<B> {
         getrandom::fill(&mut bytes)
             .map_err(|error| Error::text(format!("ERR cannot generate random bytes: {error}")))?;
         let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.reply.bulk(&text.as_bytes()[..digits]);
+        self.output.reply.bulk(&text.as_bytes()[..digits]);
         Ok(())
     }
 
@@ -143,11 +110,11 @@ impl<B: Backend> Session<B> {
         match args.len() {
             2 | 3 if !args.is(2, "RESET") => {
                 let count = if args.len() == 3 { args.integer(2)? } else { DEFAULT_LOG_COUNT };
-                log.write(usize::try_from(count).unwrap_or(0), &mut self.reply);
+                log.write(usize::try_from(count).unwrap_or(0), &mut self.output.reply);
             }
             3 => {
                 log.reset();
-                self.reply.ok();
+                self.output.reply.ok();
             }
             _ => return Err(wrong_subcommand(args)),
         }

@@ -29,7 +29,7 @@ impl<B: Backend> Session<B> {
         {
             return Err(unavailable(text));
         }
-        if unauthenticated && !command.flags.has(Flag::NoAuth) && !self.awaits_startup {
+        if unauthenticated && !command.flags.has(Flag::NoAuth) && !self.login.awaits_startup() {
             return Err(no_auth().into());
         }
         let fits = || match command.route_of(args.as_slice().iter().copied()) {
@@ -39,7 +39,7 @@ impl<B: Backend> Session<B> {
         if self.multi.is_open() && (command.flags.has(Flag::NoMulti) || !fits()) {
             return Err(Error::text(NOT_IN_MULTI).into());
         }
-        if self.restricted {
+        if self.login.is_restricted() {
             self.check_permission(command, args)?;
         }
         self.check_subscribed_mode(command)?;
@@ -73,14 +73,14 @@ impl<B: Backend> Session<B> {
             if is_exec(container) {
                 let reason = text.strip_prefix("ERR ").unwrap_or(&text);
                 text = format!("EXECABORT Transaction discarded because of: {reason}");
-                self.discard();
+                self.multi.clear(&self.client);
             }
         } else if !self.must_authenticate() {
             self.backend.context().unknown_commands.record(&args[0]);
         }
         self.multi.abort();
         if !self.multi.is_open() {
-            self.end_caching_choice();
+            self.tracking.end_caching_choice();
         }
         self.backend.context().stats.error(text.as_bytes());
         self.write_reply(silent, |reply| reply.error(&text));

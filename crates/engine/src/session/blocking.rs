@@ -5,8 +5,8 @@
 //!
 //! Invariants:
 //! - A blocking request runs alone, after the replies to all earlier requests have been taken.
-//! - A session that is dropped while blocked cancels its request in the log. An element popped for it is put back,
-//!   unless the reply was written.
+//! - A session that is dropped while blocked cancels its request in the log. [`super::deliveries`] puts back an
+//!   element that was popped for it.
 //! - A blocked client receives pushes at once. Pushes from log positions before its wake-up precede its reply.
 
 use std::sync::Arc;
@@ -58,64 +58,6 @@ impl<B: Backend> Drop for ReplicatedBlockGuard<B> {
         if served != 0 {
             self.backend.settle(Ticket(served), false);
         }
-    }
-}
-
-/// The pending deliveries whose replies the session has but has not yet written. Dropping it puts their elements back.
-#[derive(Debug)]
-pub(super) struct UnflushedDeliveries<B: Backend> {
-    backend: Arc<B>,
-    client: Arc<ConnectedClient>,
-    /// The deliveries whose replies are still in the session's buffer.
-    buffered: Vec<Ticket>,
-}
-
-impl<B: Backend> UnflushedDeliveries<B> {
-    fn new(backend: &Arc<B>, client: Arc<ConnectedClient>) -> UnflushedDeliveries<B> {
-        UnflushedDeliveries { backend: Arc::clone(backend), client, buffered: Vec::new() }
-    }
-
-    /// Moves the deliveries to the connection, when the session's output is taken for writing.
-    pub(super) fn mark_writing(&mut self) {
-        if !self.buffered.is_empty() {
-            self.client.unwritten.lock().append(&mut self.buffered);
-            self.client.has_unwritten.store(true, Relaxed);
-        }
-    }
-}
-
-impl<B: Backend> Drop for UnflushedDeliveries<B> {
-    fn drop(&mut self) {
-        // Replies that have left the session may have reached the client in part; the others certainly have not.
-        let is_received = self.backend.context().tunables().settings().delivers_at_most_once();
-        self.client.settle_all(&*self.backend, is_received);
-        self.buffered.drain(..).for_each(|ticket| self.backend.settle(ticket, false));
-    }
-}
-
-impl ConnectedClient {
-    /// Returns whether the output being written has pending deliveries, which are put back if the client is gone.
-    pub fn has_unwritten(&self) -> bool {
-        self.has_unwritten.load(Relaxed)
-    }
-
-    /// Like `has_unwritten`, but only if the client had to block. Such a client counts as gone once its input has
-    /// ended.
-    pub fn has_waited_for_unwritten(&self) -> bool {
-        self.has_unwritten() && self.has_waited.load(Relaxed)
-    }
-
-    /// Acknowledges the pending deliveries, after all output taken from the session has been written.
-    pub fn note_written(&self, backend: &impl Backend) {
-        if self.has_unwritten() {
-            self.settle_all(backend, true);
-        }
-    }
-
-    fn settle_all(&self, backend: &impl Backend, is_received: bool) {
-        self.has_unwritten.store(false, Relaxed);
-        let tickets = std::mem::take(&mut *self.unwritten.lock());
-        tickets.into_iter().for_each(|ticket| backend.settle(ticket, is_received));
     }
 }
 
@@ -208,14 +150,14 @@ impl<B: Backend> Session<B> {
                 }
                 Err(failure) => return self.fail_request(command, style, failure).into(),
             };
-            match self.claim_delivery().await {
+            match self.deliveries.claim(&self.backend, &self.client).await {
                 Ok(()) => break answered,
                 // The client has been blocked for seconds, and may have disconnected meanwhile.
                 Err(until) => (deadline, has_waited) = (Some(until), true),
             }
         };
         self.client.has_waited.store(has_waited, Relaxed);
-        self.reply.raw(&reply);
+        self.output.reply.raw(&reply);
         Step::Taken
     }
 
@@ -225,25 +167,6 @@ impl<B: Backend> Session<B> {
         call.count(command, Duration::ZERO, reply);
         let args: Vec<&[u8]> = request.args().collect();
         call.context.record_if_slow(&self.client, command, Duration::ZERO, &args);
-    }
-
-    /// Claims the pending delivery of the reply, if any. An error means that the element may have gone to another
-    /// client, and that this one must block again until the given deadline.
-    async fn claim_delivery(&mut self) -> Result<(), Option<Millis>> {
-        let ticket = Ticket(self.client.served_ticket.swap(0, SeqCst));
-        if ticket == Ticket(0) {
-            return Ok(());
-        }
-        let Session { deliveries: parcels, backend, client, .. } = self;
-        // From here on, the element is put back if the session ends.
-        let parcels =
-            parcels.get_or_insert_with(|| Box::new(UnflushedDeliveries::new(backend, client.handle())));
-        parcels.buffered.push(ticket);
-        let claimed = backend.claim(ticket).await;
-        if claimed.is_err() {
-            parcels.buffered.pop();
-        }
-        claimed
     }
 
     /// Waits until the blocked client is woken. Returns `None` if no wake-up will come.
@@ -277,9 +200,9 @@ impl<B: Backend> Session<B> {
             let ticket = client.ticket.load(SeqCst);
             if denied.is_some() && ticket != 0 {
                 let (how, style) = (Unblock::Error, self.style(false));
-                // If this write fails, the client stays blocked.
                 let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
-                let _best_effort = self.backend.write(vec![slot].into()).await;
+                // If this write fails, the client stays blocked.
+                let _ = self.backend.write(vec![slot].into()).await;
             }
         };
         client.set_between_replies(false);
@@ -315,8 +238,8 @@ impl<B: Backend> Session<B> {
         if self.needs_timestamp(|state, by| reads_due_key(self.db, command, request, state, by)) {
             self.backend.commit_tick().await;
         }
-        let start = self.reply.len();
-        let tracked = self.keys_to_track(command, request);
+        let start = self.output.reply.len();
+        let tracked = self.tracking.keys_to_track(command, request);
         let args: Vec<&[u8]> = request.args().collect();
         let wait = quorate_commands::xread_block(Args::new(&args));
         let keys = wait.as_ref().map_or(&[][..], |wait| &args[wait.keys.clone()]);
@@ -360,18 +283,18 @@ impl<B: Backend> Session<B> {
                     how = guard.unblocked() => Some(how),
                     () = client.permissions_changed.notified() => {
                         let Some(denied) = self.recheck_permission(command, request) else { continue };
-                        self.reply.set_protocol(style.protocol);
-                        break self.reply.error(&denied.to_string());
+                        self.output.reply.set_protocol(style.protocol);
+                        break self.output.reply.error(&denied.to_string());
                     }
                 };
                 if self.backend.is_stopping() {
                     return Step::Close;
                 }
-                self.reply.set_protocol(style.protocol);
+                self.output.reply.set_protocol(style.protocol);
                 // Pushes applied so far precede the reply, and later ones follow it. So the invalidation of a key that
                 // changes after this read arrives after the value.
                 earlier_pushes = self.queued_push_count();
-                let before = self.reply.len();
+                let before = self.output.reply.len();
                 let ended = match ended {
                     None => match self.try_read(command, request, style, Millis(0), &tracked) {
                         ReadOutcome::Empty => continue,
@@ -380,17 +303,17 @@ impl<B: Backend> Session<B> {
                     ended => ended,
                 };
                 if ended.is_some() {
-                    self.reply.truncate(before);
+                    self.output.reply.truncate(before);
                 }
                 break match ended {
                     None => {}
-                    Some(Unblock::Error) => self.reply.error(UNBLOCKED),
-                    Some(Unblock::Timeout | Unblock::Gone) => self.reply.null_array(),
+                    Some(Unblock::Error) => self.output.reply.error(UNBLOCKED),
+                    Some(Unblock::Timeout | Unblock::Gone) => self.output.reply.null_array(),
                 };
             }
         }
         if style.silent {
-            self.reply.truncate(start);
+            self.output.reply.truncate(start);
         }
         self.insert_pushes(start, earlier_pushes);
         Step::Taken
@@ -405,7 +328,8 @@ impl<B: Backend> Session<B> {
         now: Millis,
         tracked: &[Bytes],
     ) -> ReadOutcome {
-        let Session { backend, client, reply, seed, db, tunables, .. } = self;
+        let Session { backend, client, output, seed, db, tunables, .. } = self;
+        let reply = &mut output.reply;
         let start = reply.len();
         let call = CallContext::new(backend.context(), Some(client.handle()));
         let args: Vec<&[u8]> = request.args().collect();
@@ -440,7 +364,7 @@ impl<B: Backend> Session<B> {
             unblock(&*self.backend, id, how).await
         };
         match ended {
-            Ok(ended) => self.reply.integer(ended),
+            Ok(ended) => self.output.reply.integer(ended),
             Err(Failure::Refused(text)) => return Err(Error::text(text)),
             Err(Failure::Unknown) => return Ok(Flow::Close),
         }
@@ -468,7 +392,7 @@ async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, 
     let ticket = client.ticket.load(SeqCst);
     if ticket == 0 {
         let sender = client.unblock.lock().take();
-        return Ok(i64::from(sender.is_some_and(|parked| parked.send(how).is_ok())));
+        return Ok(i64::from(sender.is_some_and(|sender| sender.send(how).is_ok())));
     }
     let style = Style { protocol: Protocol::Resp2, silent: false };
     let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };

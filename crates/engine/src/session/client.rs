@@ -44,42 +44,42 @@ enum ClientType {
 impl<B: Backend> Session<B> {
     pub(super) fn client_getname(&mut self) {
         let name = self.client.name();
-        self.reply.bulk_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()));
+        self.output.reply.bulk_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()));
     }
 
     pub(super) fn client_setname(&mut self, args: Args<'_>) -> Result<(), Error> {
         let name = valid_name(&args[2])?.to_owned();
         self.client.set_names(|names| names.name = name);
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
     pub(super) fn client_info(&mut self) {
         let line = format!("{}\n", self.client.line(&self.backend.context().stats));
-        self.reply.verbatim("txt", line.as_bytes());
+        self.output.reply.verbatim("txt", line.as_bytes());
     }
 
     pub(super) fn client_no_evict(&mut self, args: Args<'_>) -> Result<(), Error> {
         self.client.no_evict.store(on_or_off(args)?, Relaxed);
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
     pub(super) fn client_no_touch(&mut self, args: Args<'_>) -> Result<(), Error> {
         self.client.no_touch.store(on_or_off(args)?, Relaxed);
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
     pub(super) fn client_readmode(&mut self, args: Args<'_>) -> Result<(), Error> {
         self.read_mode = read_mode(args, self.backend.read_mode())?;
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
     pub(super) fn client_unpause(&mut self) {
         self.backend.context().pause.end();
-        self.reply.ok();
+        self.output.reply.ok();
     }
 
     pub(super) fn client_setinfo(&mut self, args: Args<'_>) -> Result<(), Error> {
@@ -96,7 +96,7 @@ impl<B: Backend> Session<B> {
         let value = value.to_owned();
         self.client
             .set_names(|names| *(if lib_name { &mut names.lib_name } else { &mut names.lib_ver }) = value);
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl<B: Backend> Session<B> {
             return Err(Error::Syntax);
         };
         lines += &remote_lines;
-        self.reply.verbatim("txt", lines.as_bytes());
+        self.output.reply.verbatim("txt", lines.as_bytes());
         Ok(())
     }
 
@@ -174,8 +174,8 @@ impl<B: Backend> Session<B> {
         }
         match (old_form, killed) {
             (true, 0) => return Err(Error::text("ERR No such client")),
-            (true, _) => self.reply.ok(),
-            (false, _) => self.reply.integer(killed),
+            (true, _) => self.output.reply.ok(),
+            (false, _) => self.output.reply.integer(killed),
         }
         Ok(flow)
     }
@@ -190,7 +190,7 @@ impl<B: Backend> Session<B> {
         };
         let length = timeout_millis(&args[2])?;
         self.backend.context().pause.begin(scope, length);
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 }

@@ -20,10 +20,10 @@ impl<B: Backend> Session<B> {
         };
         if !args.is(0, "CLUSTER") {
             // Every node serves every key, so the other three commands have nothing to change.
-            self.reply.ok();
+            self.output.reply.ok();
             return Ok(());
         }
-        emulation.answer(&self.client.origin, args, &mut self.reply)
+        emulation.answer(&self.client.origin, args, &mut self.output.reply)
     }
 
     /// Holds a topology query during an election. Clients send one when they lose the master, and some do not repeat it

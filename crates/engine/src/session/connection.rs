@@ -1,9 +1,8 @@
-//! Dispatch of session commands, and `PING`, `ECHO`, `AUTH`, `HELLO`, `SELECT`, `RESET` and `CLIENT REPLY`.
+//! Dispatch of session commands, and `PING`, `ECHO`, `AUTH`, `HELLO`, `SELECT` and `RESET`.
 //!
 //! A password that was set through any node is never rejected: before it rejects one, the node fetches the cluster's
 //! latest settings.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use super::acl_log::Context;
 use super::backend::Backend;
 use super::diagnosis::MEMORY_DOCTOR;
 use super::unavailable::Failed;
-use super::{Flow, ReplyMode, Session, signed};
+use super::{Flow, Session, signed};
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 const NO_PASSWORD_SET: &str = "ERR AUTH <password> called without any password configured for the default user. \
@@ -31,17 +30,17 @@ impl<B: Backend> Session<B> {
         use ImmediateCommand as Kind;
         match kind {
             Kind::Ping => self.ping(args)?,
-            Kind::Echo => self.reply.bulk(&args[1]),
+            Kind::Echo => self.output.reply.bulk(&args[1]),
             Kind::Select => self.select(args)?,
-            Kind::AclWhoami => self.reply.bulk(self.user.name()),
+            Kind::AclWhoami => self.output.reply.bulk(self.login.user().name()),
             Kind::Cluster => self.cluster(args)?,
-            Kind::Module if args.is(1, "LIST") && args.len() == 2 => self.reply.array(0),
+            Kind::Module if args.is(1, "LIST") && args.len() == 2 => self.output.reply.array(0),
             Kind::Module => return Err(Error::text("ERR Quorate does not support modules")),
             // A node that shows itself as a master is one already.
             Kind::Replicaof
                 if args.is(1, "NO") && args.is(2, "ONE") && self.backend.facts().shown_master().is_none() =>
             {
-                self.reply.ok();
+                self.output.reply.ok();
             }
             Kind::Replicaof => {
                 return Err(Error::text(
@@ -49,19 +48,21 @@ impl<B: Backend> Session<B> {
                      cluster` to manage nodes, or `quorate import` to copy data from Redis",
                 ));
             }
-            Kind::Multi => self.multi()?,
-            Kind::Discard => self.discard_on_request()?,
-            Kind::Unwatch => self.unwatch()?,
-            Kind::ClientReply => self.client_reply(args)?,
-            Kind::ClientId => self.reply.integer(signed(self.client.id)),
+            Kind::Multi => self.multi.begin(&self.client, &mut self.output.reply)?,
+            Kind::Discard => self.multi.discard(&self.client, &mut self.output.reply)?,
+            Kind::Unwatch => self.multi.unwatch(&self.client, &mut self.output.reply),
+            Kind::ClientReply => self.output.client_reply(args)?,
+            Kind::ClientId => self.output.reply.integer(signed(self.client.id)),
             Kind::ClientGetname => self.client_getname(),
             Kind::ClientSetname => self.client_setname(args)?,
             Kind::ClientSetinfo => self.client_setinfo(args)?,
             Kind::ClientNoEvict => self.client_no_evict(args)?,
             Kind::ClientNoTouch => self.client_no_touch(args)?,
-            Kind::ClientGetredir => self.client_getredir(),
-            Kind::ClientCaching => self.client_caching(args)?,
-            Kind::ClientTrackinginfo => self.client_trackinginfo(),
+            Kind::ClientGetredir => self.tracking.client_getredir(&mut self.output.reply),
+            Kind::ClientCaching => self.tracking.client_caching(args, &mut self.output.reply)?,
+            Kind::ClientTrackinginfo => {
+                self.tracking.client_trackinginfo(&self.client, &mut self.output.reply)
+            }
         }
         Ok(())
     }
@@ -76,16 +77,16 @@ impl<B: Backend> Session<B> {
         match kind {
             Kind::Immediate(kind) => self.run_in_place(kind, args)?,
             Kind::Quit => {
-                self.reply.ok();
+                self.output.reply.ok();
                 return Ok(Flow::Close);
             }
             Kind::Reset => {
-                let flow = self.unsubscribe_silently().await;
+                let flow = self.subscriptions.unsubscribe_silently(&*self.backend, &self.client).await;
                 self.reset();
                 return Ok(flow);
             }
-            Kind::Subscribe(what) => return Ok(self.change_subscriptions(what, true, args)?),
-            Kind::Unsubscribe(what) => return Ok(self.change_subscriptions(what, false, args)?),
+            Kind::Subscribe(what) => self.change_subscriptions(what, true, args)?,
+            Kind::Unsubscribe(what) => self.change_subscriptions(what, false, args)?,
             Kind::Migrate => return self.migrate(args).await,
             Kind::ClientKill => return Ok(self.client_kill(args).await?),
             Kind::ClientUnblock => return Ok(self.client_unblock(args).await?),
@@ -99,10 +100,14 @@ impl<B: Backend> Session<B> {
             Kind::ClientList => self.client_list(args).await?,
             Kind::ClientPause => self.client_pause(args)?,
             Kind::ClientReadmode => self.client_readmode(args)?,
-            Kind::ClientTracking => self.client_tracking(args).await?,
+            Kind::ClientTracking => {
+                self.tracking
+                    .client_tracking(args, &*self.backend, &self.client, &mut self.output.reply)
+                    .await?;
+            }
             Kind::ClientUnpause => self.client_unpause(),
             Kind::Monitor => self.monitor().await,
-            Kind::Replconf => self.replconf(args)?,
+            Kind::Replconf => self.handshake.replconf(args, &self.client, &mut self.output.reply)?,
             Kind::Psync => self.psync(args).await?,
             Kind::Sync => self.sync().await?,
             Kind::AclCat => self.acl_cat(args)?,
@@ -112,7 +117,7 @@ impl<B: Backend> Session<B> {
             Kind::Bgsave => self.save_in_background(args)?,
             Kind::ConfigResetstat => self.reset_stats(),
             Kind::ConfigSet => self.set_log_level(args)?,
-            Kind::ConfigRewrite => self.reply.ok(),
+            Kind::ConfigRewrite => self.output.reply.ok(),
             Kind::Debug => self.debug(args).await?,
             Kind::Info => self.info(args),
             Kind::Lastsave => self.last_save(),
@@ -122,14 +127,16 @@ impl<B: Backend> Session<B> {
             Kind::LatencyHistory => self.latency_history(&args[2]),
             Kind::LatencyLatest => self.latency_latest(),
             Kind::LatencyReset => self.latency_reset(args),
-            Kind::MemoryDoctor => self.reply.verbatim("txt", MEMORY_DOCTOR.as_bytes()),
-            Kind::MemoryMallocStats => self.reply.bulk(b"Stats not supported for the current allocator"),
-            Kind::MemoryPurge => self.reply.ok(),
+            Kind::MemoryDoctor => self.output.reply.verbatim("txt", MEMORY_DOCTOR.as_bytes()),
+            Kind::MemoryMallocStats => {
+                self.output.reply.bulk(b"Stats not supported for the current allocator")
+            }
+            Kind::MemoryPurge => self.output.reply.ok(),
             Kind::MemoryStats => self.memory_stats(),
             Kind::Role => self.role(),
             Kind::Save => self.save().await?,
             Kind::SlowlogGet => self.slowlog_get(args)?,
-            Kind::SlowlogLen => self.reply.count(self.backend.context().slowlog.len()),
+            Kind::SlowlogLen => self.output.reply.count(self.backend.context().slowlog.len()),
             Kind::SlowlogReset => self.slowlog_reset(),
             Kind::Time => self.time().await?,
             Kind::Wait => self.wait(args).await?,
@@ -141,12 +148,12 @@ impl<B: Backend> Session<B> {
     fn ping(&mut self, args: Args<'_>) -> Result<(), Error> {
         match args.len() {
             1 | 2 if self.is_in_subscribed_mode() => {
-                self.reply.array(2);
-                self.reply.bulk(b"pong");
-                self.reply.bulk(args.get(1).unwrap_or_default());
+                self.output.reply.array(2);
+                self.output.reply.bulk(b"pong");
+                self.output.reply.bulk(args.get(1).unwrap_or_default());
             }
-            1 => self.reply.simple("PONG"),
-            2 => self.reply.bulk(&args[1]),
+            1 => self.output.reply.simple("PONG"),
+            2 => self.output.reply.bulk(&args[1]),
             _ => return Err(Error::WrongArity("ping".into())),
         }
         Ok(())
@@ -163,7 +170,7 @@ impl<B: Backend> Session<B> {
         }
         let db = self.tunables.settings().database(number)?;
         self.set_db(db);
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
@@ -179,22 +186,6 @@ impl<B: Backend> Session<B> {
         DbIndex::new(number).is_some() && self.tunables.settings().database(number).is_err()
     }
 
-    fn client_reply(&mut self, args: Args<'_>) -> Result<(), Error> {
-        if args.is(2, "ON") {
-            self.reply_mode = ReplyMode::On;
-            self.reply.ok();
-        } else if args.is(2, "OFF") {
-            self.reply_mode = ReplyMode::Off;
-        } else if args.is(2, "SKIP") {
-            if self.reply_mode != ReplyMode::Off {
-                self.reply_mode = ReplyMode::Skip;
-            }
-        } else {
-            return Err(Error::Syntax);
-        }
-        Ok(())
-    }
-
     async fn auth(&mut self, args: Args<'_>) -> Result<(), Error> {
         let (user, password) = match args.len() {
             2 => (DEFAULT_USER, args.at(1)),
@@ -208,7 +199,7 @@ impl<B: Backend> Session<B> {
             }
         }
         self.authenticate(user, password, args).await?;
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
@@ -229,8 +220,7 @@ impl<B: Backend> Session<B> {
             incidents.record(crate::metrics::IncidentKind::LoginFailed, "", &self.client.source());
             return Err(Error::text(WRONG_PASSWORD));
         };
-        self.authenticated = true;
-        self.set_user(user);
+        self.login.authenticate(&self.client, user);
         Ok(())
     }
 
@@ -257,7 +247,7 @@ impl<B: Backend> Session<B> {
         if let Some((user, password)) = credentials {
             self.authenticate(user, password, args).await?;
         }
-        if self.must_authenticate() && !self.awaits_startup {
+        if self.must_authenticate() && !self.login.awaits_startup() {
             return Err(Error::text(HELLO_NOT_AUTHENTICATED));
         }
         if let Some(name) = name {
@@ -277,7 +267,7 @@ impl<B: Backend> Session<B> {
         let version = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
         let id = signed(self.client.id);
         let (redis_version, mode) = (self.redis_version(), self.backend.context().redis_mode());
-        let reply = &mut self.reply;
+        let reply = &mut self.output.reply;
         reply.map(7);
         for (name, value) in [("server", "redis"), ("version", redis_version)] {
             reply.bulk(name.as_bytes());
@@ -298,10 +288,9 @@ impl<B: Backend> Session<B> {
     /// Releases watched keys, subscriptions, tracking and `MONITOR`. Call it before writing a connection's last reply,
     /// because a client that has read that reply may count the remaining ones.
     pub fn leave(&mut self) {
-        self.discard();
-        self.subscriber = None;
-        self.tracking = None;
-        self.client.set_tracking_mode(None);
+        self.multi.clear(&self.client);
+        self.subscriptions.clear();
+        self.tracking.turn_off(&self.client);
         self.monitor = None;
         self.client.set_monitoring(false);
         self.client.set_subscription_counts([0; 3]);
@@ -309,18 +298,15 @@ impl<B: Backend> Session<B> {
 
     fn reset(&mut self) {
         self.leave();
-        self.reply_mode = ReplyMode::On;
-        self.authenticated = self.trusted || self.tunables.default_is_open && !self.awaits_startup;
-        if !self.trusted {
-            self.set_user(Arc::clone(self.tunables.users.default_user()));
-        }
+        self.output.enable_replies();
+        self.login.reset(&self.client, &self.tunables);
         self.set_protocol(Protocol::Resp2);
         self.set_db(DbIndex::default());
         self.client.set_names(|names| names.name.clear());
         self.read_mode = self.backend.read_mode();
         self.client.no_evict.store(false, Relaxed);
         self.client.no_touch.store(false, Relaxed);
-        self.reply.simple("RESET");
+        self.output.reply.simple("RESET");
     }
 }
 

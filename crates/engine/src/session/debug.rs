@@ -29,7 +29,7 @@ impl<B: Backend> Session<B> {
         match (sub.as_slice(), args.len()) {
             (b"log", 3) => {
                 tracing::info!(message = %String::from_utf8_lossy(&args[2]), "DEBUG LOG");
-                self.reply.ok();
+                self.output.reply.ok();
             }
             (b"error", 3) => return Err(Error::text(String::from_utf8_lossy(&args[2]).into_owned()).into()),
             (b"object", 3) => self.debug_object(args).await?,
@@ -38,12 +38,12 @@ impl<B: Backend> Session<B> {
             // Keys expire through the log regardless of this switch, and are invisible from the moment they are due.
             (b"set-active-expire", 3) => {
                 args.integer(2)?;
-                self.reply.ok();
+                self.output.reply.ok();
             }
             (
                 b"jmap" | b"change-repl-id" | b"quicklist-packed-threshold" | b"pause-cron" | b"replybuffer",
                 _,
-            ) => self.reply.ok(),
+            ) => self.output.reply.ok(),
             (b"panic", 2 | 3) => {
                 let task = args.get(2).map_or("leader".into(), String::from_utf8_lossy);
                 if !self.backend.end_task(&task) {
@@ -51,14 +51,14 @@ impl<B: Backend> Session<B> {
                         Error::text(format!("ERR No task named {task:?} is running on this node")).into()
                     );
                 }
-                self.reply.ok();
+                self.output.reply.ok();
             }
             (b"help", 2) => self.debug_help(),
             (b"sleep", 3) => {
                 let seconds = quorate_resp::parse_f64(&args[2]).filter(|seconds| !seconds.is_nan());
                 let seconds = seconds.unwrap_or(0.0).clamp(0.0, SLEEP_SECONDS_MAX);
                 tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
-                self.reply.ok();
+                self.output.reply.ok();
             }
             _ => {
                 let name = String::from_utf8_lossy(&args[1]).into_owned();
@@ -88,7 +88,7 @@ impl<B: Backend> Session<B> {
         let text = format!(
             "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{bytes} lru:0 lru_seconds_idle:0"
         );
-        self.reply.simple(&text);
+        self.output.reply.simple(&text);
         Ok(())
     }
 
@@ -102,13 +102,13 @@ impl<B: Backend> Session<B> {
                 .collect()
         });
         let digests = digests.await?;
-        self.reply.array(digests.len());
-        digests.iter().for_each(|digest| self.reply.simple(digest));
+        self.output.reply.array(digests.len());
+        digests.iter().for_each(|digest| self.output.reply.simple(digest));
         Ok(())
     }
 
     fn debug_protocol(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let reply = &mut self.reply;
+        let reply = &mut self.output.reply;
         match args[2].to_ascii_lowercase().as_slice() {
             b"string" => reply.bulk(b"Hello World"),
             b"integer" => reply.integer(12345),
@@ -178,8 +178,8 @@ impl<B: Backend> Session<B> {
             "HELP",
             "    Print this help.",
         ];
-        self.reply.array(lines.len());
-        lines.iter().for_each(|line| self.reply.simple(line));
+        self.output.reply.array(lines.len());
+        lines.iter().for_each(|line| self.output.reply.simple(line));
     }
 }
 

@@ -17,12 +17,12 @@ pub(super) const MEMORY_DOCTOR: &str =
 impl<B: Backend> Session<B> {
     pub(super) fn slowlog_reset(&mut self) {
         self.backend.context().slowlog.reset();
-        self.reply.ok();
+        self.output.reply.ok();
     }
 
     pub(super) fn latency_doctor(&mut self) {
         let report = latency::report(&self.backend.context().delays.all(), self.tunables.delay_min);
-        self.reply.verbatim("txt", report.as_bytes());
+        self.output.reply.verbatim("txt", report.as_bytes());
     }
 
     pub(super) fn latency_graph(&mut self, args: Args<'_>) -> Result<(), Error> {
@@ -30,13 +30,13 @@ impl<B: Backend> Session<B> {
             let event = String::from_utf8_lossy(&args[2]);
             return Err(Error::text(format!("ERR No samples available for event '{event}'")));
         };
-        self.reply.verbatim("txt", series.graph(event).as_bytes());
+        self.output.reply.verbatim("txt", series.graph(event).as_bytes());
         Ok(())
     }
 
     pub(super) fn latency_reset(&mut self, args: Args<'_>) {
         let removed = self.backend.context().delays.reset(args.from(2));
-        self.reply.count(removed);
+        self.output.reply.count(removed);
     }
 
     pub(super) fn slowlog_get(&mut self, args: Args<'_>) -> Result<(), Error> {
@@ -47,7 +47,7 @@ impl<B: Backend> Session<B> {
                 .ok_or_else(|| Error::text("ERR count should be greater than or equal to -1"))?,
         };
         let entries = self.backend.context().slowlog.newest(usize::try_from(count).unwrap_or(usize::MAX));
-        let reply = &mut self.reply;
+        let reply = &mut self.output.reply;
         reply.array(entries.len());
         for entry in entries {
             reply.array(6);
@@ -65,23 +65,23 @@ impl<B: Backend> Session<B> {
     pub(super) fn latency_history(&mut self, event: &[u8]) {
         let found = self.backend.context().delays.series(event);
         let samples: Vec<_> = found.iter().flat_map(|(_, series)| series.samples()).collect();
-        self.reply.array(samples.len());
+        self.output.reply.array(samples.len());
         for sample in samples {
-            self.reply.array(2);
-            self.reply.integer(signed(sample.unix_seconds));
-            self.reply.integer(signed(sample.millis));
+            self.output.reply.array(2);
+            self.output.reply.integer(signed(sample.unix_seconds));
+            self.output.reply.integer(signed(sample.millis));
         }
     }
 
     pub(super) fn latency_latest(&mut self) {
         let events = self.backend.context().delays.all();
-        self.reply.array(events.len());
+        self.output.reply.array(events.len());
         for (event, series) in events {
             let latest = series.latest();
-            self.reply.array(4);
-            self.reply.bulk(event.as_bytes());
+            self.output.reply.array(4);
+            self.output.reply.bulk(event.as_bytes());
             for number in [latest.unix_seconds, latest.millis, series.longest_ms] {
-                self.reply.integer(signed(number));
+                self.output.reply.integer(signed(number));
             }
         }
     }
@@ -102,10 +102,10 @@ impl<B: Backend> Session<B> {
             .filter(|stats| stats.histogram().iter().any(|count| *count > 0))
             .filter(named)
             .collect();
-        self.reply.map(found.len());
+        self.output.reply.map(found.len());
         for stats in found {
-            self.reply.bulk(stats.command.full_name().as_bytes());
-            write_histogram(stats, &mut self.reply);
+            self.output.reply.bulk(stats.command.full_name().as_bytes());
+            write_histogram(stats, &mut self.output.reply);
         }
     }
 
@@ -139,14 +139,14 @@ impl<B: Backend> Session<B> {
             ("allocator.resident", sample.resident_bytes),
         ];
         let parts = self.backend.context().memory_parts(sample).named();
-        self.reply.map(fields.len() + parts.len());
+        self.output.reply.map(fields.len() + parts.len());
         for (name, value) in fields {
-            self.reply.bulk(name.as_bytes());
-            self.reply.integer(signed(value));
+            self.output.reply.bulk(name.as_bytes());
+            self.output.reply.integer(signed(value));
         }
         for (part, bytes) in parts {
-            self.reply.bulk(format!("quorate.{}", part.replace('_', "-")).as_bytes());
-            self.reply.integer(signed(bytes));
+            self.output.reply.bulk(format!("quorate.{}", part.replace('_', "-")).as_bytes());
+            self.output.reply.integer(signed(bytes));
         }
     }
 }

@@ -10,14 +10,11 @@
 //! Leading reads share one read index and are evaluated here. From the first write on, writes and reads form one group.
 //! A transaction counts as one write or one read. A session command that needs no data joins the pending requests as a
 //! ready reply; any other waits for them.
-//!
-//! Invariant: `pending` holds only reads and ready replies, or at least one write (`pending_writes`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use quorate_commands::{
     Args, Command, Error, ImmediateCommand, InMulti, Route, SessionCommand, declares_no_writes,
 };
@@ -28,13 +25,13 @@ use smallvec::SmallVec;
 use super::admit::is_exec;
 use super::backend::Backend;
 use super::blocking::may_block;
+use super::call_meter::timing_waits;
 use super::call_stats::CallContext;
 use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
 use super::subscribe::is_answered_by_push;
 use super::unavailable::Failed;
-use super::waits::timing_waits;
-use super::{COUNTED_CHUNK_BYTES_MIN, Flow, ReplyMode, Session};
+use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
 use crate::apply::long_commands::run_blocking;
 use crate::apply::reading::ReadContext;
 use crate::requests::group::{RequestGroup, Slot, count_classes, summarize};
@@ -84,8 +81,8 @@ impl<B: Backend> Session<B> {
     pub async fn execute(&mut self, requests: &mut VecDeque<Request>) -> Flow {
         self.client.set_executing(true);
         self.refresh();
-        self.now = Instant::now();
-        self.renew_reply_allowance();
+        self.meter.record_arrival();
+        self.output.renew_allowance(&self.client);
         self.drain_pushes();
         let mut flow = self.execute_some(requests).await;
         self.client.set_executing(false);
@@ -103,7 +100,7 @@ impl<B: Backend> Session<B> {
     /// acknowledged write precedes the replies that follow.
     fn drain_pushes(&mut self) {
         let notifications = &self.backend.context().notifications;
-        let listens = self.tracking.is_some() || self.subscriber.is_some();
+        let listens = self.tracking.is_on() || !self.subscriptions.is_empty();
         if listens && self.pending.is_empty() && notifications.has_undelivered() {
             notifications.catch_up(&self.tunables.output_limits);
             self.take_pushes();
@@ -111,7 +108,7 @@ impl<B: Backend> Session<B> {
     }
 
     async fn execute_some(&mut self, requests: &mut VecDeque<Request>) -> Flow {
-        if self.reading_at.is_some() {
+        if self.pending.is_deferred() {
             let flow = self.flush().await;
             if flow != Flow::Continue {
                 return flow;
@@ -126,12 +123,10 @@ impl<B: Backend> Session<B> {
                 }
                 Step::Close => return Flow::Close,
             }
-            let full = self.pending.len() >= GROUP_REQUESTS_MAX
-                || self.pending_bytes >= GROUP_BYTES_MAX
-                || self.pending_writes && self.has_enough_reads()
-                || self.subscription_backlog_full();
+            let full =
+                self.pending.is_full(self.output.allowance_bytes()) || self.subscriptions.is_backlog_full();
             // A change of settings or users may affect what the next request may do.
-            if full || self.pending_settings {
+            if full || self.pending.changes_settings() {
                 let flow = self.flush().await;
                 if flow != Flow::Continue {
                     return flow;
@@ -140,7 +135,7 @@ impl<B: Backend> Session<B> {
             if self.client.is_revoked() {
                 return Flow::Close;
             }
-            if self.is_output_full() && !requests.is_empty() {
+            if self.output.is_full() && !requests.is_empty() {
                 let flow = self.flush().await;
                 return if flow == Flow::Continue { Flow::More } else { flow };
             }
@@ -148,25 +143,17 @@ impl<B: Backend> Session<B> {
         self.flush().await
     }
 
-    /// Whether no further read may join the pending group. Apply cannot pause in the middle of a group.
-    fn has_enough_reads(&self) -> bool {
-        let allowance = self.reply_allowance_bytes;
-        self.pending_reads >= GROUP_READS_MAX
-            || allowance < OUTPUT_BYTES_PAUSE
-                && self.pending_reads.saturating_mul(self.read_reply_bytes) >= allowance
-    }
-
     /// Processes one request: adds it to the pending ones, or answers it.
     ///
     /// Rare futures are boxed, so that they do not enlarge every connection's task.
     async fn step(&mut self, request: Request) -> Step {
-        if self.has_unlogged_subscriptions() && !self.can_join_unlogged(&request) {
+        if self.subscriptions.has_unlogged() && !self.can_join_unlogged(&request) {
             let flow = Box::pin(self.log_subscriptions()).await;
             if flow != Flow::Continue {
                 return Step::Close;
             }
         }
-        if (self.awaits_startup || self.is_protected)
+        if (self.login.awaits_startup() || self.login.is_protected())
             && Box::pin(self.await_start(&request)).await == Flow::Close
         {
             return Step::Close;
@@ -175,8 +162,7 @@ impl<B: Backend> Session<B> {
             Ok(command) => command,
             Err(step) => return step,
         };
-        let stats = self.stats_index(command);
-        self.client.touch(self.now, stats);
+        let stats = self.meter.start(command, &self.client, &self.backend.context().stats);
         let mut writes = command.may_write() || is_exec(command) && self.multi.has(Command::may_write);
         let mut is_paused = self.backend.context().pause.holds(writes);
         if is_paused && writes {
@@ -190,7 +176,7 @@ impl<B: Backend> Session<B> {
         let route = command.route_of(request.args());
         if is_paused || blocks || !queued && self.must_wait_for_pending(route) {
             match self.flush().await {
-                Flow::Continue if !self.is_output_full() => {}
+                Flow::Continue if !self.output.is_full() => {}
                 Flow::Continue | Flow::More => return Step::Retry(request),
                 Flow::Close => return Step::Close,
             }
@@ -208,7 +194,7 @@ impl<B: Backend> Session<B> {
             self.client.set_blocked(false);
         }
         self.backend.context().key_sampler.observe(&self.client, self.db, command, &request);
-        let silent = self.take_silent();
+        let silent = self.output.take_silent();
         if queued {
             self.queue(command, &request, silent);
             return Step::Taken;
@@ -237,19 +223,15 @@ impl<B: Backend> Session<B> {
             Route::Read(_) if blocks => Box::pin(self.execute_blocking_read(command, &request, style)).await,
             Route::Read(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
-                self.pending_reads += 1;
-                self.pending_bytes += request.frame_bytes();
-                let caller = self.caller(command);
-                self.pending.push(Slot::Read { db: self.db, command, request, style, caller });
+                let (bytes, caller) = (request.frame_bytes(), self.login.caller(command));
+                self.pending.push_read(Slot::Read { db: self.db, command, request, style, caller }, bytes);
                 Step::Taken
             }
             Route::Write(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
-                self.pending_writes = true;
-                self.pending_settings |= command.changes_settings();
-                self.pending_bytes += request.frame_bytes();
-                let caller = self.caller(command);
-                self.pending.push(Slot::Write { db: self.db, command, request, style, caller });
+                let (bytes, caller) = (request.frame_bytes(), self.login.caller(command));
+                let slot = Slot::Write { db: self.db, command, request, style, caller };
+                self.pending.push_write(slot, bytes, command.changes_settings());
                 Step::Taken
             }
             Route::Session(kind) => {
@@ -266,6 +248,13 @@ impl<B: Backend> Session<B> {
                 Step::Taken
             }
         }
+    }
+
+    pub(super) fn push_tracking_slots<'r>(
+        &mut self,
+        requests: impl Iterator<Item = (&'static Command, &'r Request)>,
+    ) {
+        self.tracking.push_slots(requests, &mut self.pending, &self.client, &self.tunables);
     }
 
     /// Returns whether `CLIENT PAUSE WRITE` applies to a request. A script may declare that it does not write.
@@ -287,26 +276,14 @@ impl<B: Backend> Session<B> {
     fn must_wait_for_pending(&self, route: Route) -> bool {
         match route {
             Route::Session(SessionCommand::Exec) => {
-                (self.multi.needs_session() || self.restricted) && !self.pending.is_empty()
-                    || self.multi.has(Command::is_write) && !self.pending_writes && self.pending_reads > 0
+                (self.multi.needs_session() || self.login.is_restricted()) && !self.pending.is_empty()
+                    || self.multi.has(Command::is_write) && self.pending.has_only_reads()
             }
             // Reads before the first write need not go through the log.
-            Route::Write(_) => !self.pending_writes && self.pending_reads > 0,
+            Route::Write(_) => self.pending.has_only_reads(),
             Route::Session(SessionCommand::Immediate(_)) => false,
             Route::Session(_) => !self.pending.is_empty(),
             Route::Read(_) | Route::Container | Route::Unsupported => false,
-        }
-    }
-
-    /// Returns whether `CLIENT REPLY` suppresses the current request's reply, and consumes a `SKIP`.
-    pub(super) fn take_silent(&mut self) -> bool {
-        match self.reply_mode {
-            ReplyMode::On => false,
-            ReplyMode::Skip => {
-                self.reply_mode = ReplyMode::On;
-                true
-            }
-            ReplyMode::Off => true,
         }
     }
 
@@ -315,17 +292,15 @@ impl<B: Backend> Session<B> {
         if silent {
             return;
         }
-        let start = self.reply.len();
-        write(&mut self.reply);
+        let start = self.output.reply.len();
+        write(&mut self.output.reply);
         self.queue_reply(start);
     }
 
     /// Moves the reply bytes from `start` on behind the pending requests.
     fn queue_reply(&mut self, start: usize) {
         if !self.pending.is_empty() {
-            let bytes = Bytes::copy_from_slice(&self.reply.as_bytes()[start..]);
-            self.reply.truncate(start);
-            self.pending.push(Slot::Ready(bytes));
+            self.pending.push(Slot::Ready(self.output.split_off(start)));
         }
     }
 
@@ -342,7 +317,7 @@ impl<B: Backend> Session<B> {
         } else if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
             self.wait_for_database(Args::new(&args)).await;
         }
-        let start = self.reply.len();
+        let start = self.output.reply.len();
         let started = Instant::now();
         let mut waited = Duration::ZERO;
         let result = match kind {
@@ -359,7 +334,7 @@ impl<B: Backend> Session<B> {
         let (flow, failed) = match result {
             Ok(flow) => (flow, false),
             Err(failed) => {
-                self.reply.truncate(start);
+                self.output.reply.truncate(start);
                 (self.answer_failure(command, silent, failed), true)
             }
         };
@@ -367,8 +342,8 @@ impl<B: Backend> Session<B> {
         let switches =
             matches!(kind, SessionCommand::Immediate(ImmediateCommand::ClientReply) | SessionCommand::Reset)
                 && !failed;
-        if if switches { self.reply_mode != ReplyMode::On } else { silent } {
-            self.reply.truncate(start);
+        if if switches { self.output.is_silent() } else { silent } {
+            self.output.reply.truncate(start);
         }
         self.queue_reply(start);
         if is_answered_by_push(kind) {
@@ -379,7 +354,7 @@ impl<B: Backend> Session<B> {
             self.take_pushes();
         }
         // Statistics and the slow log show execution time, without waits for the cluster or for other clients.
-        let took = started.elapsed().saturating_sub(waited + std::mem::take(&mut self.lock_wait));
+        let took = self.meter.finish(started, waited);
         self.backend.context().stats.called(stats, took, failed);
         let args: ArgList<'_> = request.args().collect();
         self.backend.context().record_if_slow(&self.client, command, took, &args);
@@ -388,31 +363,29 @@ impl<B: Backend> Session<B> {
 
     /// Executes the pending requests, or as many as the output buffer allows.
     pub(super) async fn flush(&mut self) -> Flow {
-        if self.has_unlogged_subscriptions() {
+        if self.subscriptions.has_unlogged() {
             // No other request is pending together with subscription changes.
             return Box::pin(self.log_subscriptions()).await;
         }
         if self.pending.is_empty() {
             return Flow::Continue;
         }
-        let flow = if self.pending_writes { self.flush_group().await } else { self.flush_reads().await };
+        let flow =
+            if self.pending.has_writes() { self.flush_group().await } else { self.flush_reads().await };
         if flow == Flow::Continue {
             self.pending.clear();
-            self.pending_bytes = 0;
-            self.pending_reads = 0;
-            self.pending_writes = false;
         }
         flow
     }
 
     async fn flush_reads(&mut self) -> Flow {
         let started = Instant::now();
-        let read_index = match self.reading_at.take() {
+        let read_index = match self.pending.resume() {
             Some(now) => Ok(now),
-            None if self.pending.iter().any(needs_read_index) => {
-                let read_index = self.backend.confirm_reads(self.read_mode, &self.pending).await;
+            None if self.pending.slots().iter().any(needs_read_index) => {
+                let read_index = self.backend.confirm_reads(self.read_mode, self.pending.slots()).await;
                 if read_index.is_ok()
-                    && self.needs_timestamp(|state, by| any_reads_due_key(&self.pending, state, by))
+                    && self.needs_timestamp(|state, by| any_reads_due_key(self.pending.slots(), state, by))
                 {
                     self.backend.commit_tick().await;
                 }
@@ -422,23 +395,23 @@ impl<B: Backend> Session<B> {
         };
         match read_index {
             Ok(now) => loop {
-                self.renew_reply_allowance();
+                self.output.renew_allowance(&self.client);
                 let done = if self.may_block_connections() {
                     run_blocking(|| self.read_slice(now, started))
                 } else {
                     self.read_slice(now, started)
                 };
-                self.pending.drain(..done);
+                self.pending.remove_answered(done);
                 if self.pending.is_empty() {
                     return Flow::Continue;
                 }
-                if self.is_output_full() {
-                    self.reading_at = Some(now);
+                if self.output.is_full() {
+                    self.pending.defer(now);
                     return Flow::More;
                 }
                 // Other connections run next, and their allowance depends on these replies being counted.
-                if self.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
-                    self.finish_chunk();
+                if self.output.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
+                    self.output.finish_chunk(&self.client, self.backend.context());
                 }
                 tokio::task::yield_now().await;
             },
@@ -449,15 +422,18 @@ impl<B: Backend> Session<B> {
     /// Whether the pending reads hold a script, which must not delay the other connections of this thread. An in-process
     /// client runs on its caller's thread, which may not be allowed to hand over its tasks.
     fn may_block_connections(&self) -> bool {
-        !self.trusted && self.pending.iter().any(|slot| slot.any_command(|command| command.runs_script))
+        !self.login.is_trusted()
+            && self.pending.slots().iter().any(|slot| slot.any_command(|command| command.runs_script))
     }
 
     /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
     /// Their latency counts from `since`.
     fn read_slice(&mut self, now: Millis, since: Instant) -> usize {
         let mut done = 0;
-        let bytes_max = self.reply_allowance_bytes.saturating_sub(self.output_bytes() - self.reply.len());
-        let Session { backend, pending, reply, seed, client, .. } = self;
+        let bytes_max =
+            self.output.allowance_bytes().saturating_sub(self.output_bytes() - self.output.reply.len());
+        let Session { backend, pending, output, seed, client, .. } = self;
+        let (pending, reply) = (pending.slots_mut(), &mut output.reply);
         let shown = backend.time();
         let (started, ended) = backend.with_state(|state| {
             // Created under the lock, so that the wait for it is not execution time.
@@ -494,17 +470,16 @@ impl<B: Backend> Session<B> {
             }
         }
         let fallbacks = self.fallback_replies();
-        if !self.backend.context().memory.fits_log(self.pending_bytes) {
-            self.pending_settings = false;
+        if !self.backend.context().memory.fits_log(self.pending.bytes()) {
+            self.pending.take_changes_settings();
             self.reject_pending(fallbacks, &Error::MemoryCeiling.to_string());
             return Flow::Continue;
         }
-        let (classes, started) = (count_classes(&self.pending), Instant::now());
-        let group = RequestGroup::of(self.client.handle(), std::mem::take(&mut self.pending));
-        let settings = std::mem::take(&mut self.pending_settings);
-        let expected =
-            self.pending_reads.saturating_mul(self.read_reply_bytes).min(self.reply_allowance_bytes);
-        let _expected =
+        let (classes, started) = (count_classes(self.pending.slots()), Instant::now());
+        let group = RequestGroup::of(self.client.handle(), self.pending.take_slots());
+        let settings = self.pending.take_changes_settings();
+        let expected = self.pending.expected_reply_bytes().min(self.output.allowance_bytes());
+        let _guard =
             (expected >= COUNTED_CHUNK_BYTES_MIN).then(|| self.client.memory.node.expect_replies(expected));
         if let Some(arrival) = arrival {
             // The bound on late writes includes the wait for the read index.
@@ -512,14 +487,8 @@ impl<B: Backend> Session<B> {
         }
         let flow = match self.backend.write(group).await {
             Ok(bytes) => {
-                self.read_reply_bytes =
-                    bytes.len().checked_div(self.pending_reads).unwrap_or(self.read_reply_bytes);
-                if bytes.len() >= COUNTED_CHUNK_BYTES_MIN {
-                    self.finish_chunk();
-                    self.output.push(bytes);
-                } else {
-                    self.reply.raw(&bytes);
-                }
+                self.pending.record_reply_bytes(bytes.len());
+                self.output.append(bytes, &self.client, self.backend.context());
                 Flow::Continue
             }
             Err(failure) => self.fail_group(fallbacks, failure),
@@ -536,18 +505,6 @@ impl<B: Backend> Session<B> {
     pub(super) fn reload_settings(&mut self) {
         self.backend.refresh_context();
         self.refresh();
-    }
-
-    /// Caches the lookup, since consecutive requests usually have the same command.
-    pub(super) fn stats_index(&mut self, command: &'static Command) -> StatsIndex {
-        match self.last_command {
-            Some((last, index)) if std::ptr::eq(last, command) => index,
-            _ => {
-                let index = self.backend.context().stats.index(command);
-                self.last_command = Some((command, index));
-                index
-            }
-        }
     }
 }
 

@@ -30,7 +30,7 @@ impl<B: Backend> Session<B> {
         if !is_audited {
             audit::accepted(&self.client, &action);
         }
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 }

@@ -206,8 +206,8 @@ impl<B: Backend> Session<B> {
         drop(guard);
         match (migration.error, migration.found) {
             (Some(error), _) => return Err(error.into()),
-            (None, true) => self.reply.ok(),
-            (None, false) => self.reply.simple("NOKEY"),
+            (None, true) => self.output.reply.ok(),
+            (None, false) => self.output.reply.simple("NOKEY"),
         }
         Ok(Flow::Continue)
     }

@@ -8,6 +8,9 @@
 //!
 //! A session does no I/O. Its caller is a connection task of `quorate-server`, or the in-process client.
 //!
+//! Each part of a [`Session`] has a module, and only that module changes the part's fields. The session orders the
+//! parts' work, and passes them the client and the node as arguments.
+//!
 //! Invariants:
 //! - Replies are in request order, one per request unless the client has turned them off.
 //! - A request never sees an older state than an earlier request of its connection saw or wrote.
@@ -20,19 +23,26 @@ mod acl;
 mod admit;
 mod backend;
 mod blocking;
+mod cached_tunables;
+mod call_meter;
 mod client;
 mod cluster;
 mod connection;
 mod debug;
+mod deliveries;
 mod diagnosis;
 mod execute;
 mod expiry_check;
 mod in_memory;
 mod info;
 mod log_level;
+mod login;
 mod migrate;
 mod monitor;
+mod multi;
 mod no_ops;
+mod output;
+mod pending;
 mod psync;
 mod pushes;
 pub(crate) mod remote_clients;
@@ -46,27 +56,30 @@ mod tests;
 mod tracking;
 mod transaction;
 mod unavailable;
-mod waits;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_commands::{Command, User, Users};
-use quorate_keyspace::{DbIndex, Millis};
-use quorate_resp::{Limits, Protocol, Reply};
+use quorate_keyspace::DbIndex;
+use quorate_resp::{Limits, Protocol};
 
 pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode, StartWait};
-use self::blocking::UnflushedDeliveries;
+use self::cached_tunables::CachedTunables;
+use self::call_meter::CallMeter;
+use self::deliveries::Deliveries;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
 pub use self::in_memory::InMemoryBackend;
+use self::login::Login;
 use self::monitor::MonitorGuard;
-use self::subscribe::Subscriber;
-use self::tracking::TrackingMode;
-use self::transaction::Multi;
-pub use self::transaction::TRANSACTION_BYTES_MAX;
+use self::multi::Multi;
+pub use self::multi::TRANSACTION_BYTES_MAX;
+use self::output::Output;
+use self::pending::Pending;
+use self::psync::Handshake;
+use self::subscribe::Subscriptions;
+use self::tracking::Tracking;
 pub use crate::apply::summary::DataSummary;
 pub use crate::clients::blocked::Reader;
 pub use crate::clients::context::{ServerContext, Tunables};
@@ -80,7 +93,7 @@ pub use crate::clients::slowlog::{SlowEntry, Slowlog};
 pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, StatsIndex};
 use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
 use crate::host::process;
-use crate::requests::group::{Slot, Style};
+use crate::requests::group::Style;
 use quorate_machine::level::LEVEL;
 
 /// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
@@ -105,12 +118,6 @@ pub const PROTECTED: &str = "DENIED Redis is running in protected mode because p
     the '--protected-mode no' option. 4) Setup a an authentication password for the default user. NOTE: You only \
     need to do one of the above things in order for the server to start accepting connections from the outside.";
 
-/// The largest reply buffer that a session keeps between requests.
-const REPLY_CAPACITY_MAX: usize = 64 * 1024;
-
-/// The expected reply to a read in a session's first group.
-const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
-
 /// The next action for the owner of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "a connection that must be closed cannot be served further"]
@@ -129,62 +136,21 @@ pub struct Session<B: Backend> {
     backend: Arc<B>,
     client: Registration,
     db: DbIndex,
-    authenticated: bool,
-    /// It connected before the node had caught up, so its authentication is still undecided.
-    awaits_startup: bool,
-    /// `protected-mode` rejects it, or may do so once the node has caught up.
-    is_protected: bool,
-    user: Arc<User>,
-    /// Whether the user lacks any permission.
-    restricted: bool,
-    /// An in-process caller, which is exempt from ACLs.
-    trusted: bool,
-    reply_mode: ReplyMode,
+    login: Login,
     multi: Multi,
     /// Declared after `client`, which must be dropped first so that a closed client is not registered again.
-    subscriber: Option<Subscriber>,
-    tracking: Option<Box<TrackingMode>>,
+    subscriptions: Subscriptions,
+    tracking: Tracking,
     monitor: Option<MonitorGuard>,
-    handshake: psync::Handshake,
-    /// `None` until the first pending delivery.
-    deliveries: Option<Box<UnflushedDeliveries<B>>>,
+    handshake: Handshake,
+    deliveries: Deliveries<B>,
     read_mode: ReadMode,
-    tunables: Arc<Tunables>,
-    tunables_version: u64,
-    /// Requests that will run together, and the ready replies between them.
-    pending: Vec<Slot>,
-    pending_bytes: usize,
-    pending_reads: usize,
-    pending_writes: bool,
-    /// The replies that may gather before the connection must take them.
-    reply_allowance_bytes: usize,
-    /// The expected reply to a read that joins a group, from the last such group.
-    read_reply_bytes: usize,
-    /// The cluster time of pending reads that were deferred because the output is full.
-    reading_at: Option<Millis>,
-    /// Whether a pending write may change settings or users.
-    pending_settings: bool,
-    reply: Reply,
-    /// Output that precedes `reply`.
-    output: Vec<Bytes>,
+    tunables: CachedTunables,
+    pending: Pending,
+    output: Output,
     /// Seeds reads with random results.
     seed: u64,
-    last_command: Option<(&'static Command, StatsIndex)>,
-    backoffs: no_ops::Backoffs,
-    now: Instant,
-    /// How long the running session command has waited for the state lock.
-    lock_wait: Duration,
-}
-
-/// `CLIENT REPLY`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ReplyMode {
-    /// Everything is answered.
-    On,
-    /// The next request is not answered.
-    Skip,
-    /// Nothing is answered.
-    Off,
+    meter: CallMeter,
 }
 
 impl<B: Backend> Session<B> {
@@ -194,62 +160,40 @@ impl<B: Backend> Session<B> {
         let awaits_startup = backend.admission().is_unsettled();
         backend.refresh_context();
         let context = backend.context();
-        let tunables_version = context.version();
-        let tunables = context.tunables();
+        let tunables = CachedTunables::new(context);
         let client = context.clients.register(origin);
-        client.set_user(Arc::clone(tunables.users.default_user()));
+        let login = Login::new(&client, &tunables, awaits_startup);
         // Differs between connections and processes, and cannot be guessed.
         let seed = RandomState::new().hash_one(client.id);
         Session {
             client,
             db: DbIndex::default(),
-            authenticated: tunables.default_is_open && !awaits_startup,
-            awaits_startup,
-            is_protected: false,
-            restricted: !tunables.users.default_user().is_unrestricted(),
-            user: Arc::clone(tunables.users.default_user()),
-            trusted: false,
-            reply_mode: ReplyMode::On,
+            login,
             multi: Multi::default(),
-            subscriber: None,
-            tracking: None,
+            subscriptions: Subscriptions::default(),
+            tracking: Tracking::default(),
             monitor: None,
-            handshake: psync::Handshake::default(),
-            deliveries: None,
+            handshake: Handshake::default(),
+            deliveries: Deliveries::new(),
             read_mode: backend.read_mode(),
             tunables,
-            tunables_version,
-            pending: Vec::new(),
-            pending_bytes: 0,
-            pending_reads: 0,
-            reply_allowance_bytes: OUTPUT_BYTES_PAUSE,
-            read_reply_bytes: FIRST_READ_REPLY_BYTES,
-            reading_at: None,
-            pending_writes: false,
-            pending_settings: false,
-            reply: Reply::new(Protocol::Resp2),
-            output: Vec::new(),
+            pending: Pending::new(),
+            output: Output::new(),
             seed,
-            last_command: None,
-            backoffs: no_ops::Backoffs::default(),
-            lock_wait: Duration::ZERO,
-            now: Instant::now(),
+            meter: CallMeter::new(),
             backend,
         }
     }
 
     /// Grants all permissions. For in-process callers, which own the node anyway.
     pub fn trust(&mut self) {
-        self.authenticated = true;
-        self.awaits_startup = false;
-        self.trusted = true;
-        self.set_user(Arc::clone(Users::default().default_user()));
+        self.login.trust(&self.client);
     }
 
     /// Subjects a remote client to `protected-mode` once the node knows its password. For a client that the listener
     /// has accepted before that.
     pub fn defer_protected_mode(&mut self) {
-        self.is_protected = self.awaits_startup || self.tunables.rejects_remote_clients();
+        self.login.defer_protected_mode(&self.tunables);
     }
 
     /// Sets the consistency of this connection's reads.
@@ -279,7 +223,7 @@ impl<B: Backend> Session<B> {
 
     /// Returns the negotiated protocol version.
     pub fn protocol(&self) -> Protocol {
-        self.reply.protocol()
+        self.output.reply.protocol()
     }
 
     /// Returns the current limits for decoding. While the client is unauthenticated, decode one request at a time.
@@ -297,87 +241,58 @@ impl<B: Backend> Session<B> {
 
     /// Whether only `AUTH`, `HELLO` and the like are served.
     pub fn must_authenticate(&self) -> bool {
-        !self.authenticated && !self.tunables.default_is_open
+        self.login.must_authenticate(&self.tunables)
     }
 
     /// Replies to malformed input. The caller must then close the connection.
     pub fn protocol_error(&mut self, error: &quorate_resp::ProtocolError) {
         if *error == quorate_resp::ProtocolError::RequestTooBig {
             self.client.note_input_limit_exceeded();
-        } else if self.reply_mode != ReplyMode::Off {
-            self.reply.protocol_error(error);
+        } else {
+            self.output.protocol_error(error);
         }
         self.backend.context().stats.error(b"ERR");
     }
 
     /// Picks up changed settings. Cheap if there are none.
     pub fn refresh(&mut self) {
-        let has_caught_up = self.awaits_startup && !self.backend.admission().is_unsettled();
-        let context = self.backend.context();
-        let version = context.version();
-        if version != self.tunables_version {
-            self.tunables_version = version;
-            self.tunables = context.tunables();
-            self.refresh_user();
+        let has_caught_up = self.login.awaits_startup() && !self.backend.admission().is_unsettled();
+        if self.tunables.refresh(self.backend.context()) {
+            self.login.refresh_user(&self.client, &self.tunables.users);
         }
         if has_caught_up {
-            self.awaits_startup = false;
-            self.authenticated = self.tunables.default_is_open;
-            self.is_protected &= self.tunables.rejects_remote_clients();
+            self.login.finish_startup(&self.tunables);
         }
     }
 
     /// Bytes of replies that have not been taken.
     pub fn output_bytes(&self) -> usize {
-        self.output.iter().map(Bytes::len).sum::<usize>() + self.reply.len()
+        self.output.bytes()
     }
 
     /// Takes the output in order, in as few chunks as possible without copying large ones. Call
     /// [`ConnectedClient::note_written`] once all of it is written; otherwise, popped elements are put back.
     pub fn take_output(&mut self) -> Vec<Bytes> {
-        self.finish_chunk();
-        if let Some(deliveries) = &mut self.deliveries {
-            deliveries.mark_writing();
-        }
-        std::mem::take(&mut self.output)
+        let chunks = self.output.take(&self.client, self.backend.context());
+        self.deliveries.mark_writing();
+        chunks
     }
 
     /// Frees spare buffer capacity. For idle and paused connections.
     pub fn release(&mut self) {
-        if self.reply.is_empty() {
-            self.reply = Reply::new(self.reply.protocol());
-        }
-        self.output.shrink_to_fit();
-        self.pending.shrink_to_fit();
+        self.output.release();
+        self.pending.release();
     }
 
     /// Returns the capacity of the request and reply buffers, in bytes.
     pub fn room_bytes(&self) -> usize {
-        self.reply.capacity() + self.pending.capacity() * size_of::<Slot>()
-    }
-
-    fn renew_reply_allowance(&mut self) {
-        self.reply_allowance_bytes = self.client.memory.node.reply_allowance_bytes().min(OUTPUT_BYTES_PAUSE);
-    }
-
-    /// Whether the output must be written before more requests run.
-    fn is_output_full(&self) -> bool {
-        self.output_bytes() >= self.reply_allowance_bytes
-    }
-
-    fn finish_chunk(&mut self) {
-        if self.reply.is_empty() {
-            return;
-        }
-        let is_last = self.reply.len() > REPLY_CAPACITY_MAX;
-        let chunk = self.client.take_chunk(&mut self.reply, is_last);
-        self.output.push(self.backend.context().memory.count_replies(chunk));
+        self.output.reply.capacity() + self.pending.capacity_bytes()
     }
 
     /// The version of Redis to report. A starting node does not know the cluster's level yet, and reports its own:
     /// libraries keep the first version that they see, and some silently skip features if it is too low.
     fn redis_version(&self) -> &'static str {
-        quorate_commands::redis_version(if self.awaits_startup {
+        quorate_commands::redis_version(if self.login.awaits_startup() {
             LEVEL
         } else {
             self.backend.context().feature_level()
@@ -385,11 +300,11 @@ impl<B: Backend> Session<B> {
     }
 
     fn style(&self, silent: bool) -> Style {
-        Style { protocol: self.reply.protocol(), silent }
+        Style { protocol: self.output.reply.protocol(), silent }
     }
 
     fn set_protocol(&mut self, protocol: Protocol) {
-        self.reply.set_protocol(protocol);
+        self.output.reply.set_protocol(protocol);
         self.client.resp.store(if protocol == Protocol::Resp3 { 3 } else { 2 }, Relaxed);
     }
 

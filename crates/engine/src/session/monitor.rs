@@ -37,7 +37,7 @@ impl<B: Backend> Session<B> {
             self.client.set_monitoring(true);
             self.monitor = Some(MonitorGuard { client: self.client.id, notifications });
         }
-        self.reply.ok();
+        self.output.reply.ok();
     }
 
     /// Feeds a request to the monitors before it runs.

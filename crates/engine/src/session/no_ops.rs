@@ -34,14 +34,14 @@ const CONTENDED_SKIPS: u8 = 128;
 pub(super) struct Backoffs(Box<[Backoff; 16]>);
 
 #[derive(Debug, Default, Clone, Copy)]
-struct Backoff {
+pub(super) struct Backoff {
     misses: u8,
     skips: u8,
     contention: u8,
 }
 
 impl Backoffs {
-    fn of(&mut self, command: &Command, request: &Request) -> &mut Backoff {
+    pub(super) fn of(&mut self, command: &Command, request: &Request) -> &mut Backoff {
         let script = request.args().nth(1).filter(|_| command.runs_script).unwrap_or_default();
         // `SET` with options is not `SET` without.
         let first = script.len() + if command.runs_script { 0 } else { request.args().count() };
@@ -82,20 +82,16 @@ impl<B: Backend> Session<B> {
             Slot::Write { command, .. } => command.no_op.is_some(),
             _ => false,
         };
-        let is_possible = self.pending.len() <= REQUESTS_MAX
-            && self.pending_bytes <= BYTES_MAX
-            && self.pending.iter().all(is_candidate);
-        let Some(Slot::Write { command, request, .. }) = self.pending.first().filter(|_| is_possible) else {
+        let count = self.pending.slots().len();
+        let is_possible = count <= REQUESTS_MAX
+            && self.pending.bytes() <= BYTES_MAX
+            && self.pending.slots().iter().all(is_candidate);
+        if !is_possible || !self.pending.backoff().is_some_and(Backoff::is_due) {
             return false;
-        };
-        let (command, mut backoff) = (*command, *self.backoffs.of(command, request));
-        let is_due = backoff.is_due();
-        let is_hit = is_due && self.run_no_ops(None) == self.pending.len();
-        if is_due {
-            backoff.record(is_hit);
         }
-        if let Some(Slot::Write { request, .. }) = self.pending.first() {
-            *self.backoffs.of(command, request) = backoff;
+        let is_hit = self.run_no_ops(None) == count;
+        if let Some(backoff) = self.pending.backoff() {
+            backoff.record(is_hit);
         }
         is_hit
     }
@@ -108,20 +104,23 @@ impl<B: Backend> Session<B> {
         let mode = if self.read_mode == ReadMode::Lease { ReadMode::Lease } else { ReadMode::Index };
         let now = match Mutation::NoOpUnconfirmed.is_on() {
             true => Millis(0),
-            false => self.backend.confirm_reads(mode, &self.pending).await?,
+            false => self.backend.confirm_reads(mode, self.pending.slots()).await?,
         };
         let done = self.run_no_ops(Some(now));
-        self.backend.context().requests.record(&count_classes(&self.pending[..done]), started.elapsed());
-        if let Some(Slot::Write { command, request, .. }) = self.pending.first() {
-            self.backoffs.of(command, request).record_confirmation(done < self.pending.len());
+        let (answered, stale) = self.pending.slots().split_at(done);
+        self.backend.context().requests.record(&count_classes(answered), started.elapsed());
+        let is_stale = !stale.is_empty();
+        if let Some(backoff) = self.pending.backoff() {
+            backoff.record_confirmation(is_stale);
         }
-        self.pending.drain(..done);
+        self.pending.remove_answered(done);
         Ok(arrival)
     }
 
     /// Returns how many of the first pending requests change nothing. With the time of a confirmation, also answers them.
     fn run_no_ops(&mut self, confirmed: Option<Millis>) -> usize {
-        let Session { backend, pending, reply, seed, client, .. } = self;
+        let Session { backend, pending, output, seed, client, .. } = self;
+        let reply = &mut output.reply;
         let (context, shown, due_by) = (backend.context(), backend.time(), backend.due_by());
         // A script that is abandoned would show its commands twice.
         let is_monitored = !context.notifications.monitors.is_empty();
@@ -161,7 +160,7 @@ impl<B: Backend> Session<B> {
                 }
                 is_no_op
             };
-            pending.iter().take_while(is_no_op).count()
+            pending.slots().iter().take_while(is_no_op).count()
         });
         done.unwrap_or(0)
     }

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::{Args, Error};
+use quorate_resp::Reply;
 
-use super::Session;
 use super::backend::{Backend, ReadMode};
 use super::replica_feed::{SyncRequest, feed};
 use super::unavailable::Failed;
+use super::{ConnectedClient, Session};
 use crate::clients::audit;
 use crate::clients::replicas::{RdbParts, Replica};
 
@@ -30,21 +31,27 @@ pub(super) struct Handshake {
     port: u16,
 }
 
-impl<B: Backend> Session<B> {
-    pub(super) fn replconf(&mut self, args: Args<'_>) -> Result<(), Error> {
+impl Handshake {
+    /// `REPLCONF option value …`
+    pub(super) fn replconf(
+        &mut self,
+        args: Args<'_>,
+        client: &ConnectedClient,
+        reply: &mut Reply,
+    ) -> Result<(), Error> {
         if args.len().is_multiple_of(2) {
             return Err(Error::Syntax);
         }
         for i in (1..args.len()).step_by(2) {
             if args.is(i, "ack") {
                 // `REPLCONF ACK` has no reply.
-                if let (Some(replica), Ok(offset)) = (self.client.replica.get(), args.integer(i + 1)) {
+                if let (Some(replica), Ok(offset)) = (client.replica.get(), args.integer(i + 1)) {
                     replica.acknowledge(u64::try_from(offset).unwrap_or(0));
                 }
                 return Ok(());
             }
             if args.is(i, "listening-port") {
-                self.handshake.port = u16::try_from(args.integer(i + 1)?).map_err(|_| Error::NotInteger)?;
+                self.port = u16::try_from(args.integer(i + 1)?).map_err(|_| Error::NotInteger)?;
                 continue;
             }
             if args.is(i, "ip-address") {
@@ -55,15 +62,15 @@ impl<B: Backend> Session<B> {
                         "ERR REPLCONF ip-address provided by replica instance is too long or not a valid address",
                     ));
                 }
-                self.handshake.host = Some(host).filter(|host| !host.is_empty());
+                self.host = Some(host).filter(|host| !host.is_empty());
                 continue;
             }
             if args.is(i, "rdb-only") {
-                self.handshake.rdb_only = args.integer(i + 1)? == 1;
+                self.rdb_only = args.integer(i + 1)? == 1;
                 continue;
             }
             if args.is(i, "rdb-filter-only") {
-                self.handshake.parts = Some(parse_filter(args.at(i + 1))?);
+                self.parts = Some(parse_filter(args.at(i + 1))?);
                 continue;
             }
             let known = ["capa", "version"];
@@ -71,12 +78,14 @@ impl<B: Backend> Session<B> {
                 let option = String::from_utf8_lossy(&args[i]).into_owned();
                 return Err(Error::text(format!("ERR Unrecognized REPLCONF option: {option}")));
             }
-            self.handshake.supports_eof_mark |= args.is(i, "capa") && args.is(i + 1, "eof");
+            self.supports_eof_mark |= args.is(i, "capa") && args.is(i + 1, "eof");
         }
-        self.reply.ok();
+        reply.ok();
         Ok(())
     }
+}
 
+impl<B: Backend> Session<B> {
     /// `PSYNC replicationid offset`
     pub(super) async fn psync(&mut self, args: Args<'_>) -> Result<(), Failed> {
         let next = args.integer(2)?;

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 
+use super::Session;
 use super::backend::Backend;
-use super::{COUNTED_CHUNK_BYTES_MIN, REPLY_CAPACITY_MAX, Session};
 
 /// The pushes that an idle connection takes at a time.
 const TAKE_BYTES_MAX: usize = 256 * 1024;
@@ -30,11 +30,10 @@ impl<B: Backend> Session<B> {
         if count == 0 {
             return;
         }
-        let reply = Bytes::copy_from_slice(&self.reply.as_bytes()[start..]);
-        self.reply.truncate(start);
+        let reply = self.output.split_off(start);
         let early = self.client.push_queue.take_before_mark(count);
         self.append_pushes(early);
-        self.reply.raw(&reply);
+        self.output.reply.raw(&reply);
     }
 
     /// Appends the queued pushes to the output. No request may be in progress.
@@ -48,23 +47,12 @@ impl<B: Backend> Session<B> {
 
     /// Like [`Session::take_pushes`], but takes only enough for a write. The rest stay shared with other subscribers.
     pub fn take_some_pushes(&mut self) {
-        self.renew_reply_allowance();
-        let pushes = self.client.push_queue.take(self.reply_allowance_bytes.min(TAKE_BYTES_MAX));
+        self.output.renew_allowance(&self.client);
+        let pushes = self.client.push_queue.take(self.output.allowance_bytes().min(TAKE_BYTES_MAX));
         self.append_pushes(pushes);
     }
 
     fn append_pushes(&mut self, pushes: Vec<Bytes>) {
-        for chunk in pushes {
-            if chunk.len() >= COUNTED_CHUNK_BYTES_MIN {
-                self.client.note_arriving(chunk.len());
-                self.finish_chunk();
-                self.output.push(chunk);
-                continue;
-            }
-            self.reply.raw(&chunk);
-            if self.reply.len() >= REPLY_CAPACITY_MAX / 2 {
-                self.finish_chunk();
-            }
-        }
+        self.output.append_pushes(pushes, &self.client, self.backend.context());
     }
 }

@@ -65,7 +65,7 @@ impl<B: Backend> Session<B> {
         audit::accepted(&self.client, "SAVE");
         write_file(&running.0).await?;
         running.0.snapshot().await.map_err(|reason| Error::text(format!("ERR {reason}")))?;
-        self.reply.ok();
+        self.output.reply.ok();
         Ok(())
     }
 
@@ -87,7 +87,7 @@ impl<B: Backend> Session<B> {
             snapshot(&*backend).await;
         });
         // Scripts match the first words.
-        self.reply.simple(match has_file {
+        self.output.reply.simple(match has_file {
             true => "Background saving started",
             false => "Background saving started (snapshot only; set rdb-file to also write a dump.rdb)",
         });
@@ -98,7 +98,7 @@ impl<B: Backend> Session<B> {
     pub(super) fn rewrite_log(&mut self) -> Result<(), Error> {
         let running = self.begin_save("ERR Background append only file rewriting already in progress")?;
         tokio::spawn(async move { snapshot(&*running.0).await });
-        self.reply.simple("Background append only file rewriting started");
+        self.output.reply.simple("Background append only file rewriting started");
         Ok(())
     }
 

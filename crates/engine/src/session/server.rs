@@ -13,19 +13,19 @@ use super::{Flow, NodeFacts, Session, signed};
 impl<B: Backend> Session<B> {
     pub(super) fn last_save(&mut self) {
         let last = self.backend.context().saves.last_unix_seconds(&self.backend.facts());
-        self.reply.integer(signed(last));
+        self.output.reply.integer(signed(last));
     }
 
     pub(super) fn reset_stats(&mut self) {
         self.backend.context().stats.reset();
         self.backend.context().clients.limit_disconnections.reset();
-        self.reply.ok();
+        self.output.reply.ok();
     }
 
     pub(super) async fn wait(&mut self, args: Args<'_>) -> Result<(), Error> {
         let (wanted, timeout) = (args.integer(1)?, timeout_millis(&args[2])?);
         let (_, others) = self.wait_for_replicas(Copies::Held, false, wanted, timeout).await?;
-        self.reply.integer(others);
+        self.output.reply.integer(others);
         Ok(())
     }
 
@@ -33,15 +33,15 @@ impl<B: Backend> Session<B> {
     pub(super) async fn time(&mut self) -> Result<(), Failed> {
         let now = self.backend.confirm_read(self.read_mode).await?;
         let now = now.max(self.backend.time()).max(self.backend.with_state(|state| state.clock)).0;
-        self.reply.array(2);
-        self.reply.bulk_integer(now.div_euclid(1000));
-        self.reply.bulk_integer(now.rem_euclid(1000) * 1000);
+        self.output.reply.array(2);
+        self.output.reply.bulk_integer(now.div_euclid(1000));
+        self.output.reply.bulk_integer(now.rem_euclid(1000) * 1000);
         Ok(())
     }
 
     pub(super) fn role(&mut self) {
         let facts = self.backend.facts();
-        let reply = &mut self.reply;
+        let reply = &mut self.output.reply;
         let offset = signed(facts.applied);
         if let Some(master) = facts.shown_master() {
             let (host, port) = host_and_port(&master.resp);
@@ -109,9 +109,9 @@ impl<B: Backend> Session<B> {
         }
         let timeout = timeout_millis(&args[3])?;
         let (here, others) = self.wait_for_replicas(Copies::Fsynced, local == 1, replicas, timeout).await?;
-        self.reply.array(2);
-        self.reply.integer(here.into());
-        self.reply.integer(others);
+        self.output.reply.array(2);
+        self.output.reply.integer(here.into());
+        self.output.reply.integer(others);
         Ok(())
     }
 

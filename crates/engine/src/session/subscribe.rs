@@ -17,7 +17,7 @@ use quorate_commands::{
 use quorate_resp::{Protocol, Reply, Request};
 
 use super::backend::{Admission, Backend};
-use super::{Flow, OutputLimits, Session};
+use super::{Flow, OutputLimits, Registration, Session};
 use crate::clients::notifications::{Action, Notification, Notifications, Subscribers};
 use crate::requests::group::{Act, Failure, Slot};
 use quorate_machine::state::internal;
@@ -32,9 +32,13 @@ const TOO_LONG: &str = "ERR The channel name or pattern is too long";
 const TOO_MANY: &str =
     "ERR Too many subscriptions on this connection; unsubscribe, or use another connection";
 
-/// A connection's subscriptions. Dropping it removes them.
+/// A connection's subscriptions, with their changes that are not logged yet.
+#[derive(Debug, Default)]
+pub(super) struct Subscriptions(Option<Subscriber>);
+
+/// The state while there is a subscription or an unlogged change. Dropping it removes the subscriptions.
 #[derive(Debug)]
-pub(super) struct Subscriber {
+struct Subscriber {
     names: [BTreeSet<Bytes>; 3],
     /// Changes not yet written to the log. They are batched, because a reconnecting client may send thousands of
     /// single-channel commands.
@@ -124,7 +128,7 @@ fn confirmation_kind(kind: SubscriptionKind, adds: bool) -> &'static str {
 impl<B: Backend> Session<B> {
     /// Returns whether the connection is in RESP2's subscribed mode.
     pub(super) fn is_in_subscribed_mode(&self) -> bool {
-        self.protocol() == Protocol::Resp2 && self.subscriber.is_some()
+        self.protocol() == Protocol::Resp2 && !self.subscriptions.is_empty()
     }
 
     /// Rejects a command that is not allowed in RESP2's subscribed mode.
@@ -138,23 +142,14 @@ impl<B: Backend> Session<B> {
         )))
     }
 
-    /// Returns whether subscription changes wait to be logged. Other commands must wait for them.
-    pub(super) fn has_unlogged_subscriptions(&self) -> bool {
-        self.subscriber.as_ref().is_some_and(|subscriber| !subscriber.unlogged.is_empty())
-    }
-
-    pub(super) fn subscription_backlog_full(&self) -> bool {
-        self.subscriber.as_ref().is_some_and(|subscriber| subscriber.unlogged.len() >= UNLOGGED_CHANGES_MAX)
-    }
-
     /// Returns whether a request can join the unlogged changes. One that may be rejected cannot, because its error must
     /// follow their confirmations.
     pub(super) fn can_join_unlogged(&self, request: &Request) -> bool {
         let args: Vec<&[u8]> = request.args().collect();
         let is_subscription =
             |command: &Command| matches!(command.route, Route::Session(kind) if is_answered_by_push(kind));
-        let len = self.subscriber.as_ref().map_or(0, Subscriber::len) + args.len();
-        !self.restricted
+        let len = self.subscriptions.len() + args.len();
+        !self.login.is_restricted()
             && self.backend.admission() == Admission::Open
             && len <= SUBSCRIPTIONS_MAX
             && args.iter().all(|name| name.len() <= SUBSCRIPTION_BYTES_MAX)
@@ -167,13 +162,61 @@ impl<B: Backend> Session<B> {
         kind: SubscriptionKind,
         adds: bool,
         args: Args<'_>,
-    ) -> Result<Flow, Error> {
-        let notifications = &self.backend.context().notifications;
-        let mut own = match self.subscriber.take() {
+    ) -> Result<(), Error> {
+        let (protocol, notifications) = (self.protocol(), &self.backend.context().notifications);
+        self.subscriptions.change(kind, adds, args, protocol, self.client.id, notifications)
+    }
+
+    /// Logs the changes, and adds their confirmations to the output.
+    pub(super) async fn log_subscriptions(&mut self) -> Flow {
+        if !self.subscriptions.has_unlogged() {
+            return Flow::Continue;
+        }
+        let flow = self.subscriptions.log(&*self.backend, &self.client).await;
+        self.take_pushes();
+        flow
+    }
+}
+
+impl Subscriptions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn len(&self) -> usize {
+        self.0.as_ref().map_or(0, Subscriber::len)
+    }
+
+    /// Returns whether changes wait to be logged. Other commands must wait for them.
+    #[inline]
+    pub(super) fn has_unlogged(&self) -> bool {
+        self.0.as_ref().is_some_and(|subscriber| !subscriber.unlogged.is_empty())
+    }
+
+    #[inline]
+    pub(super) fn is_backlog_full(&self) -> bool {
+        self.0.as_ref().is_some_and(|subscriber| subscriber.unlogged.len() >= UNLOGGED_CHANGES_MAX)
+    }
+
+    /// Removes all subscriptions from this node. The log is updated later.
+    pub(super) fn clear(&mut self) {
+        self.0 = None;
+    }
+
+    fn change(
+        &mut self,
+        kind: SubscriptionKind,
+        adds: bool,
+        args: Args<'_>,
+        protocol: Protocol,
+        client: u64,
+        notifications: &Arc<Notifications>,
+    ) -> Result<(), Error> {
+        let mut own = match self.0.take() {
             Some(subscriber) => subscriber,
-            None => Subscriber::new(self.client.id, notifications),
+            None => Subscriber::new(client, notifications),
         };
-        let (names, answer) = apply_change(&mut own, kind, adds, args, self.protocol());
+        let (names, answer) = apply_change(&mut own, kind, adds, args, protocol);
         let error = names.iter().any(|name| name.len() > SUBSCRIPTION_BYTES_MAX && adds).then_some(TOO_LONG);
         let error = error.or((own.len() > SUBSCRIPTIONS_MAX).then_some(TOO_MANY)).map(Error::text);
         let change = Change { kind, adds, names, confirmation: answer };
@@ -181,24 +224,20 @@ impl<B: Backend> Session<B> {
             Some(_) => own.undo(change),
             None => own.unlogged.push(change),
         }
-        self.store_subscriber(own);
-        error.map_or(Ok(Flow::Continue), Err)
+        self.store(own);
+        error.map_or(Ok(()), Err)
     }
 
-    fn store_subscriber(&mut self, own: Subscriber) {
-        self.subscriber = (own.len() > 0 || !own.unlogged.is_empty()).then_some(own);
+    fn store(&mut self, own: Subscriber) {
+        self.0 = (own.len() > 0 || !own.unlogged.is_empty()).then_some(own);
     }
 
-    /// Logs and registers the changes in one request, and adds their confirmations to the output. Closes the
-    /// connection if that fails: libraries subscribe once per connection, because Redis never rejects that.
-    pub(super) async fn log_subscriptions(&mut self) -> Flow {
-        let Some(mut own) = self.subscriber.take() else { return Flow::Continue };
+    /// Logs and registers the changes in one request, and queues their confirmations. Closes the connection if that
+    /// fails: libraries subscribe once per connection, because Redis never rejects that.
+    async fn log(&mut self, backend: &impl Backend, client: &Registration) -> Flow {
+        let Some(mut own) = self.0.take() else { return Flow::Continue };
         let changes = std::mem::take(&mut own.unlogged);
-        if changes.is_empty() {
-            self.store_subscriber(own);
-            return Flow::Continue;
-        }
-        let context = self.backend.context();
+        let context = backend.context();
         let notifications = Arc::clone(&context.notifications);
         let counts: Vec<_> = changes
             .iter()
@@ -207,7 +246,7 @@ impl<B: Backend> Session<B> {
                 change.names.iter().map(move |name| (change.kind, name.clone(), by))
             })
             .collect();
-        let client = self.client.handle();
+        let client = client.handle();
         let enter = move |subscribers: &mut Subscribers, limits: &OutputLimits| {
             for Change { kind, adds, names, confirmation: answer } in changes {
                 subscribers.change(&client, kind, adds, names, answer, limits);
@@ -225,7 +264,7 @@ impl<B: Backend> Session<B> {
                 effects.push(Notification::Subscribers(Box::new(enter)));
             });
             let group = vec![Slot::Internal(internal::count_subscriptions(&counts)), Slot::Act(Act(action))];
-            self.backend.write(group.into()).await
+            backend.write(group.into()).await
         };
         let flow = match result {
             Ok(_) => {
@@ -239,17 +278,20 @@ impl<B: Backend> Session<B> {
             }
             Err(Failure::Unknown) => Flow::Close,
         };
-        self.store_subscriber(own);
-        self.take_pushes();
+        self.store(own);
         flow
     }
 
     /// Removes all subscriptions without confirmations. Once this returns, no node counts them.
-    pub(super) async fn unsubscribe_silently(&mut self) -> Flow {
-        let Some(mut own) = self.subscriber.take() else { return Flow::Continue };
-        let context = self.backend.context();
+    pub(super) async fn unsubscribe_silently(
+        &mut self,
+        backend: &impl Backend,
+        client: &Registration,
+    ) -> Flow {
+        let Some(mut own) = self.0.take() else { return Flow::Continue };
+        let context = backend.context();
         let notifications = Arc::clone(&context.notifications);
-        let client = self.client.handle();
+        let client = client.handle();
         let names = std::mem::take(&mut own.names);
         let counts: Vec<_> = SubscriptionKind::ALL
             .into_iter()
@@ -273,7 +315,7 @@ impl<B: Backend> Session<B> {
             })));
         });
         let group = vec![Slot::Internal(internal::count_subscriptions(&counts)), Slot::Act(Act(action))];
-        match self.backend.write(group.into()).await {
+        match backend.write(group.into()).await {
             Ok(_) => {
                 while notifications.deliver_batch(&context.tunables().output_limits) {}
                 Flow::Continue

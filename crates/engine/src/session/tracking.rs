@@ -1,4 +1,4 @@
-//! The session's side of client-side caching: `CLIENT TRACKING|CACHING|TRACKINGINFO|GETREDIR`.
+//! A connection's side of client-side caching: `CLIENT TRACKING|CACHING|TRACKINGINFO|GETREDIR`.
 //!
 //! The slot that registers keys for tracking directly precedes the slot that reads them. Invalidations are sent by
 //! `crate::clients::notifications::tracking`.
@@ -9,10 +9,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use quorate_commands::{Args, Command, Error};
-use quorate_resp::Request;
+use quorate_resp::{Reply, Request};
 
 use super::backend::Backend;
-use super::{Session, remote_clients, signed};
+use super::pending::Pending;
+use super::{ConnectedClient, Registration, Tunables, remote_clients, signed};
 use crate::clients::notifications::tracking::read_keys;
 use crate::clients::notifications::{Action, Notification, Notifications, Tracker};
 use crate::requests::group::{Act, Slot};
@@ -24,9 +25,13 @@ const PREFIXES_MAX: usize = 1024;
 /// A prefix's entries in the session's set and in the node's table.
 const PREFIX_BYTES: usize = 256;
 
-/// A connection's tracking state. Dropping it turns tracking off.
+/// A connection's tracking state. Allocates nothing while tracking is off.
+#[derive(Debug, Default)]
+pub(super) struct Tracking(Option<Box<TrackingMode>>);
+
+/// The state while tracking is on. Dropping it turns tracking off.
 #[derive(Debug)]
-pub(super) struct TrackingMode {
+struct TrackingMode {
     options: Options,
     /// `CLIENT CACHING` applies to the next command.
     caching: bool,
@@ -60,36 +65,47 @@ impl Drop for TrackingMode {
     }
 }
 
-impl<B: Backend> Session<B> {
-    pub(super) async fn client_tracking(&mut self, args: Args<'_>) -> Result<(), Error> {
+impl Tracking {
+    pub(super) fn is_on(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// `CLIENT TRACKING ON|OFF [options]`
+    pub(super) async fn client_tracking(
+        &mut self,
+        args: Args<'_>,
+        backend: &impl Backend,
+        client: &Registration,
+        reply: &mut Reply,
+    ) -> Result<(), Error> {
         let (options, prefixes) = tracking_options(args)?;
-        if options.redirect != 0 && !self.can_redirect_to(options.redirect).await {
+        if options.redirect != 0 && !can_redirect_to(backend, options.redirect).await {
             return Err(Error::text("ERR The client ID you want redirect to does not exist"));
         }
         if args.is(2, "ON") {
-            self.track(options, prefixes)?;
+            self.turn_on(options, prefixes, client, &backend.context().notifications)?;
         } else if args.is(2, "OFF") {
-            self.tracking = None;
-            self.client.set_tracking_mode(None);
+            self.turn_off(client);
         } else {
             return Err(Error::Syntax);
         }
-        self.reply.ok();
+        reply.ok();
         Ok(())
     }
 
-    /// Returns whether a client of any node can receive invalidations.
-    async fn can_redirect_to(&self, id: u64) -> bool {
-        let clients = &self.backend.context().clients;
-        if clients.remote_node_of(id).is_some() {
-            let request = remote_clients::encode(&[b"KNOWS", id.to_string().as_bytes()]);
-            return self.backend.ask_elsewhere(Some(id), request).await > 0;
-        }
-        clients.get(id).is_some_and(|other| !other.is_push_queue_closed())
+    pub(super) fn turn_off(&mut self, client: &ConnectedClient) {
+        self.0 = None;
+        client.set_tracking_mode(None);
     }
 
-    fn track(&mut self, options: Options, mut prefixes: Vec<Bytes>) -> Result<(), Error> {
-        let old = self.tracking.as_deref();
+    fn turn_on(
+        &mut self,
+        options: Options,
+        mut prefixes: Vec<Bytes>,
+        client: &Registration,
+        notifications: &Arc<Notifications>,
+    ) -> Result<(), Error> {
+        let old = self.0.as_deref();
         check_options(options, old.map(|old| old.options), !prefixes.is_empty())?;
         let own = old.map(|old| old.prefixes.clone()).unwrap_or_default();
         if options.bcast {
@@ -98,25 +114,23 @@ impl<B: Backend> Session<B> {
                 prefixes.push(Bytes::new());
             }
         }
-        let notifications = Arc::clone(&self.backend.context().notifications);
         let Options { redirect, bcast, noloop, .. } = options;
-        let tracker = Tracker { client: self.client.handle(), redirect, bcast, noloop };
+        let tracker = Tracker { client: client.handle(), redirect, bcast, noloop };
         notifications.tracking.enable(tracker, prefixes.iter().cloned());
-        let client = self.client.id;
-        let mode = self.tracking.get_or_insert_with(|| {
-            let prefixes = BTreeSet::new();
+        let mode = self.0.get_or_insert_with(|| {
+            let (prefixes, client, notifications) = (BTreeSet::new(), client.id, Arc::clone(notifications));
             Box::new(TrackingMode { options, caching: false, prefixes, client, notifications })
         });
         mode.options = options;
         mode.prefixes.extend(prefixes);
         let bytes = mode.prefixes.iter().map(|prefix| PREFIX_BYTES + prefix.len()).sum();
-        self.client.memory.prefix_bytes.store(bytes, Relaxed);
-        self.client.set_tracking_mode(Some((redirect, bcast)));
+        client.memory.prefix_bytes.store(bytes, Relaxed);
+        client.set_tracking_mode(Some((redirect, bcast)));
         Ok(())
     }
 
-    pub(super) fn client_caching(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let Some(mode) = self.tracking.as_deref_mut() else { return Err(Error::text(NOT_TRACKING)) };
+    pub(super) fn client_caching(&mut self, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+        let Some(mode) = self.0.as_deref_mut() else { return Err(Error::text(NOT_TRACKING)) };
         if args.is(2, "YES") {
             if !mode.options.optin {
                 return Err(Error::text(
@@ -133,14 +147,14 @@ impl<B: Backend> Session<B> {
             return Err(Error::Syntax);
         }
         mode.caching = true;
-        self.reply.ok();
+        reply.ok();
         Ok(())
     }
 
-    pub(super) fn client_trackinginfo(&mut self) {
+    pub(super) fn client_trackinginfo(&self, client: &ConnectedClient, reply: &mut Reply) {
         let mut flags: Vec<&[u8]> = Vec::new();
         let (mut redirect, mut prefixes) = (-1, Vec::new());
-        match self.tracking.as_deref() {
+        match self.0.as_deref() {
             None => flags.push(b"off"),
             Some(mode) => {
                 let Options { bcast, optin, optout, noloop, .. } = mode.options;
@@ -153,7 +167,7 @@ impl<B: Backend> Session<B> {
                     (optout, b"optout"),
                     (optout && caching, b"caching-no"),
                     (noloop, b"noloop"),
-                    (self.client.has_broken_redirect(), b"broken_redirect"),
+                    (client.has_broken_redirect(), b"broken_redirect"),
                 ] {
                     if holds {
                         flags.push(flag);
@@ -163,7 +177,6 @@ impl<B: Backend> Session<B> {
                 prefixes.extend(mode.prefixes.iter().cloned());
             }
         }
-        let reply = &mut self.reply;
         reply.map(3);
         reply.bulk(b"flags");
         reply.set(flags.len());
@@ -175,19 +188,18 @@ impl<B: Backend> Session<B> {
         prefixes.iter().for_each(|prefix| reply.bulk(prefix));
     }
 
-    pub(super) fn client_getredir(&mut self) {
-        let redirect = self.tracking.as_ref().map_or(-1, |mode| signed(mode.options.redirect));
-        self.reply.integer(redirect);
+    pub(super) fn client_getredir(&self, reply: &mut Reply) {
+        reply.integer(self.0.as_ref().map_or(-1, |mode| signed(mode.options.redirect)));
     }
 
     /// Ends `CLIENT CACHING`, because the request that it was meant for has been rejected.
     pub(super) fn end_caching_choice(&mut self) {
-        self.tracking.iter_mut().for_each(|mode| mode.caching = false);
+        self.0.iter_mut().for_each(|mode| mode.caching = false);
     }
 
     /// Returns the keys to track for a request that runs alone.
     pub(super) fn keys_to_track(&mut self, command: &Command, request: &Request) -> Vec<Bytes> {
-        let Some(mode) = self.tracking.as_deref_mut() else { return Vec::new() };
+        let Some(mode) = self.0.as_deref_mut() else { return Vec::new() };
         if !mode.take_caching_choice() {
             return Vec::new();
         }
@@ -196,16 +208,19 @@ impl<B: Backend> Session<B> {
     }
 
     /// Adds the slots that must precede a request: they register its keys, and mark its changes for `NOLOOP`.
-    pub(super) fn push_tracking_slots<'r>(
+    pub(super) fn push_slots<'r>(
         &mut self,
         requests: impl Iterator<Item = (&'static Command, &'r Request)>,
+        pending: &mut Pending,
+        client: &Registration,
+        tunables: &Tunables,
     ) {
-        let Some(mode) = self.tracking.as_deref_mut() else { return };
+        let Some(mode) = self.0.as_deref_mut() else { return };
         let is_tracked = mode.take_caching_choice();
-        let id = self.client.id;
+        let id = client.id;
         if mode.options.noloop {
             let author = Action::new(move |effects| effects.push(Notification::Author(Some(id))));
-            self.pending.push(Slot::Act(Act(author)));
+            pending.push(Slot::Act(Act(author)));
         }
         let (mut keys, mut has_script) = (Vec::new(), false);
         for (command, request) in requests {
@@ -214,18 +229,28 @@ impl<B: Backend> Session<B> {
             keys.extend(read_keys(command, Args::new(&args)));
         }
         if has_script {
-            let client = self.client.handle();
+            let client = client.handle();
             let keep = Action::new(move |_| client.tracks_script_reads.store(is_tracked, Relaxed));
-            self.pending.push(Slot::Act(Act(keep)));
+            pending.push(Slot::Act(Act(keep)));
         }
         if keys.is_empty() || !is_tracked {
             return;
         }
         let notifications = Arc::clone(&mode.notifications);
-        let (keys_max, limits) = (self.tunables.tracked_keys_max, self.tunables.output_limits);
+        let (keys_max, limits) = (tunables.tracked_keys_max, tunables.output_limits);
         let remember = Action::new(move |_| notifications.tracking.remember(id, &keys, keys_max, &limits));
-        self.pending.push(Slot::Act(Act(remember)));
+        pending.push(Slot::Act(Act(remember)));
     }
+}
+
+/// Returns whether a client of any node can receive invalidations.
+async fn can_redirect_to(backend: &impl Backend, id: u64) -> bool {
+    let clients = &backend.context().clients;
+    if clients.remote_node_of(id).is_some() {
+        let request = remote_clients::encode(&[b"KNOWS", id.to_string().as_bytes()]);
+        return backend.ask_elsewhere(Some(id), request).await > 0;
+    }
+    clients.get(id).is_some_and(|other| !other.is_push_queue_closed())
 }
 
 fn tracking_options(args: Args<'_>) -> Result<(Options, Vec<Bytes>), Error> {

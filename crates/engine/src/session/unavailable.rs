@@ -23,7 +23,7 @@ use super::admit::is_exec;
 use super::backend::{Admission, Backend, StartWait};
 use super::connection::hello_logs_in;
 use super::execute::{ArgList, Step};
-use super::transaction::Multi;
+use super::multi::Multi;
 use super::{Flow, PROTECTED, Session};
 use crate::metrics::Outcomes;
 use crate::requests::group::{Failure, Slot, Style};
@@ -94,7 +94,7 @@ impl<B: Backend> Session<B> {
     /// Holds a request of a client that has connected to a starting node. Once the node has started, applies the
     /// `protected-mode` that it could not know before.
     pub(super) async fn await_start(&mut self, request: &Request) -> Flow {
-        if self.awaits_startup {
+        if self.login.awaits_startup() {
             let args: ArgList<'_> = request.args().collect();
             let args = Args::new(&args);
             let would_close =
@@ -107,10 +107,10 @@ impl<B: Backend> Session<B> {
             self.backend.wait_for_start(wait).await;
             self.refresh();
         }
-        if self.is_protected && !self.awaits_startup {
+        if self.login.is_protected() && !self.login.awaits_startup() {
             self.backend.context().stats.connections_rejected.fetch_add(1, Relaxed);
             self.backend.context().clients.outcomes.record_request(&self.client, Outcomes::PROTECTED);
-            self.reply.error(PROTECTED);
+            self.output.reply.error(PROTECTED);
             return Flow::Close;
         }
         Flow::Continue
@@ -119,7 +119,8 @@ impl<B: Backend> Session<B> {
     /// Returns the error for a client whose session predates the node's catching up, when its users may be stale.
     pub(super) fn startup_rejection(&self) -> Option<&'static str> {
         // The node may have just caught up. The session picks that up with its next request.
-        self.awaits_startup
+        self.login
+            .awaits_startup()
             .then(|| self.backend.admission().refusal().or(Admission::Loading.refusal()))
             .flatten()
     }
@@ -146,12 +147,13 @@ impl<B: Backend> Session<B> {
     /// Whether the client would be misled by an error that says the node cannot serve. An in-process client sees every
     /// error, and has no library that repeats commands for it.
     fn would_mislead(&self, command: &Command, is_silent: bool) -> bool {
-        is_silent || sets_up_connection(command) && !self.trusted && !Mutation::SetupRejected.is_on()
+        is_silent
+            || sets_up_connection(command) && !self.login.is_trusted() && !Mutation::SetupRejected.is_on()
     }
 
     /// Answers a request that was not admitted.
     pub(super) fn answer_rejection(&mut self, args: Args<'_>, rejection: Rejection) -> Step {
-        let silent = self.take_silent();
+        let silent = self.output.take_silent();
         match rejection {
             Rejection::Error(error) => self.reject(args, &error, silent),
             Rejection::Unavailable(command, text) => {
@@ -177,7 +179,7 @@ impl<B: Backend> Session<B> {
         if must_close {
             return Flow::Close;
         }
-        self.reply.error(&text);
+        self.output.reply.error(&text);
         Flow::Continue
     }
 
@@ -202,12 +204,12 @@ impl<B: Backend> Session<B> {
             return Flow::Continue;
         }
         // A later reply, such as that to `CLIENT REPLY ON`, would tell the client that the silent request has run.
-        let end = self.reply.len();
+        let end = self.output.reply.len();
         self.reject_pending(unanswered, &text);
         if Mutation::SilentRejected.is_on() {
             return Flow::Continue;
         }
-        self.reply.truncate(end);
+        self.output.reply.truncate(end);
         Flow::Close
     }
 
@@ -217,7 +219,7 @@ impl<B: Backend> Session<B> {
             Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
             _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
         };
-        self.pending.iter().filter_map(fallback).collect()
+        self.pending.slots().iter().filter_map(fallback).collect()
     }
 
     /// Replies with the error to all pending requests, except those with a ready reply.
@@ -225,12 +227,12 @@ impl<B: Backend> Session<B> {
         let context = self.backend.context();
         for fallback in fallbacks {
             match fallback {
-                FallbackReply::Ready(bytes) => self.reply.raw(&bytes),
+                FallbackReply::Ready(bytes) => self.output.reply.raw(&bytes),
                 FallbackReply::Error(command, silent) => {
                     context.stats.rejected(command);
                     context.count_error(&self.client, command, text.as_bytes());
                     if !silent {
-                        self.reply.error(text);
+                        self.output.reply.error(text);
                     }
                 }
             }

@@ -49,7 +49,7 @@ impl<B: Backend> Session<B> {
         let wanted = RequestedSections::of(args.from(1));
         if self.startup_rejection().is_some() {
             let text = loading_info(&wanted, self.redis_version(), self.backend.context().redis_mode());
-            return self.reply.verbatim("txt", text.as_bytes());
+            return self.output.reply.verbatim("txt", text.as_bytes());
         }
         let context = self.backend.context();
         if context.notifications.tracking.is_on() {
@@ -77,7 +77,7 @@ impl<B: Backend> Session<B> {
             text.push_str(&format!("# {}\r\n", heading(name)));
             section(&facts, &mut text);
         }
-        self.reply.verbatim("txt", text.as_bytes());
+        self.output.reply.verbatim("txt", text.as_bytes());
     }
 }
 
