@@ -15,11 +15,14 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use quorate_engine::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
 use quorate_server::Secret;
-use quorate_server::admin::{AdminBackend, AdminOptions, BackupPart, Limits, router, run};
+use quorate_server::admin::{self, AdminBackend, AdminOptions, BackupPart, Limits, router, run};
 use quorate_tls::{ClientCertificates, Protocols, Server, ServerOptions};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -56,8 +59,37 @@ struct Fake {
     no_quorum: bool,
 }
 
+/// Implements the methods that no test of the command line reaches.
+macro_rules! unused {
+    ($($name:ident($($argument:ty),*) -> $result:ty;)+) => {$(
+        fn $name(&self, $(_: $argument),*) -> $result {
+            panic!("unexpected call of {}", stringify!($name))
+        }
+    )+};
+}
+
 impl AdminBackend for Fake {
-    fn status(&self) -> BoxFuture<'_, ClusterStatus> {
+    unused! {
+        accept_loss() -> Result<bool, Refusal>;
+        archive() -> BoxFuture<'_, quorate_server::ArchiveStatus>;
+        bug_report() -> BoxFuture<'_, admin::BugReport>;
+        clients(admin::ClientFilter) -> BoxFuture<'_, admin::ClientList>;
+        commands() -> BoxFuture<'_, admin::CommandTable>;
+        doctor() -> BoxFuture<'_, quorate_server::doctor::Report>;
+        history(Option<u16>) -> BoxFuture<'_, admin::History>;
+        hot_keys() -> BoxFuture<'_, admin::ClusterHotKeys>;
+        key_browser() -> &admin::KeyBrowser;
+        log_entries(u64) -> BoxFuture<'_, Result<Bytes, Refusal>>;
+        log_range() -> BoxFuture<'_, Result<quorate_engine::cluster_log::LogRange, Refusal>>;
+        report() -> BoxFuture<'_, NodeReport>;
+        reset_default_user(quorate_commands::PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>>;
+        restore_keys(Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>>;
+        stats() -> BoxFuture<'_, admin::ClusterStats>;
+        stream_backup() -> BoxFuture<'_, Result<BoxStream<'static, std::io::Result<Bytes>>, Refusal>>;
+        users() -> BoxFuture<'_, Result<quorate_commands::Users, Refusal>>;
+    }
+
+    fn status(&self) -> BoxFuture<'_, admin::StatusResponse> {
         let status = ClusterStatus {
             cluster: "abcd".into(),
             answered_by: 1,
@@ -69,7 +101,7 @@ impl AdminBackend for Fake {
             feature_level: 1,
             nodes: BTreeMap::new(),
         };
-        async { status }.boxed()
+        async { status.into() }.boxed()
     }
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.calls.lock().expect("calls").push(serde_json::to_value(call).expect("JSON"));
@@ -86,9 +118,6 @@ impl AdminBackend for Fake {
     }
     fn read_backup(&self, id: String, _: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
         async { Err(Refusal { kind: RefusalKind::NotFound, detail: id }) }.boxed()
-    }
-    fn report(&self) -> BoxFuture<'_, NodeReport> {
-        no_report().boxed()
     }
     fn slow_requests(&self) -> BoxFuture<'_, quorate_engine::metrics::SlowRequests> {
         async { Default::default() }.boxed()
@@ -108,10 +137,6 @@ impl AdminBackend for Fake {
     fn set_settings(&self, _: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
         async { Ok(Done { changed: false, message: String::new(), nodes: vec![] }) }.boxed()
     }
-}
-
-async fn no_report() -> NodeReport {
-    panic!("the command line does not ask for it")
 }
 
 /// Serves the fake until the test ends.

@@ -11,9 +11,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, stream};
 use quorate_commands::settings::{Scope, Setting, settings};
 use quorate_commands::{PasswordHash, Users};
-use quorate_engine::admin::{
-    Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind,
-};
+use quorate_engine::admin::{Backup, Call, Done, NodeReport, Refusal, RefusalKind};
 use quorate_engine::cluster_log::LogRange;
 use quorate_engine::metrics::SlowRequests;
 use quorate_engine::session::{Backend as _, ReadMode};
@@ -23,7 +21,7 @@ use quorate_resp::Value;
 use quorate_tls::Reload;
 
 use crate::Hooks;
-use crate::admin::{AdminBackend, BackupPart, is_open};
+use crate::admin::{AdminBackend, BackupPart, StatusResponse, is_open};
 use crate::archiver::{ArchiveStatus, Archiver};
 use crate::inspect::bug_report::{self, BugReport};
 use crate::inspect::clients::{self, ClientFilter, ClientList};
@@ -76,20 +74,16 @@ impl NodeAdmin {
 }
 
 impl AdminBackend for NodeAdmin {
-    fn status(&self) -> BoxFuture<'_, ClusterStatus> {
-        self.node.status().boxed()
-    }
-
-    fn leader_priorities(&self) -> BTreeMap<u64, u64> {
-        self.node.leader_priorities()
-    }
-
-    fn durability(&self) -> Option<Durability> {
-        Some(self.node.durability())
-    }
-
-    fn voters_wanted(&self) -> Option<u64> {
-        Some(self.node.metrics().voters_wanted).filter(|wanted| *wanted > 0)
+    fn status(&self) -> BoxFuture<'_, StatusResponse> {
+        async {
+            StatusResponse {
+                status: self.node.status().await,
+                leader_priorities: self.node.leader_priorities(),
+                durability: Some(self.node.durability()),
+                voters_wanted: Some(self.node.metrics().voters_wanted).filter(|wanted| *wanted > 0),
+            }
+        }
+        .boxed()
     }
 
     fn accept_loss(&self) -> Result<bool, Refusal> {
@@ -169,12 +163,12 @@ impl AdminBackend for NodeAdmin {
         metrics::text(&self.node, &self.hooks, &self.tls, self.archiver.clone())
     }
 
-    fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {
-        async { Ok(ClusterStats::new(self.node.cluster_metrics().await)) }.boxed()
+    fn stats(&self) -> BoxFuture<'_, ClusterStats> {
+        async { ClusterStats::new(self.node.cluster_metrics().await) }.boxed()
     }
 
-    fn clients(&self, filter: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
-        clients::collect(&self.node, filter).map(Ok).boxed()
+    fn clients(&self, filter: ClientFilter) -> BoxFuture<'_, ClientList> {
+        clients::collect(&self.node, filter).boxed()
     }
 
     fn commands(&self) -> BoxFuture<'_, CommandTable> {
@@ -193,8 +187,8 @@ impl AdminBackend for NodeAdmin {
         bug_report::collect(&self.node).boxed()
     }
 
-    fn key_browser(&self) -> Option<&KeyBrowser> {
-        Some(&self.key_browser)
+    fn key_browser(&self) -> &KeyBrowser {
+        &self.key_browser
     }
 
     fn live(&self) -> bool {

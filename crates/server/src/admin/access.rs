@@ -1,6 +1,6 @@
 //! Authentication and authorization of the admin API, and its guard against cross-site requests.
 //!
-//! A route needs a [`Level`], and a caller has one:
+//! A route is [registered](super::registry) with the [`Level`] that it needs, and a caller has one:
 //!
 //! | caller | level |
 //! |---|---|
@@ -14,8 +14,6 @@
 //!
 //! Without a token the API listens on loopback only. A web page could still reach it through the administrator's
 //! browser: by a cross-site POST, or by DNS rebinding. The first shows in `Origin`, the second in `Host`.
-//!
-//! Invariant: a route that [`required_level`] does not list needs `Admin`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -33,6 +31,7 @@ use quorate_commands::{Args, User, Users};
 use super::audit::Audit;
 use super::owner::{Connection, Owner};
 use super::problem::{Problem, ProblemKind};
+use super::registry::{is_search, required_level};
 use super::{AdminOptions, SharedBackend};
 use crate::Secrets;
 use crate::inspect::viewer::Viewer;
@@ -60,24 +59,6 @@ pub(super) enum Level {
     Read,
     /// Keys, backups, and every change.
     Admin,
-}
-
-/// The level that a route needs. `path` is the route's pattern.
-pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) -> Level {
-    match path {
-        _ if !is_read(method) => Level::Admin,
-        "/" | "/console/{file}" | "/livez" | "/readyz" => Level::Public,
-        "/metrics" if metrics_open => Level::Public,
-        "/metrics" | "/openapi.json" | "/v1/archive" | "/v1/cluster" | "/v1/commands" | "/v1/doctor"
-        | "/v1/history" | "/v1/node" | "/v1/stats" => Level::Status,
-        "/v1/bug-report" | "/v1/clients" | "/v1/settings" | "/v1/slow" => Level::Read,
-        _ => Level::Admin,
-    }
-}
-
-/// Whether the read-only token is enough for `GET path`. The path may have a query.
-pub fn is_read_only(path: &str) -> bool {
-    required_level(&Method::GET, path.split('?').next().unwrap_or(path), false) <= Level::Read
 }
 
 pub(super) fn is_read(method: &Method) -> bool {
@@ -250,12 +231,8 @@ fn check_site(has_token: bool, head: &Parts) -> Result<(), &'static str> {
         );
     }
     // A foreign page cannot read the response to a GET, but it could time a search to guess names.
-    let is_search = matches!(
-        head.uri.path(),
-        "/v1/clients" | "/v1/doctor/full" | "/v1/hot-keys" | "/v1/key" | "/v1/keys" | "/v1/largest-keys"
-    );
     let site = head.headers.get("sec-fetch-site");
-    if is_search && site.is_some_and(|site| site == "cross-site" || site == "same-site") {
+    if is_search(head.uri.path()) && site.is_some_and(|site| site == "cross-site" || site == "same-site") {
         return Err("pages of other origins cannot request keys or clients");
     }
     Ok(())

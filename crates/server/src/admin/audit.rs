@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use quorate_commands::settings::is_secret;
 use serde_json::Value;
 
-use super::access::{Level, required_level};
+use super::access::Level;
 use super::owner::Connection;
+use super::registry::required_level;
 use super::routes::SETTINGS;
 use crate::is_cluster_setting;
 

@@ -12,56 +12,31 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use quorate_commands::{PasswordHash, Users};
 use quorate_engine::NotReady;
-use quorate_engine::admin::{
-    Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal, RefusalKind,
-};
+use quorate_engine::admin::{Backup, Call, Done, NodeReport, Refusal};
 use quorate_engine::cluster_log::LogRange;
 use quorate_engine::metrics::SlowRequests;
 use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
 
-use crate::inspect::bug_report::BugReport;
-use crate::inspect::clients::{ClientFilter, ClientList};
-use crate::inspect::commands::CommandTable;
-use crate::inspect::history::History;
-use crate::inspect::hot_keys::ClusterHotKeys;
-use crate::inspect::keys::KeyBrowser;
-use crate::inspect::stats::ClusterStats;
-
+use super::{
+    BugReport, ClientFilter, ClientList, ClusterHotKeys, ClusterStats, CommandTable, History, KeyBrowser,
+    StatusResponse,
+};
 use crate::archiver::ArchiveStatus;
-use crate::doctor::{self, Report};
+use crate::doctor::Report;
 
-/// The node operations that the admin API calls.
+/// The node operations that the admin API calls. No method has a default, so that a forgotten one does not compile.
 pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the cluster status, including the reports of the peers that respond in time.
-    fn status(&self) -> BoxFuture<'_, ClusterStatus>;
-
-    /// Returns the last reported `leader-priority` of each member that has one above 0, by id.
-    fn leader_priorities(&self) -> BTreeMap<u64, u64> {
-        BTreeMap::new()
-    }
-
-    /// Returns the durability of acknowledged writes as this node sees it, if the backend knows it.
-    fn durability(&self) -> Option<Durability> {
-        None
-    }
-
-    /// Returns the number in `voters-file`, if the node has that setting.
-    fn voters_wanted(&self) -> Option<u64> {
-        None
-    }
+    fn status(&self) -> BoxFuture<'_, StatusResponse>;
 
     /// See [`quorate_engine::Node::accept_loss`].
     ///
     /// # Errors
     /// The node does not know yet whether it is in doubt.
-    fn accept_loss(&self) -> Result<bool, Refusal> {
-        Ok(false)
-    }
+    fn accept_loss(&self) -> Result<bool, Refusal>;
 
-    /// Diagnoses the cluster. The default uses only [`Self::status`], and lists every member as unchecked.
-    fn doctor(&self) -> BoxFuture<'_, Report> {
-        Box::pin(async { doctor::examine_status(&self.status().await) })
-    }
+    /// Diagnoses the cluster.
+    fn doctor(&self) -> BoxFuture<'_, Report>;
 
     /// Runs an operation, on this node or on the leader.
     ///
@@ -79,9 +54,7 @@ pub trait AdminBackend: Send + Sync + 'static {
     ///
     /// # Errors
     /// As for [`Self::call`].
-    fn stream_backup(&self) -> BoxFuture<'_, Result<BoxStream<'static, io::Result<Bytes>>, Refusal>> {
-        Box::pin(async { Err(no_log()) })
-    }
+    fn stream_backup(&self) -> BoxFuture<'_, Result<BoxStream<'static, io::Result<Bytes>>, Refusal>>;
 
     /// Streams a backup file from `offset`.
     ///
@@ -92,26 +65,20 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the part of the log that the nodes still have, and the snapshots from which it can be replayed.
     ///
     /// # Errors
-    /// [`Unavailable`](RefusalKind::Unavailable) without a quorum.
-    fn log_range(&self) -> BoxFuture<'_, Result<LogRange, Refusal>> {
-        Box::pin(async { Err(no_log()) })
-    }
+    /// [`Unavailable`](quorate_engine::admin::RefusalKind::Unavailable) without a quorum.
+    fn log_range(&self) -> BoxFuture<'_, Result<LogRange, Refusal>>;
 
     /// Returns encoded, committed log entries from the index `from` on.
     ///
     /// # Errors
-    /// [`NotFound`](RefusalKind::NotFound) if all nodes have purged that entry.
-    fn log_entries(&self, _from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>> {
-        Box::pin(async { Err(no_log()) })
-    }
+    /// [`NotFound`](quorate_engine::admin::RefusalKind::NotFound) if all nodes have purged that entry.
+    fn log_entries(&self, from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>>;
 
     /// Restores each key whose condition holds.
     ///
     /// # Errors
     /// Some of the keys may have been restored.
-    fn restore_keys(&self, _keys: Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>> {
-        Box::pin(async { Err(no_log()) })
-    }
+    fn restore_keys(&self, keys: Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>>;
 
     /// Returns this node's own status, without contacting peers.
     fn report(&self) -> BoxFuture<'_, NodeReport>;
@@ -119,10 +86,8 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Returns the recent slow requests of the nodes that respond in time.
     fn slow_requests(&self) -> BoxFuture<'_, SlowRequests>;
 
-    /// Returns the status of continuous backup. The default reports that it is off.
-    fn archive(&self) -> BoxFuture<'_, ArchiveStatus> {
-        Box::pin(async { ArchiveStatus::default() })
-    }
+    /// Returns the status of continuous backup.
+    fn archive(&self) -> BoxFuture<'_, ArchiveStatus>;
 
     /// The metrics of this node in the OpenMetrics text format.
     fn metrics_text(&self) -> String;
@@ -154,65 +119,34 @@ pub trait AdminBackend: Send + Sync + 'static {
     ///
     /// # Errors
     /// As for [`Self::call`].
-    fn reset_default_user(&self, _password: PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>> {
-        Box::pin(async { Err(no_log()) })
-    }
+    fn reset_default_user(&self, password: PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>>;
 
     /// The statistics of the nodes that respond in time.
-    ///
-    /// # Errors
-    /// [`Unavailable`](RefusalKind::Unavailable) if the backend collects none.
-    fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {
-        let detail = "this node collects no statistics".to_owned();
-        Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
-    }
+    fn stats(&self) -> BoxFuture<'_, ClusterStats>;
 
     /// The clients of the nodes that respond in time.
-    ///
-    /// # Errors
-    /// [`Unavailable`](RefusalKind::Unavailable) if the backend cannot list clients.
-    fn clients(&self, _filter: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
-        let detail = "this node cannot list clients".to_owned();
-        Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
-    }
+    fn clients(&self, filter: ClientFilter) -> BoxFuture<'_, ClientList>;
 
-    /// The commands and errors of the nodes that respond in time. The default is empty, like the next three.
-    fn commands(&self) -> BoxFuture<'_, CommandTable> {
-        Box::pin(async { CommandTable::default() })
-    }
+    /// The commands and errors of the nodes that respond in time.
+    fn commands(&self) -> BoxFuture<'_, CommandTable>;
 
     /// The most requested keys of the nodes that respond in time.
-    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys> {
-        Box::pin(async { ClusterHotKeys::default() })
-    }
+    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys>;
 
     /// The main series of the nodes that respond in time, optionally only for the last seconds.
-    fn history(&self, _seconds: Option<u16>) -> BoxFuture<'_, History> {
-        Box::pin(async { History::default() })
-    }
+    fn history(&self, seconds: Option<u16>) -> BoxFuture<'_, History>;
 
     /// Collects a bug report from the nodes that respond in time.
-    fn bug_report(&self) -> BoxFuture<'_, BugReport> {
-        Box::pin(async { BugReport::default() })
-    }
+    fn bug_report(&self) -> BoxFuture<'_, BugReport>;
 
-    /// Read-only access to this node's keys, if the backend has any.
-    fn key_browser(&self) -> Option<&KeyBrowser> {
-        None
-    }
+    /// Read-only access to this node's keys.
+    fn key_browser(&self) -> &KeyBrowser;
 
     /// The cluster's Redis users, which decide who may use the API without a token.
     ///
     /// # Errors
-    /// [`Unavailable`](RefusalKind::Unavailable) if this node cannot rule out a password that it has not seen yet.
-    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
-        let detail = "this node does not know the cluster's users".to_owned();
-        Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
-    }
-}
-
-fn no_log() -> Refusal {
-    Refusal { kind: RefusalKind::Unavailable, detail: "this node has no log".to_owned() }
+    /// [`Unavailable`](quorate_engine::admin::RefusalKind::Unavailable) if this node cannot rule out a password that it has not seen yet.
+    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>>;
 }
 
 /// A backup file from an offset to its end.

@@ -4,16 +4,17 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::SharedBackend;
+use super::access::Level;
 use super::problem::{Problem, ProblemKind};
+use super::registry::Routes;
 use crate::inspect::clients::{ClientList, ClientQuery};
 use crate::inspect::commands::CommandTable;
 use crate::inspect::history::{History, HistoryQuery};
 use crate::inspect::hot_keys::HotKeyList;
-use crate::inspect::keys::{KeyBrowser, KeyDetail, KeyName, KeyPage, KeyQuery};
+use crate::inspect::keys::{KeyDetail, KeyName, KeyPage, KeyQuery};
 use crate::inspect::largest::Search;
 use crate::inspect::stats::ClusterStats;
 use crate::inspect::viewer::{ViewError, Viewer};
@@ -52,18 +53,18 @@ const FILES: &[(&str, &str)] = embed![
 /// The page that findings and alerts link to. The console shows its sections, because a node may have no internet.
 const RUNBOOK: (&str, &str) = ("runbook.md", include_str!("../../../../docs/runbook.md"));
 
-pub(super) fn routes() -> OpenApiRouter<SharedBackend> {
-    OpenApiRouter::new()
-        .routes(routes!(page))
-        .routes(routes!(console_file))
-        .routes(routes!(stats))
-        .routes(routes!(history))
-        .routes(routes!(commands))
-        .routes(routes!(hot_keys))
-        .routes(routes!(clients))
-        .routes(routes!(keys))
-        .routes(routes!(key))
-        .routes(routes!(largest_keys, find_largest_keys))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route(Level::Public, routes!(page))
+        .route(Level::Public, routes!(console_file))
+        .route(Level::Status, routes!(stats))
+        .route(Level::Status, routes!(history))
+        .route(Level::Status, routes!(commands))
+        .search(Level::Admin, routes!(hot_keys))
+        .search(Level::Read, routes!(clients))
+        .search(Level::Admin, routes!(keys))
+        .search(Level::Admin, routes!(key))
+        .search(Level::Admin, routes!(largest_keys, find_largest_keys))
 }
 
 impl From<ViewError> for Problem {
@@ -75,12 +76,6 @@ impl From<ViewError> for Problem {
         };
         Problem::new(kind, error.to_string())
     }
-}
-
-fn key_browser(backend: &SharedBackend) -> Result<&KeyBrowser, Problem> {
-    backend
-        .key_browser()
-        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, "this node has no key browser"))
 }
 
 fn file_response(content_type: &'static str, content: &'static str) -> Response {
@@ -117,8 +112,8 @@ async fn console_file(Path(name): Path<String>) -> Result<Response, Problem> {
 /// Get the statistics of all nodes, and the latest elections and membership changes. Works without a quorum.
 #[utoipa::path(get, path = "/v1/stats", tag = "console",
     responses((status = 200, description = "The statistics.", body = ClusterStats)))]
-async fn stats(State(backend): State<SharedBackend>) -> Result<Json<ClusterStats>, Problem> {
-    Ok(Json(backend.stats().await?))
+async fn stats(State(backend): State<SharedBackend>) -> Json<ClusterStats> {
+    Json(backend.stats().await)
 }
 
 /// Get the throughput, latency, memory, evictions and connections of the last three hours. Works without a quorum.
@@ -155,7 +150,7 @@ async fn clients(
     Query(query): Query<ClientQuery>,
 ) -> Result<Json<ClientList>, Problem> {
     viewer.require("CLIENT LIST", &[])?;
-    Ok(Json(backend.clients(query.validate()?).await?))
+    Ok(Json(backend.clients(query.validate()?).await))
 }
 
 /// List keys, one page at a time. A Redis user must be allowed to run `SCAN`, and sees the keys on which it may run
@@ -167,7 +162,7 @@ async fn keys(
     Extension(viewer): Extension<Viewer>,
     Query(query): Query<KeyQuery>,
 ) -> Result<Json<KeyPage>, Problem> {
-    Ok(Json(key_browser(&backend)?.list(&viewer, query).await?))
+    Ok(Json(backend.key_browser().list(&viewer, query).await?))
 }
 
 /// Get a key and a page of its value. A Redis user must be allowed to read the whole value.
@@ -178,7 +173,7 @@ async fn key(
     Extension(viewer): Extension<Viewer>,
     Query(query): Query<KeyName>,
 ) -> Result<Json<KeyDetail>, Problem> {
-    Ok(Json(key_browser(&backend)?.detail(&viewer, query).await?))
+    Ok(Json(backend.key_browser().detail(&viewer, query).await?))
 }
 
 /// Get the progress and the result of this node's latest search for the largest keys.
@@ -188,7 +183,7 @@ async fn largest_keys(
     State(backend): State<SharedBackend>,
     Extension(viewer): Extension<Viewer>,
 ) -> Result<Json<Search>, Problem> {
-    Ok(Json(key_browser(&backend)?.largest(&viewer)?))
+    Ok(Json(backend.key_browser().largest(&viewer)?))
 }
 
 /// Start a background search for the largest keys on this node, unless one is running.
@@ -198,5 +193,5 @@ async fn find_largest_keys(
     State(backend): State<SharedBackend>,
     Extension(viewer): Extension<Viewer>,
 ) -> Result<Json<Search>, Problem> {
-    Ok(Json(key_browser(&backend)?.find_largest(&viewer).await?))
+    Ok(Json(backend.key_browser().find_largest(&viewer).await?))
 }

@@ -2,16 +2,20 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::SharedBackend;
+use super::access::Level;
+use super::registry::Routes;
 use crate::doctor::Report;
 use crate::inspect::bug_report::BugReport;
 use crate::inspect::viewer::Viewer;
 
-pub(super) fn routes() -> OpenApiRouter<SharedBackend> {
-    OpenApiRouter::new().routes(routes!(doctor)).routes(routes!(full_doctor)).routes(routes!(bug_report))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route(Level::Status, routes!(doctor))
+        .search(Level::Admin, routes!(full_doctor))
+        .route(Level::Read, routes!(bug_report))
 }
 
 /// Diagnose the cluster as seen by this node: a verdict, and findings with evidence and remedies. Works without a

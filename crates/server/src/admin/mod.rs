@@ -9,7 +9,7 @@
 //!
 //! Invariants:
 //! - Every error response is a [`Problem`], including those from axum.
-//! - Every route is described in `/openapi.json`, because routes are registered through their descriptions.
+//! - Every route is described in `/openapi.json` and has an access rule, because registering it requires both.
 //! - Body size, request time, and the number and lifetime of connections are bounded; see [`Limits`].
 
 mod accept_loss;
@@ -25,6 +25,7 @@ mod input;
 mod openapi;
 mod owner;
 mod problem;
+mod registry;
 mod routes;
 mod schema;
 mod slow;
@@ -46,15 +47,24 @@ use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::access::Level;
 pub(crate) use self::access::is_open;
-pub use self::access::is_read_only;
 pub use self::backend::{AdminBackend, BackupPart, SharedBackend};
 pub use self::connections::run;
 pub(crate) use self::connections::run_port;
 pub use self::problem::{PROBLEM_JSON, Problem, ProblemKind};
+use self::registry::Routes;
+pub use self::registry::is_read_only;
 pub use self::schema::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 pub use self::status::StatusResponse;
 use crate::Secrets;
+pub use crate::inspect::bug_report::BugReport;
+pub use crate::inspect::clients::{ClientFilter, ClientList};
+pub use crate::inspect::commands::CommandTable;
+pub use crate::inspect::history::History;
+pub use crate::inspect::hot_keys::ClusterHotKeys;
+pub use crate::inspect::keys::KeyBrowser;
+pub use crate::inspect::stats::ClusterStats;
 use crate::multi_listener::MultiListener;
 
 /// Concurrent connections of the probe port. They fit into the descriptors that `crate::descriptors` reserves.
@@ -110,10 +120,8 @@ impl Default for Limits {
 
 /// Builds the API as a service, without a socket.
 pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
-    let mut described = OpenApiRouter::with_openapi(openapi::base_document())
-        .merge(routes::all())
-        .merge(console::routes())
-        .merge(document_route());
+    let mut described =
+        OpenApiRouter::with_openapi(openapi::base_document()).merge(all_routes().into_router());
     openapi::add_problems(described.get_openapi_mut());
     let (router, document) = described.split_for_parts();
     let inputs = input::Inputs::of(&serde_json::to_value(&document).expect("the document is JSON"));
@@ -149,8 +157,8 @@ pub(crate) async fn run_probe_port(
 #[derive(Clone)]
 struct Document(Bytes);
 
-fn document_route() -> OpenApiRouter<SharedBackend> {
-    OpenApiRouter::new().routes(routes!(document))
+fn all_routes() -> Routes {
+    routes::all().merge(console::routes()).route(Level::Status, routes!(document))
 }
 
 /// Get this OpenAPI document.

@@ -9,11 +9,12 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, VARY};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorate_engine::admin::{Call, Done, NodeReport};
-use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::SharedBackend;
+use super::access::Level;
 use super::problem::{Problem, ProblemKind};
+use super::registry::Routes;
 use super::schema::{
     AddNode, Force, NewAddresses, Nodes, Object, Offset, RemoveMany, Replacement, SettingChanges,
     TakeSnapshot, Transfer, change_texts, doc,
@@ -27,45 +28,44 @@ type JsonResult<T> = Result<Json<T>, Problem>;
 pub(super) const BACKUPS: &str = "/v1/backups";
 /// The route whose body may hold secrets.
 pub(super) const SETTINGS: &str = "/v1/settings";
+/// The route that `metrics-open` makes public.
+pub(super) const METRICS: &str = "/metrics";
 
-/// All routes with their descriptions.
-pub(super) fn all() -> OpenApiRouter<SharedBackend> {
-    OpenApiRouter::new()
-        .routes(routes!(cluster))
-        .routes(routes!(node))
+/// The routes of the API, without those of the console.
+pub(super) fn all() -> Routes {
+    Routes::new()
+        .route(Level::Status, routes!(cluster))
+        .route(Level::Status, routes!(node))
         .merge(super::doctor::routes())
-        .routes(routes!(super::slow::slow_requests))
-        .routes(routes!(add_node, remove_nodes))
-        .routes(routes!(remove_node))
-        .routes(routes!(promote))
-        .routes(routes!(demote))
-        .routes(routes!(replace))
-        .routes(routes!(set_addresses))
-        .routes(routes!(drain, undrain))
-        .routes(routes!(make_voters))
-        .routes(routes!(make_learners))
-        .routes(routes!(transfer))
-        .routes(routes!(take_snapshot))
-        .routes(routes!(super::accept_loss::accept_loss))
-        .routes(routes!(super::default_user::reset_default_user))
-        .routes(routes!(archive))
-        .routes(routes!(make_backup))
-        .routes(routes!(stream_backup))
-        .routes(routes!(read_backup))
+        .route(Level::Read, routes!(super::slow::slow_requests))
+        .route(Level::Admin, routes!(add_node, remove_nodes))
+        .route(Level::Admin, routes!(remove_node))
+        .route(Level::Admin, routes!(promote))
+        .route(Level::Admin, routes!(demote))
+        .route(Level::Admin, routes!(replace))
+        .route(Level::Admin, routes!(set_addresses))
+        .route(Level::Admin, routes!(drain, undrain))
+        .route(Level::Admin, routes!(make_voters))
+        .route(Level::Admin, routes!(make_learners))
+        .route(Level::Admin, routes!(transfer))
+        .route(Level::Admin, routes!(take_snapshot))
+        .route(Level::Admin, routes!(super::accept_loss::accept_loss))
+        .route(Level::Admin, routes!(super::default_user::reset_default_user))
+        .route(Level::Status, routes!(archive))
+        .route(Level::Admin, routes!(make_backup))
+        .route(Level::Admin, routes!(stream_backup))
+        .route(Level::Admin, routes!(read_backup))
         .merge(super::undo::routes())
-        .routes(routes!(settings, set_settings))
-        .routes(routes!(livez))
-        .routes(routes!(readyz))
-        .routes(routes!(metrics))
+        .route(Level::Read, routes!(settings, set_settings))
+        .route(Level::Public, routes!(livez))
+        .route(Level::Public, routes!(readyz))
+        .route(Level::Status, routes!(metrics))
 }
 
 /// The routes of the probe port.
 pub(super) fn probes() -> axum::Router<SharedBackend> {
     use axum::routing::get;
-    axum::Router::new()
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(metrics))
+    axum::Router::new().route("/livez", get(livez)).route("/readyz", get(readyz)).route(METRICS, get(metrics))
 }
 
 async fn change(backend: &SharedBackend, call: Call) -> JsonResult<Done> {
@@ -81,13 +81,7 @@ fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
     responses((status = 200, description = "The cluster status.", body = doc::ClusterStatus)))]
 async fn cluster(State(backend): State<SharedBackend>) -> Json<StatusResponse> {
-    let status = backend.status().await;
-    Json(StatusResponse {
-        status,
-        leader_priorities: backend.leader_priorities(),
-        durability: backend.durability(),
-        voters_wanted: backend.voters_wanted(),
-    })
+    Json(backend.status().await)
 }
 
 /// Get this node's own status, without contacting other nodes.

@@ -25,6 +25,12 @@ pub struct StatusResponse {
     pub voters_wanted: Option<u64>,
 }
 
+impl From<ClusterStatus> for StatusResponse {
+    fn from(status: ClusterStatus) -> StatusResponse {
+        StatusResponse { status, leader_priorities: BTreeMap::new(), durability: None, voters_wanted: None }
+    }
+}
+
 /// serde cannot read the integer keys of a flattened struct directly.
 impl TryFrom<Value> for StatusResponse {
     type Error = serde_json::Error;

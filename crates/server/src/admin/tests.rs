@@ -21,123 +21,21 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
+use self::fake::Fake;
 use super::owner::{Connection, Owner};
 use super::{
-    AdminBackend, AdminOptions, BackupPart, Limits, PROBLEM_JSON, Problem, ProblemKind, router, run,
+    AdminBackend, AdminOptions, BackupPart, Limits, PROBLEM_JSON, Problem, ProblemKind, StatusResponse,
+    router, run,
 };
 use crate::Secret;
-use crate::inspect::clients::{ClientFilter, ClientList};
-use crate::inspect::keys::KeyBrowser;
-use crate::inspect::stats::ClusterStats;
 
 mod access;
 mod console;
 mod document;
+mod fake;
 mod undo;
 
 const TOKEN: &str = "0123456789abcdef";
-
-/// Records calls and succeeds, unless configured to reject, hang or be unhealthy.
-#[derive(Default)]
-struct Fake {
-    calls: Mutex<Vec<Value>>,
-    reject: Option<RefusalKind>,
-    hang: bool,
-    unhealthy: bool,
-    /// `None` while the node starts.
-    users: Option<Users>,
-    key_browser: OnceLock<KeyBrowser>,
-}
-
-impl Fake {
-    fn done(&self, call: Value) -> BoxFuture<'_, Result<Done, Refusal>> {
-        self.calls.lock().expect("no panic holds it").push(call);
-        async move {
-            if self.hang {
-                std::future::pending::<()>().await;
-            }
-            match self.reject {
-                Some(kind) => Err(Refusal { kind, detail: "because".into() }),
-                None => Ok(Done { changed: true, message: "done".into(), nodes: vec![4] }),
-            }
-        }
-        .boxed()
-    }
-}
-
-impl AdminBackend for Fake {
-    fn status(&self) -> BoxFuture<'_, ClusterStatus> {
-        async { status() }.boxed()
-    }
-    fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
-        self.done(serde_json::to_value(call).expect("JSON"))
-    }
-    fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>> {
-        async { Ok(Backup { id: "00-aa".into(), index: 9, time_ms: 8, bytes: 7 }) }.boxed()
-    }
-    fn stream_backup(
-        &self,
-    ) -> BoxFuture<'_, Result<futures_util::stream::BoxStream<'static, std::io::Result<bytes::Bytes>>, Refusal>>
-    {
-        async { undo::backup_part("00-aa", 0).map(|part| part.chunks) }.boxed()
-    }
-    fn read_backup(&self, id: String, offset: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
-        async move { undo::backup_part(&id, offset) }.boxed()
-    }
-    fn log_range(&self) -> BoxFuture<'_, Result<quorate_engine::cluster_log::LogRange, Refusal>> {
-        async { Ok(undo::log_range()) }.boxed()
-    }
-    fn log_entries(&self, from: u64) -> BoxFuture<'_, Result<Bytes, Refusal>> {
-        async move { Ok(format!("from {from}").into()) }.boxed()
-    }
-    fn restore_keys(&self, keys: Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>> {
-        self.done(json!(keys.len())).map(|done| done.map(|_| RestoreOutcome::default())).boxed()
-    }
-    fn report(&self) -> BoxFuture<'_, NodeReport> {
-        async { report() }.boxed()
-    }
-    fn slow_requests(&self) -> BoxFuture<'_, quorate_engine::metrics::SlowRequests> {
-        let slow =
-            json!({"requests": [{}], "missing": {"3": {"reason": "unreachable", "detail": "refused"}}});
-        async { serde_json::from_value(slow).expect("slow requests") }.boxed()
-    }
-    fn metrics_text(&self) -> String {
-        "# EOF\n".into()
-    }
-    fn stats(&self) -> BoxFuture<'_, Result<ClusterStats, Refusal>> {
-        async { Ok(ClusterStats::default()) }.boxed()
-    }
-    fn clients(&self, _: ClientFilter) -> BoxFuture<'_, Result<ClientList, Refusal>> {
-        async { Ok(ClientList::default()) }.boxed()
-    }
-    fn key_browser(&self) -> Option<&KeyBrowser> {
-        Some(
-            self.key_browser
-                .get_or_init(|| KeyBrowser::new(Arc::<quorate_engine::session::InMemoryBackend>::default())),
-        )
-    }
-    fn live(&self) -> bool {
-        !self.unhealthy
-    }
-    fn ready(&self) -> Result<(), quorate_engine::NotReady> {
-        if self.unhealthy { Err(quorate_engine::NotReady::Starting("catching up".into())) } else { Ok(()) }
-    }
-    fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {
-        let settings = BTreeMap::from([("maxmemory".to_owned(), "0".to_owned())]);
-        async { self.reject.map_or(Ok(settings), |kind| Err(Refusal { kind, detail: "because".into() })) }
-            .boxed()
-    }
-    fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
-        self.done(serde_json::to_value(changes).expect("JSON"))
-    }
-    fn reset_default_user(&self, _: quorate_commands::PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>> {
-        self.done(json!("reset"))
-    }
-    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
-        let starting = Refusal { kind: RefusalKind::Unavailable, detail: "starting".into() };
-        async { self.users.clone().ok_or(starting) }.boxed()
-    }
-}
 
 fn report() -> NodeReport {
     NodeReport {
@@ -512,7 +410,7 @@ async fn responses_match_the_openapi_schemas() {
     let document = send(&api, "GET /openapi.json", &[], "").await.json();
     let durability =
         serde_json::from_value(json!({"loss": {"after_ms": 1, "reported_ms": 2}})).expect("valid");
-    let real = super::StatusResponse {
+    let real = StatusResponse {
         status: status(),
         leader_priorities: [(1, 100)].into(),
         durability,

@@ -9,21 +9,22 @@ use quorate_engine::cluster_log::LogRange;
 use quorate_recovery::undo::{REQUEST_BYTES_MAX, RestoreOutcome, decode_restores};
 use serde::Deserialize;
 use utoipa::IntoParams;
-use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::router::UtoipaMethodRouterExt as _;
 use utoipa_axum::routes;
 
 use super::SharedBackend;
+use super::access::Level;
 use super::problem::{Problem, ProblemKind};
+use super::registry::Routes;
 
 /// The route that restores keys.
 pub(super) const PATH: &str = "/v1/undo";
 
-pub(super) fn routes() -> OpenApiRouter<SharedBackend> {
-    let large = OpenApiRouter::new().routes(routes!(restore_keys));
-    OpenApiRouter::new()
-        .routes(routes!(log_range))
-        .routes(routes!(log_entries))
-        .merge(large.layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route(Level::Admin, routes!(log_range))
+        .route(Level::Admin, routes!(log_entries))
+        .route(Level::Admin, routes!(restore_keys).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
 }
 
 /// Where to start reading the log.

@@ -25,7 +25,6 @@ mod trends;
 
 use std::time::Duration;
 
-use quorate_engine::admin::ClusterStatus;
 use quorate_engine::{Node, Stage};
 
 use self::facts::Facts;
@@ -45,7 +44,8 @@ pub(crate) async fn examine(node: &Node) -> Report {
 }
 
 /// Diagnoses a cluster from its status alone, without the checks that need the members' own facts.
-pub(crate) fn examine_status(status: &ClusterStatus) -> Report {
+#[cfg(test)]
+pub(crate) fn examine_status(status: &quorate_engine::admin::ClusterStatus) -> Report {
     rules::diagnose(&Facts::from_status(status))
 }
 
