@@ -15,7 +15,6 @@ use quorate_engine::session::Backend as _;
 use quorate_engine::{
     Allocator, Components, FirstPassword, Limits, Membership, Node, NodeOptions, Phase, session,
 };
-use quorate_settings::Choice as _;
 use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -404,26 +403,9 @@ impl Tls {
     }
 }
 
-/// Returns the configured files that hold secrets, with the name of each one's setting.
-pub(crate) fn secret_paths(options: &ServeOptions) -> Vec<(&'static str, &Path)> {
-    let secrets = [
-        ("secret-file", &options.secret_file),
-        ("requirepass-file", &options.requirepass_file),
-        ("default-password-file", &options.default_password_file),
-        ("alternate-password-file", &options.alternate_password_file),
-        ("users-file", &options.users_file),
-        ("admin-token-file", &options.admin_token_file),
-        ("admin-read-token-file", &options.admin_read_token_file),
-        ("archive-credentials-file", &options.archive_credentials_file),
-        ("tls-key-file", &options.tls_key_file),
-        ("peer-tls-key-file", &options.peer_tls_key_file),
-    ];
-    secrets.into_iter().filter_map(|(name, path)| Some((name, path.as_deref()?))).collect()
-}
-
 /// Warns about world-readable secret files. They are still used.
 fn warn_of_readable_secrets(options: &ServeOptions) {
-    for (name, path) in secret_paths(options) {
+    for (name, _, path) in options.secret_files() {
         if is_world_readable(path) {
             let path = path.display();
             tracing::warn!(
@@ -490,25 +472,16 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
         Some(file) => (file.parent().unwrap_or(Path::new("")), file.file_name().unwrap_or_default()),
         None => (&*options.data_dir, OsStr::new("dump.rdb")),
     };
-    let own = [
+    let mut own = options.redis_settings();
+    // These have no row of the same name, or are only known once the ports are bound.
+    own.extend([
         ("port", ports.resp_port().to_string()),
         ("tls-port", ports.tls_port().to_string()),
         ("bind", hosts),
-        ("unixsocket", path_text(options.unixsocket.as_deref())),
-        ("unixsocketperm", format!("{:o}", options.unixsocketperm)),
-        ("cluster-enabled", options.cluster_enabled.name().to_owned()),
-        ("cluster-all-masters", options.cluster_all_masters.name().to_owned()),
-        ("cluster-announce-tls-port", options.cluster_announce_tls_port.to_string()),
         ("dir", dir.display().to_string()),
         ("dbfilename", dump.display().to_string()),
-        ("enable-debug-command", options.enable_debug_command.name().to_owned()),
-        ("tls-cert-file", path_text(options.tls_cert_file.as_deref())),
-        ("tls-key-file", path_text(options.tls_key_file.as_deref())),
-        ("tls-ca-cert-file", path_text(options.tls_ca_cert_file.as_deref())),
-        ("tls-auth-clients", options.tls_auth_clients.name().to_owned()),
-        ("tls-protocols", options.tls_protocols.clone()),
         ("tls-replication", peers.to_owned()),
-    ];
+    ]);
     let own: Vec<_> = own.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
     if let Err(error) = settings.set_node(&own) {
         tracing::warn!(%error, "cannot register this node's settings; CONFIG GET will show their defaults");

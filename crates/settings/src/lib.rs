@@ -45,3 +45,18 @@ pub type Text = Setting<&'static str>;
 pub type Switch = Setting<bool>;
 /// A setting without a default.
 pub type Unset = Setting<()>;
+/// The path of a file, without a default.
+pub type FilePath = Setting<(), FileContents>;
+
+/// The contents of the file that a setting names. The node and the doctor warn if every user can read a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileContents {
+    /// Nothing secret.
+    NoSecret,
+    /// One token or shared secret per line.
+    Tokens,
+    /// One password.
+    Password,
+    /// A secret in another format, which the code that loads the file checks.
+    OtherSecret,
+}

@@ -5,14 +5,16 @@
 //! CONSTANT: Setting = "name", default[, bounds] => field: Type[ as Kind][, engine];
 //! ```
 //!
+//! - A [`FilePath`] has its [`FileContents`](crate::FileContents) in place of bounds.
 //! - `field: Type` is the setting's field in `quorate_server::ServeOptions`.
 //! - `as Kind` names its parser in `crates/cli/src/settings/kind.rs`. Numbers, switches and choices need none.
 //! - `engine` also makes it a field of [`EngineSettings`], which `quorate-engine` and `quorate-raft` read.
 
+use crate::FileContents::{NoSecret, OtherSecret, Password, Tokens};
 use crate::Unit::{Bytes, Count, Millis};
 use crate::choices::*;
 use crate::generate::{engine_settings, settings};
-use crate::{Number, Row, Setting, Switch, Text, Unset};
+use crate::{FilePath, Number, Row, Setting, Switch, Text, Unset};
 
 settings! {
     "Node" {
@@ -24,7 +26,7 @@ settings! {
         /// Path of the RDB file that SAVE and BGSAVE write on this node, for backup scripts that copy
         /// dump.rdb. CONFIG GET dir and dbfilename report it. The directory is created if missing. If unset,
         /// no RDB file is written.
-        RDB_FILE: Unset = "rdb-file", () => rdb_file: Option<PathBuf> as File;
+        RDB_FILE: FilePath = "rdb-file", (), NoSecret => rdb_file: Option<PathBuf> as File;
     }
     "Cluster" {
         /// Peer addresses of the initial cluster members, including this node. Use the same list on every
@@ -40,13 +42,13 @@ settings! {
         /// File with the wanted number of voters, an odd number from 1 to 9. The cluster follows it: the nodes
         /// numbered from 1 to that number vote, and higher ones are removed once they stop. A removed node
         /// quarantines its data and rejoins.
-        VOTERS_FILE: Unset = "voters-file", () => voters_file: Option<PathBuf> as File;
+        VOTERS_FILE: FilePath = "voters-file", (), NoSecret => voters_file: Option<PathBuf> as File;
         /// Address of a load balancer in front of the peer ports of all nodes, including those that are not
         /// ready. Nodes find each other through it while DNS is out of date. Requires voters-file.
         PEER_SEED: Unset = "peer-seed", () => peer_seed: Option<String> as Announced;
         /// File with the secret shared by all nodes, at least 16 characters long. It has two lines during
         /// rotation. Required unless peer-bind is a loopback address or peer-tls is yes.
-        SECRET_FILE: Unset = "secret-file", () => secret_file: Option<PathBuf> as File;
+        SECRET_FILE: FilePath = "secret-file", (), Tokens => secret_file: Option<PathBuf> as File;
     }
     "Addresses" {
         /// Listen address for Redis clients. Empty disables the listener. All bind settings accept several
@@ -55,7 +57,7 @@ settings! {
         RESP_BIND: Text = "resp-bind", "0.0.0.0:6379" => resp_bind: String as Bind;
         /// Path of a Unix socket for Redis clients on this host. The node replaces a stale socket file at
         /// startup, and removes the file at shutdown.
-        UNIXSOCKET: Unset = "unixsocket", () => unixsocket: Option<PathBuf> as File;
+        UNIXSOCKET: FilePath = "unixsocket", (), NoSecret => unixsocket: Option<PathBuf> as File;
         /// Permissions of unixsocket as octal digits, such as "770". 0 leaves them to the umask.
         UNIXSOCKETPERM: Setting<u32> = "unixsocketperm", 0 => unixsocketperm: u32 as FileMode;
         // Loopback, because without a token anyone who reaches it governs the cluster.
@@ -89,32 +91,34 @@ settings! {
     "Declared configuration" {
         /// File with the password of the default user, or with two passwords on two lines during rotation.
         /// The cluster follows the file while it runs. Excludes requirepass-file.
-        DEFAULT_PASSWORD_FILE: Unset = "default-password-file", ()
+        DEFAULT_PASSWORD_FILE: FilePath = "default-password-file", (), OtherSecret
             => default_password_file: Option<PathBuf> as File;
         /// File with further passwords of the default user during rotation, so that default-password-file
         /// can always hold exactly one. It may be missing or empty. Requires default-password-file.
-        ALTERNATE_PASSWORD_FILE: Unset = "alternate-password-file", ()
+        ALTERNATE_PASSWORD_FILE: FilePath = "alternate-password-file", (), OtherSecret
             => alternate_password_file: Option<PathBuf> as File;
         /// File with all users, in the format of Redis' ACL file. The cluster follows the file while it
         /// runs, and deletes every user that it does not list, except default.
-        USERS_FILE: Unset = "users-file", () => users_file: Option<PathBuf> as File;
+        USERS_FILE: FilePath = "users-file", (), OtherSecret => users_file: Option<PathBuf> as File;
         /// File with cluster settings in the format of redis.conf, such as the line maxmemory 2gb. The
         /// cluster follows the file while it runs. Removing a line resets its setting.
-        CLUSTER_SETTINGS_FILE: Unset = "cluster-settings-file", ()
+        CLUSTER_SETTINGS_FILE: FilePath = "cluster-settings-file", (), NoSecret
             => cluster_settings_file: Option<PathBuf> as File;
     }
     "Access" {
         /// File with the initial password of a new cluster: its first line, after any comment lines that
         /// start with #. It is applied once, and does not override later changes by CONFIG SET requirepass
         /// or ACL SETUSER.
-        REQUIREPASS_FILE: Unset = "requirepass-file", () => requirepass_file: Option<PathBuf> as File;
+        REQUIREPASS_FILE: FilePath = "requirepass-file", (), Password
+            => requirepass_file: Option<PathBuf> as File;
         /// File with the bearer token of the admin API, at least 16 characters long. If it is set, local
         /// users need credentials too. Otherwise, once the cluster has a password, only root and the node's
         /// own user can make changes or backups without logging in.
-        ADMIN_TOKEN_FILE: Unset = "admin-token-file", () => admin_token_file: Option<PathBuf> as File;
+        ADMIN_TOKEN_FILE: FilePath = "admin-token-file", (), Tokens
+            => admin_token_file: Option<PathBuf> as File;
         /// File with a read-only token for the admin API. It gives access to status, metrics and settings,
         /// but not to changes or backups.
-        ADMIN_READ_TOKEN_FILE: Unset = "admin-read-token-file", ()
+        ADMIN_READ_TOKEN_FILE: FilePath = "admin-read-token-file", (), Tokens
             => admin_read_token_file: Option<PathBuf> as File;
         /// Make the admin API ignore the cluster's password and users, as in version 0.2.0. Without
         /// admin-token-file, every local user then has full access.
@@ -161,11 +165,12 @@ settings! {
         ADMIN_TLS: Switch = "admin-tls", false => admin_tls: bool;
         /// PEM certificate for the client, Sentinel and admin ports, followed by any intermediate
         /// certificates. All TLS files are reloaded when they change, and on SIGHUP.
-        TLS_CERT_FILE: Unset = "tls-cert-file", () => tls_cert_file: Option<PathBuf> as File;
+        TLS_CERT_FILE: FilePath = "tls-cert-file", (), NoSecret => tls_cert_file: Option<PathBuf> as File;
         /// Unencrypted PEM private key for tls-cert-file.
-        TLS_KEY_FILE: Unset = "tls-key-file", () => tls_key_file: Option<PathBuf> as File;
+        TLS_KEY_FILE: FilePath = "tls-key-file", (), OtherSecret => tls_key_file: Option<PathBuf> as File;
         /// PEM file with the CA certificates used to verify client certificates.
-        TLS_CA_CERT_FILE: Unset = "tls-ca-cert-file", () => tls_ca_cert_file: Option<PathBuf> as File;
+        TLS_CA_CERT_FILE: FilePath = "tls-ca-cert-file", (), NoSecret
+            => tls_ca_cert_file: Option<PathBuf> as File;
         /// Client certificate authentication, as in Redis: required (yes), disabled (no), or verified only if
         /// the client sends a certificate (optional).
         TLS_AUTH_CLIENTS: Setting<TlsAuthClients> = "tls-auth-clients", TlsAuthClients::Yes
@@ -178,12 +183,14 @@ settings! {
         PEER_TLS: Setting<PeerTls> = "peer-tls", PeerTls::No => peer_tls: PeerTls;
         /// Certificate that this node presents to other nodes. It must be valid for the host in this node's
         /// peer address. Defaults to tls-cert-file.
-        PEER_TLS_CERT_FILE: Unset = "peer-tls-cert-file", () => peer_tls_cert_file: Option<PathBuf> as File;
+        PEER_TLS_CERT_FILE: FilePath = "peer-tls-cert-file", (), NoSecret
+            => peer_tls_cert_file: Option<PathBuf> as File;
         /// Private key for peer-tls-cert-file. Defaults to tls-key-file.
-        PEER_TLS_KEY_FILE: Unset = "peer-tls-key-file", () => peer_tls_key_file: Option<PathBuf> as File;
+        PEER_TLS_KEY_FILE: FilePath = "peer-tls-key-file", (), OtherSecret
+            => peer_tls_key_file: Option<PathBuf> as File;
         /// CA certificate used to verify other nodes. This CA should sign only node certificates. Defaults to
         /// tls-ca-cert-file.
-        PEER_TLS_CA_CERT_FILE: Unset = "peer-tls-ca-cert-file", ()
+        PEER_TLS_CA_CERT_FILE: FilePath = "peer-tls-ca-cert-file", (), NoSecret
             => peer_tls_ca_cert_file: Option<PathBuf> as File;
     }
     "Reads" {
@@ -261,13 +268,14 @@ settings! {
         ARCHIVE_REGION: Unset = "archive-region", () => archive_region: Option<String> as Region;
         /// File with the lines aws_access_key_id = ID and aws_secret_access_key = KEY. It is read again for
         /// credential rotation. Defaults to the AWS_* environment variables.
-        ARCHIVE_CREDENTIALS_FILE: Unset = "archive-credentials-file", ()
+        ARCHIVE_CREDENTIALS_FILE: FilePath = "archive-credentials-file", (), OtherSecret
             => archive_credentials_file: Option<PathBuf> as File;
         /// Fetch the S3 credentials from the cloud's instance metadata service.
         ARCHIVE_INSTANCE_CREDENTIALS: Switch = "archive-instance-credentials", false
             => archive_instance_credentials: bool;
         /// PEM file with the CA certificates used to verify the S3 service.
-        ARCHIVE_CA_CERT_FILE: Unset = "archive-ca-cert-file", () => archive_ca_cert_file: Option<PathBuf> as File;
+        ARCHIVE_CA_CERT_FILE: FilePath = "archive-ca-cert-file", (), NoSecret
+            => archive_ca_cert_file: Option<PathBuf> as File;
         /// How often new log entries are uploaded. If all nodes are lost, the writes since the last upload are
         /// lost too.
         ARCHIVE_INTERVAL: Number = "archive-interval", 2_000, Millis.from(10).to(3_600_000)

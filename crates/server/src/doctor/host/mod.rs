@@ -10,13 +10,15 @@ mod tests;
 
 use std::error::Error;
 
+use quorate_settings::FileContents;
+
 pub use self::directory::lock_holder;
 use super::facts::{self, NodeFacts};
 use super::report::{Finding, Report, Severity, Status};
 use super::rules::{self, text};
 use super::table::Kind;
 use crate::secret::is_world_readable;
-use crate::serve::{Tls, secret_paths};
+use crate::serve::Tls;
 use crate::services::declared_files::Watcher;
 use crate::{HostPort, Secret, ServeError, ServeOptions, password};
 
@@ -108,17 +110,12 @@ fn finding(kind: Kind, severity: Severity, summary: impl Into<String>) -> Findin
 
 fn secret_files(options: &ServeOptions) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (name, path) in secret_paths(options) {
-        let error = match name {
-            "requirepass-file" => password(name, path).err(),
+    for (name, contents, path) in options.secret_files() {
+        let error = match contents {
+            FileContents::Tokens => Secret::read(name, path).err(),
+            FileContents::Password => password(name, path).err(),
             // Loading the TLS configuration and the declared files, and opening the archive, check these.
-            "archive-credentials-file"
-            | "default-password-file"
-            | "alternate-password-file"
-            | "users-file"
-            | "tls-key-file"
-            | "peer-tls-key-file" => None,
-            _ => Secret::read(name, path).err(),
+            FileContents::OtherSecret | FileContents::NoSecret => None,
         };
         findings.extend(error.as_ref().map(unusable_file));
         if is_world_readable(path) {
