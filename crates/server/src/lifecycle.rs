@@ -39,11 +39,11 @@ pub(crate) async fn delay_shutdown(node: &Node, delay: Duration) {
         // Sentinel clients and health checks for the master then move during the delay too. If this fails, the
         // shutdown tries again.
         if is_leader(node) {
-            let _no_successor = node.admin_detached(Call::Transfer { to: None }).await;
+            let _ = node.admin_detached(Call::Transfer { to: None }).await;
         }
-        let _over = phase.wait_for(|phase| !matches!(phase, Phase::Serving)).await;
+        let _ = phase.wait_for(|phase| !matches!(phase, Phase::Serving)).await;
     };
-    let _elapsed = tokio::time::timeout(delay, serving).await;
+    let _ = tokio::time::timeout(delay, serving).await;
 }
 
 fn is_leader(node: &Node) -> bool {

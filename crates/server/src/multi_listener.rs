@@ -136,7 +136,7 @@ mod tests {
             assert_eq!(ports, vec![port; if has_ipv6 { 2 } else { 1 }], "{listening:?}");
         }
         let one = MultiListener::bind_all("127.0.0.2:0", false).await.expect("a free port");
-        assert_eq!(one.sockets.len(), 1, "one address was asked for");
+        assert_eq!(one.sockets.len(), 1, "one address was requested");
     }
 
     #[tokio::test]

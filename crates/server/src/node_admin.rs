@@ -235,7 +235,8 @@ impl AdminBackend for NodeAdmin {
                 // A lagging or partitioned node may have missed the first password.
                 read_index.await.map_err(|_| unknown())?;
             } else {
-                let _no_quorum = tokio::time::timeout(USERS_TIMEOUT, read_index).await;
+                // Without a quorum, the last known users apply.
+                let _ = tokio::time::timeout(USERS_TIMEOUT, read_index).await;
             }
             Ok(users())
         }

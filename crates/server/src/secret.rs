@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_shows_nothing() {
+    fn debug_output_hides_the_secret() {
         assert_eq!(format!("{:?}", Secret::new("correct-horse-battery")), "Secret(…)");
     }
 
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_all_can_read_is_noticed() {
+    fn a_world_readable_secret_is_detected() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("secret");
         std::fs::write(&path, "0123456789abcdef").expect("writes");
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_the_first_line_as_it_is() {
+    fn a_password_is_the_unchanged_first_line() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("password");
         let read = |text: &[u8]| {

@@ -227,7 +227,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     }
     others.run("history", crate::inspect::register(&node, &options));
     {
-        let _entered = control.enter();
+        let _runtime_guard = control.enter();
         let adopt =
             |listener: MultiListener| listener.adopt().map_err(|error| ServeError::Fault(Box::new(error)));
         if let Some(report) = hooks.status.clone() {

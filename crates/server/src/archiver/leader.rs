@@ -392,7 +392,7 @@ impl Leader<'_> {
             } else {
                 RETRY_BACKOFF_MIN
             };
-            let _elapsed = timeout(pause, self.list.notified()).await;
+            let _ = timeout(pause, self.list.notified()).await;
         }
     }
 

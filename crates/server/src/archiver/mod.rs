@@ -112,7 +112,7 @@ impl ArchiverTask {
     pub(crate) async fn finish(self) {
         if self.finish.send(()).is_ok() {
             // The thread drops the sender when it ends.
-            let _ended = self.finished.await;
+            let _ = self.finished.await;
         }
     }
 }

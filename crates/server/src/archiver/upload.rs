@@ -50,7 +50,7 @@ impl Archiver {
         self.bug.reach(super::Activity::Log);
         let (range, bytes_max) = (cursor.next..end, self.segment_bytes);
         let (entries, bytes) = self.node.blocking(move |node| read_segment(node, range, bytes_max)).await?;
-        let _counted = self.node.count_archiver_bytes(segment_upload_bytes(bytes));
+        let _memory_guard = self.node.count_archiver_bytes(segment_upload_bytes(bytes));
         let Some(last) = entries.last().map(|entry| entry.index) else { return Ok(None) };
         let digests = self.node.state_digests().into_iter().map(|(index, digest)| Digest { index, digest });
         let digests: Vec<_> =
@@ -99,7 +99,7 @@ impl Archiver {
         snapshot: &StoredSnapshot,
     ) -> Result<SnapshotFile, Error> {
         let file = SnapshotReader { file: self.open_verified(snapshot).await?, offset: 0 };
-        let _counted = self.node.count_archiver_bytes(snapshot_upload_bytes(snapshot.bytes));
+        let _memory_guard = self.node.count_archiver_bytes(snapshot_upload_bytes(snapshot.bytes));
         let at = Moment { index: snapshot.index, time_ms: snapshot.time_ms };
         let space_is_needed = async {
             while self

@@ -24,7 +24,7 @@ use self::shard::Shard;
 use crate::sentinel::view::View;
 use crate::{Roles, ServeOptions};
 
-/// How often the other nodes are asked for their TLS ports, which can change when they restart.
+/// How often the other nodes are queried for their TLS ports, which can change when they restart.
 const TLS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The same while a member has not replied yet.
 const TLS_FIRST_POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_excuses_only_its_own_effects() {
+    fn a_restart_suppresses_only_the_findings_that_it_causes() {
         let mut findings = Vec::from_iter(
             [
                 (Kind::NodeUnreachable, Some(2)),

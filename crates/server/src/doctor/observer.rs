@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -214,7 +213,7 @@ impl Observer {
                 self.state.lock().lookups.record(peer.id, problem.filter(|_| peer.alive));
                 // A lookup occupies a thread and cannot be cancelled, so the next one waits for it.
                 if is_running {
-                    let _late = lookup.await;
+                    let _ = lookup.await;
                 }
             });
             join_all(lookups).await;
@@ -345,13 +344,7 @@ fn raises_findings(metrics: &NodeMetrics) -> bool {
     metrics.report.leader.filter(is_reachable).or_else(lowest) == Some(metrics.node)
 }
 
-/// Looks up `host:port`. The error is the evidence for a finding.
-pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
-    let found = tokio::net::lookup_host(address).await;
-    found.map(Iterator::collect).map_err(|error| failed_lookup(address, &error))
-}
-
-fn failed_lookup(address: &str, error: &std::io::Error) -> String {
+pub(super) fn failed_lookup(address: &str, error: &std::io::Error) -> String {
     format!("The lookup of {address} fails: {error}")
 }
 

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_and_a_node_that_catches_up_are_no_growth() {
+    fn snapshots_and_catching_up_do_not_count_as_growth() {
         let grows = |data: u64, is_ready: bool| {
             let trends = run(20, |second, now| {
                 (now.is_ready, now.levels.data.used) = (is_ready, data);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn countless_prefixes_hide_no_large_one_and_lose_no_key() {
+    fn many_small_prefixes_do_not_hide_a_large_one_or_lose_keys() {
         let mut prefixes = Prefixes::default();
         (0..10_000).for_each(|id| prefixes.add(format!("{id}:name").as_bytes(), 10, true));
         (0..100).for_each(|id| prefixes.add(format!("late:{id}").as_bytes(), 50, id > 0));

@@ -37,7 +37,7 @@ impl Fixture {
 
     async fn run(&mut self, command: &[u8]) -> String {
         let mut requests = VecDeque::from([Request::from_args(command.split(|byte| *byte == b' '))]);
-        let _flow = self.session.execute(&mut requests).await;
+        let _ = self.session.execute(&mut requests).await;
         let reply = String::from_utf8_lossy(&self.session.take_output().concat()).into_owned();
         assert!(!reply.starts_with('-'), "{reply}");
         reply
@@ -250,7 +250,7 @@ async fn the_pages_of_a_collection_hold_every_element_once() {
 }
 
 #[tokio::test]
-async fn a_stream_shows_its_groups_to_those_who_may_see_them() {
+async fn consumer_groups_are_shown_only_with_permission() {
     let fixture = Fixture::new(&[
         "XGROUP CREATE jobs workers 0 MKSTREAM",
         "XADD jobs * f 1",

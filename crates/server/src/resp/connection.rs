@@ -517,7 +517,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 self.output.write_some(&mut self.writer).await?;
             }
             // Undelivered elements are returned when the session is dropped.
-            let _gone = ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer);
+            let _ = ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer);
             self.writer.shutdown().await
         };
         matches!(tokio::time::timeout(FINAL_WRITE_TIMEOUT, rest).await, Ok(Ok(())))
@@ -534,7 +534,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             ) {}
         };
         // A timeout and a close are equivalent here.
-        let _ended = tokio::time::timeout(LINGER_TIMEOUT, drop_input).await;
+        let _ = tokio::time::timeout(LINGER_TIMEOUT, drop_input).await;
     }
 }
 

@@ -41,7 +41,17 @@ const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
-const DRAINING: &str = "-ERR this node is draining, connect to another node\r\n";
+
+/// Why a new client gets no session. The text is its reply.
+#[derive(Debug, thiserror::Error)]
+enum Rejection {
+    #[error("{TOO_MANY}")]
+    TooMany,
+    #[error("-ERR this node is draining, connect to another node\r\n")]
+    Draining,
+    #[error("-{PROTECTED}\r\n")]
+    Protected,
+}
 
 /// The node-local options of a listener.
 #[derive(Debug, Clone)]
@@ -110,7 +120,8 @@ impl Listener {
                 "drain-max expired; disconnecting clients with unfinished requests"
             );
             now.cancel();
-            let _in_a_script = tokio::time::timeout(DISCONNECT_TIMEOUT, connections.wait()).await;
+            // A connection that runs a script may not end in time.
+            let _ = tokio::time::timeout(DISCONNECT_TIMEOUT, connections.wait()).await;
         }
     }
 }
@@ -145,8 +156,8 @@ impl<B: Backend> Shared<B> {
         permit
     }
 
-    /// Opens a session for a client, or returns the error to send it.
-    fn admit(&self, origin: ClientOrigin, is_tls: bool) -> Result<Session<B>, String> {
+    /// Opens a session for a client.
+    fn admit(&self, origin: ClientOrigin, is_tls: bool) -> Result<Session<B>, Rejection> {
         // In this order: once the node has caught up, its settings are current.
         let (admission, context) = (self.backend.admission(), self.backend.context());
         let tunables = context.tunables();
@@ -158,15 +169,15 @@ impl<B: Backend> Shared<B> {
         };
         if let Some(limit) = limit {
             context.note_connection_limit(limit);
-            return Err(TOO_MANY.into());
+            return Err(Rejection::TooMany);
         }
         let is_protected = self.protected_mode && !origin.local;
         let rejection = if admission == Admission::Draining {
-            Some(DRAINING.into())
+            Some(Rejection::Draining)
         } else if is_protected && !admission.is_unsettled() && tunables.rejects_remote_clients() {
             let host = origin.addr.rsplit_once(':').unwrap_or_default().0;
             context.note_failed_connection(Outcomes::PROTECTED, host);
-            Some(format!("-{PROTECTED}\r\n"))
+            Some(Rejection::Protected)
         } else {
             None
         };
@@ -184,13 +195,13 @@ impl<B: Backend> Shared<B> {
 
     fn spawn_tcp(&self, mut stream: TcpStream, peer: SocketAddr) {
         let Some(permit) = self.acquire_permit() else {
-            let _written = stream.try_write(TOO_MANY.as_bytes());
+            let _ = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
         let session = match self.admit(origin(&stream, peer), false) {
             Ok(session) => session,
             // The write is best effort.
-            Err(reason) => return drop(stream.try_write(reason.as_bytes())),
+            Err(reason) => return drop(stream.try_write(reason.to_string().as_bytes())),
         };
         if let Err(error) = configure_socket(&stream, session.tunables()) {
             tracing::debug!(%peer, %error, "cannot configure a client socket");
@@ -233,7 +244,7 @@ impl<B: Backend> Shared<B> {
             Ok(session) => session,
             Err(reason) => {
                 let refuse = async {
-                    stream.write_all(reason.as_bytes()).await?;
+                    stream.write_all(reason.to_string().as_bytes()).await?;
                     stream.shutdown().await
                 };
                 // The write is best effort.
@@ -250,7 +261,7 @@ impl<B: Backend> Shared<B> {
 
     fn spawn_unix(&self, mut stream: UnixStream, path: &Path) {
         let Some(permit) = self.acquire_permit() else {
-            let _written = stream.try_write(TOO_MANY.as_bytes());
+            let _ = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
         let addr = format!("{}:0", path.display());
@@ -258,7 +269,7 @@ impl<B: Backend> Shared<B> {
             ClientOrigin { laddr: addr.clone(), addr, fd: stream.as_raw_fd(), unix: true, local: true };
         let session = match self.admit(origin, false) {
             Ok(session) => session,
-            Err(reason) => return drop(stream.try_write(reason.as_bytes())),
+            Err(reason) => return drop(stream.try_write(reason.to_string().as_bytes())),
         };
         let stop = self.stop.clone();
         self.connections.spawn(async move {

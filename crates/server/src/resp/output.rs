@@ -119,7 +119,7 @@ impl Output {
         self.largest_bytes
     }
 
-    /// Frees the queue's unused slots.
+    /// Frees the queue's spare capacity.
     pub(super) fn release(&mut self) {
         self.chunks.shrink_to_fit();
     }

@@ -109,9 +109,10 @@ impl TlsAcceptor {
             // A load balancer's health check, which only connects.
             0 => return Ok(None),
             _ if first[0] != FIRST_BYTE => {
-                let _told = stream.try_write(TLS_ONLY);
+                // The write is best effort.
+                let _ = stream.try_write(TLS_ONLY);
                 // Consume the input: closing with unread data would reset the connection and drop the error.
-                let _dropped = stream.try_read(&mut [0; 4096]);
+                let _ = stream.try_read(&mut [0; 4096]);
                 let is_resp = first[0] == b'*';
                 return Err(io::Error::new(
                     if is_resp { io::ErrorKind::InvalidData } else { io::ErrorKind::InvalidInput },

@@ -443,9 +443,9 @@ fn command(args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     } else if args.is(1, "docs") {
         reply.map(0);
     } else if args.len() == 1 || args.is(1, "info") {
-        let asked = args.from(2);
+        let requested = args.from(2);
         let wanted = |name: &str| {
-            asked.is_empty() || asked.iter().any(|asked| asked.eq_ignore_ascii_case(name.as_bytes()))
+            requested.is_empty() || requested.iter().any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()))
         };
         let found: Vec<_> = COMMANDS.iter().filter(|(name, ..)| wanted(name)).collect();
         reply.array(found.len());

@@ -79,7 +79,7 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
         }
         if !is_open {
             // The client may have gone first.
-            let _closed = stream.shutdown().await;
+            let _ = stream.shutdown().await;
             return;
         }
     }
@@ -184,7 +184,7 @@ mod tests {
     use crate::descriptors::ConnectionLimit;
 
     #[tokio::test]
-    async fn replies_are_written_before_more_are_made() {
+    async fn replies_are_written_before_more_requests_run() {
         let names = vec!["mymaster".to_owned()];
         let options = SentinelOptions {
             names,
@@ -198,8 +198,8 @@ mod tests {
         let stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
         let peer = facade.shared.register(&stream);
         let mut connection = Connection::new(facade, peer);
-        let asked = 10_000;
-        connection.input.extend_from_slice(&b"CLIENT LIST\r\n".repeat(asked));
+        let sent = 10_000;
+        connection.input.extend_from_slice(&b"CLIENT LIST\r\n".repeat(sent));
         let mut answered = 0;
         loop {
             assert!(connection.process_input());
@@ -210,6 +210,6 @@ mod tests {
                 break;
             }
         }
-        assert_eq!(answered, asked);
+        assert_eq!(answered, sent);
     }
 }

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_leader_tells_that_it_is_down_and_back() {
+    fn a_node_without_a_leader_reports_that_it_is_down_and_up_again() {
         let facts = facts();
         let up = view(&facts, Roles::Any, Duration::ZERO, None);
         let lost = NodeFacts { leader: None, ..facts.clone() };

@@ -15,12 +15,12 @@ const SECTIONS: [(&str, Section); 5] = [
     ("sentinel", sentinel),
 ];
 
-pub(super) fn text(shared: &Shared, asked: &[&[u8]]) -> String {
+pub(super) fn text(shared: &Shared, requested: &[&[u8]]) -> String {
     let view = shared.view();
-    let is_asked = |word: &str| asked.iter().any(|asked| asked.eq_ignore_ascii_case(word.as_bytes()));
-    let all = asked.is_empty() || ["all", "default", "everything"].into_iter().any(is_asked);
+    let is_requested = |word: &str| requested.iter().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
+    let all = requested.is_empty() || ["all", "default", "everything"].into_iter().any(is_requested);
     let mut text = String::new();
-    for (name, section) in SECTIONS.iter().filter(|(name, _)| all || is_asked(name)) {
+    for (name, section) in SECTIONS.iter().filter(|(name, _)| all || is_requested(name)) {
         if !text.is_empty() {
             text.push_str("\r\n");
         }

@@ -200,7 +200,7 @@ impl<B: Backend> Sentinel<B> {
         *self.shared.view.write() = new.clone();
         for event in events::between(&old, &new, &self.shared.names) {
             // There may be no receivers.
-            let _heard = self.shared.events.send(event);
+            let _ = self.shared.events.send(event);
         }
     }
 
@@ -215,10 +215,11 @@ impl<B: Backend> Sentinel<B> {
         let is_full = self.shared.clients.lock().len() >= CLIENTS_MAX;
         let Some(connection_permit) = self.connection_limit.try_acquire().filter(|_| !is_full) else {
             // The write is best effort.
-            let _written = stream.try_write(TOO_MANY.as_bytes());
+            let _ = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
-        let _smaller_delay = stream.set_nodelay(true);
+        // The option only lowers the latency.
+        let _ = stream.set_nodelay(true);
         let peer = self.shared.register(&stream);
         let (facade, stop) = (self.clone(), stop.clone());
         connections.spawn(async move {

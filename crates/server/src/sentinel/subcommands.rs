@@ -344,9 +344,12 @@ fn failover(view: &View, reply: &mut Reply) -> Result<SideEffect, Error> {
 
 /// Replies from this node's view, without querying other nodes.
 fn info_cache(shared: &Shared, view: &View, args: Args<'_>, reply: &mut Reply) {
-    let asked = args.from(2);
-    let names: Vec<&String> =
-        shared.names().iter().filter(|name| asked.is_empty() || asked.contains(&name.as_bytes())).collect();
+    let requested = args.from(2);
+    let names: Vec<&String> = shared
+        .names()
+        .iter()
+        .filter(|name| requested.is_empty() || requested.contains(&name.as_bytes()))
+        .collect();
     reply.array(names.len() * 2);
     for name in names {
         reply.bulk(name.as_bytes());

@@ -146,7 +146,7 @@ async fn every_master_name_resolves_to_this_node() {
 }
 
 #[tokio::test]
-async fn subscribers_are_told_of_a_new_leader() {
+async fn subscribers_are_notified_of_a_new_leader() {
     let served = serve(Roles::Leader, false).await;
     let (mut one, mut two) = (served.connect().await, served.connect().await);
     assert_eq!(one.request("SENTINEL get-master-addr-by-name mymaster").await, "[\"10.0.0.1\", \"6379\"]");
@@ -214,12 +214,12 @@ async fn the_password_is_required_if_configured_and_always_for_a_failover() {
 }
 
 #[tokio::test]
-async fn where_the_default_user_is_off_everybody_has_to_log_in() {
+async fn a_disabled_default_user_requires_a_login() {
     let served = serve(Roles::Any, true).await;
     let mut admin = Session::new(served.backend.clone(), ClientOrigin::default());
     let requests = ["ACL SETUSER ada on >secret ~* &* +@all", "ACL SETUSER default off"];
     let requests = requests.map(|line| Request::from_args(line.split(' ')));
-    let _flow = admin.execute(&mut requests.into()).await;
+    let _ = admin.execute(&mut requests.into()).await;
     let mut caller = served.connect().await;
     caller
         .check(&[

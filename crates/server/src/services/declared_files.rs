@@ -19,8 +19,18 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The size limit of a Kubernetes Secret. It also bounds the log entry that applies the file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The bytes of a file, or the text of the error.
-type Contents = Result<Vec<u8>, String>;
+type Contents = Result<Vec<u8>, ReadError>;
+
+/// Why a file is unreadable. Errors with the same text are equal, so that a lasting one is reported once.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct ReadError(std::io::Error);
+
+impl PartialEq for ReadError {
+    fn eq(&self, other: &ReadError) -> bool {
+        self.0.to_string() == other.0.to_string()
+    }
+}
 
 /// The declared files of a node.
 pub(crate) struct Watcher {
@@ -144,7 +154,7 @@ fn read(system: &dyn FileSystem, path: &Path, alternate: Option<&Path>) -> [Cont
         Some(Err(error)) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other.unwrap_or(Ok(Vec::new())),
     };
-    [contents, alternate].map(|read| read.map_err(|error| error.to_string()))
+    [contents, alternate].map(|read| read.map_err(ReadError))
 }
 
 #[cfg(test)]

@@ -8,20 +8,23 @@ use super::*;
 
 /// Starts a scripted server. Each accepted connection sends the replies of the next script in turn: `None` closes it,
 /// and after the last reply it hangs. Returns the port and the received requests.
-async fn play(parts: Vec<Vec<Option<&'static str>>>) -> (u16, mpsc::UnboundedReceiver<(usize, String)>) {
+async fn scripted_server(
+    parts: Vec<Vec<Option<&'static str>>>,
+) -> (u16, mpsc::UnboundedReceiver<(usize, String)>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
-    let (tell, told) = mpsc::unbounded_channel();
+    let (sender, requests) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         for (number, part) in parts.into_iter().enumerate() {
             let (mut stream, _) = listener.accept().await.expect("a client");
-            let tell = tell.clone();
+            let sender = sender.clone();
             tokio::spawn(async move {
                 let mut buffer = [0; 1024];
                 for reply in part {
                     let read = stream.read(&mut buffer).await.expect("it stays");
                     let text = String::from_utf8_lossy(&buffer[..read]).replace("\r\n", "|");
-                    let _test_has_ended = tell.send((number, text));
+                    // The test may have ended.
+                    let _ = sender.send((number, text));
                     let Some(reply) = reply else { return };
                     stream.write_all(reply.as_bytes()).await.expect("it stays");
                 }
@@ -29,7 +32,7 @@ async fn play(parts: Vec<Vec<Option<&'static str>>>) -> (u16, mpsc::UnboundedRec
             });
         }
     });
-    (port, told)
+    (port, requests)
 }
 
 fn target(port: u16, credentials: &[&'static str]) -> Target {
@@ -45,7 +48,7 @@ async fn send(connections: &Connections, target: &Target, count: usize) -> Answe
 
 #[tokio::test]
 async fn a_connection_is_reused_only_with_the_same_credentials() {
-    let (port, mut told) = play(vec![
+    let (port, mut requests) = scripted_server(vec![
         vec![Some("+OK\r\n+OK\r\n"), Some("+OK\r\n-ERR no\r\n"), Some("-WRONGPASS no\r\n")],
         vec![Some("+OK\r\n"), Some("+OK\r\n")],
     ])
@@ -64,16 +67,18 @@ async fn a_connection_is_reused_only_with_the_same_credentials() {
     assert_eq!(connections.idle(), 1);
     let login = "*2|$4|AUTH|$6|secret|*2|$6|SELECT|$1|3|";
     for expected in [(0, login), (0, "*1|"), (1, "*2|$6|SELECT|$1|3|"), (1, "*1|"), (0, login)] {
-        let (number, text) = told.recv().await.expect("a request");
+        let (number, text) = requests.recv().await.expect("a request");
         assert_eq!((number, text.as_str()), expected);
     }
 }
 
 #[tokio::test]
 async fn a_connection_that_the_server_has_closed_is_replaced() {
-    let (port, _told) =
-        play(vec![vec![Some("+OK\r\n"), Some("+OK\r\n"), None], vec![Some("+OK\r\n"), Some("+OK\r\n")]])
-            .await;
+    let (port, _requests) = scripted_server(vec![
+        vec![Some("+OK\r\n"), Some("+OK\r\n"), None],
+        vec![Some("+OK\r\n"), Some("+OK\r\n")],
+    ])
+    .await;
     let (connections, target) = (Connections::default(), target(port, &[]));
     for _ in 0..2 {
         assert_eq!(send(&connections, &target, 1).await, Answers { replies: vec![Ok(())], lost: None });
@@ -82,7 +87,7 @@ async fn a_connection_that_the_server_has_closed_is_replaced() {
 }
 
 #[tokio::test]
-async fn an_unresponsive_server_is_given_up() {
+async fn an_unresponsive_server_times_out() {
     let reading = Some(Lost::Reading);
     for (part, replies) in [
         // The target disconnects, sends an invalid reply, or never ends its line.
@@ -91,13 +96,13 @@ async fn an_unresponsive_server_is_given_up() {
         (vec![Some("+OK\r\n"), Some("+OK\r\n:1\r\n")], vec![Ok(())]),
         (vec![None], vec![]),
     ] {
-        let (port, _told) = play(vec![part]).await;
+        let (port, _requests) = scripted_server(vec![part]).await;
         let connections = Connections::default();
         let answers = send(&connections, &target(port, &[]), 2).await;
         assert_eq!((answers, connections.idle()), (Answers { replies, lost: reading }, 0));
     }
     // It hangs.
-    let (port, _told) = play(vec![vec![Some("+OK\r\n"), Some("+OK\r\n")]]).await;
+    let (port, _requests) = scripted_server(vec![vec![Some("+OK\r\n"), Some("+OK\r\n")]]).await;
     let hanging = Target { timeout: Duration::from_millis(50), ..target(port, &[]) };
     let connections = Connections::default();
     let answers = send(&connections, &hanging, 2).await;

@@ -185,7 +185,7 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
 }
 
 #[tokio::test]
-async fn no_route_ignores_a_part_of_a_change() {
+async fn no_route_ignores_an_argument_of_a_change() {
     let (fake, api) = api(Fake::default(), AdminOptions::default());
     let last_call = || fake.calls.lock().expect("calls").pop();
     for (route, valid, _) in ROUTES.iter().filter(|(route, ..)| !route.starts_with("GET")) {

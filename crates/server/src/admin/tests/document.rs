@@ -132,9 +132,9 @@ impl Document {
 
     /// Checks a response against the operation's documented responses.
     fn check(&self, operation: &Value, answer: &TestResponse, line: &str) {
-        let told = &operation["responses"][answer.status.to_string()];
+        let documented = &operation["responses"][answer.status.to_string()];
         let kind = answer.header("content-type").split(';').next().unwrap_or_default();
-        let content = &told["content"][kind];
+        let content = &documented["content"][kind];
         assert!(content.is_object(), "{line}: {} as {kind} is not documented", answer.status);
         if kind == "application/json" {
             assert!(self.allows(&content["schema"], &answer.json()), "{line}: {}", answer.text);
@@ -178,12 +178,12 @@ async fn the_openapi_document_predicts_which_requests_succeed() {
                     mutate(&mut value, &mut rng);
                 }
                 let answer = send(&api, &line("4", query), &[], &value.to_string()).await;
-                let told = format!("QUORATE_SEED={seed} repeats it: {} {value}", line("4", query));
+                let context = format!("QUORATE_SEED={seed} repeats it: {} {value}", line("4", query));
                 if document.allows(body, &value) {
-                    document.check(operation, &answer, &told);
+                    document.check(operation, &answer, &context);
                     allowed += 1;
                 } else {
-                    assert!((400..500).contains(&answer.status), "{told}: {}", answer.text);
+                    assert!((400..500).contains(&answer.status), "{context}: {}", answer.text);
                     answer.problem();
                     refused += 1;
                 }

@@ -21,7 +21,7 @@ pub(super) fn log_range() -> LogRange {
 }
 
 #[tokio::test]
-async fn a_backup_is_made_and_read_from_any_byte_on() {
+async fn a_backup_is_created_and_read_from_any_offset() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     let made = send(&api, "POST /v1/backups", &[], "").await;
     assert_eq!((made.status, &made.json()["id"]), (201, &json!("00-aa")));

@@ -12,13 +12,13 @@ use futures_util::future::join_all;
 use quorate_engine::metrics::Histogram;
 use quorate_engine::{Unbound, listen_at};
 use socket2::{Domain, Socket, Type};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, lookup_host};
 use tokio::time::{Instant, timeout};
 
 use super::finding;
 use crate::ServeOptions;
 use crate::doctor::facts::Latency;
-use crate::doctor::observer::{resolve, slow_lookup};
+use crate::doctor::observer::{failed_lookup, slow_lookup};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::rules::{self, text};
 use crate::doctor::table::{Kind, LOOKUP_TIMEOUT};
@@ -159,11 +159,11 @@ pub(super) async fn peers(options: &ServeOptions) -> Vec<Finding> {
 
 async fn probe(address: &str, from: Option<IpAddr>) -> Probe {
     let started = Instant::now();
-    let found =
-        timeout(RESOLVE_TIMEOUT, resolve(address)).await.unwrap_or_else(|_| Err(slow_lookup(address)));
-    let found = match found {
-        Ok(found) => found,
-        Err(problem) => return Probe { lookup: Some(problem), ..Probe::default() },
+    let unresolved = |problem| Probe { lookup: Some(problem), ..Probe::default() };
+    let found: Vec<SocketAddr> = match timeout(RESOLVE_TIMEOUT, lookup_host(address)).await {
+        Ok(Ok(found)) => found.collect(),
+        Ok(Err(error)) => return unresolved(failed_lookup(address, &error)),
+        Err(_) => return unresolved(slow_lookup(address)),
     };
     let lookup = (started.elapsed() > LOOKUP_TIMEOUT).then(|| slow_lookup(address));
     let probes = join_all(found.into_iter().map(|to| probe_address(to, from))).await;

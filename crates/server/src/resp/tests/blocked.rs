@@ -163,7 +163,7 @@ async fn a_disconnect_is_noticed_behind_pipelined_input() {
 }
 
 #[tokio::test]
-async fn a_killed_client_takes_its_pipeline_with_it() {
+async fn the_pipeline_of_a_killed_client_is_dropped() {
     let served = TestServer::new().await;
     let mut other = served.connect().await;
     for wait in ["BLPOP q 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "BZPOPMIN z 0"] {
@@ -204,14 +204,14 @@ async fn a_blocked_client_does_not_delay_shutdown() {
 }
 
 #[tokio::test]
-async fn a_client_that_was_served_as_the_stop_began_gets_its_element() {
+async fn a_client_unblocked_at_shutdown_gets_its_element() {
     let served = TestServer::new().await;
     let (solo, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
     waiting.send("BLPOP q 0\r\n").await;
     until_blocked(&served, 1).await;
     // Nothing else runs between the two.
     let mut other = Session::new(Arc::clone(&solo), ClientOrigin::default());
-    let _flow = other.execute(&mut [Request::from_args(["RPUSH", "q", "x"])].into()).await;
+    let _ = other.execute(&mut [Request::from_args(["RPUSH", "q", "x"])].into()).await;
     served.shutdown.cancel();
     assert_eq!(waiting.read_to_end().await, SERVED);
     drop(other);

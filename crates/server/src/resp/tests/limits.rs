@@ -93,7 +93,7 @@ async fn an_unauthenticated_client_has_a_low_output_limit() {
     }
     until("the client is cut off", || served.backend.context().clients.is_empty()).await;
     let mut rest = Vec::new();
-    let _end = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
+    let _ = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
     assert_eq!(served.backend.context().output_bytes(), 0);
     served.stop().await;
 }
@@ -127,7 +127,7 @@ async fn a_client_that_does_not_read_holds_bounded_memory() {
     }
     until("the client is cut off", || served.backend.context().clients.is_empty()).await;
     let mut rest = Vec::new();
-    let _end = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
+    let _ = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
     assert!(rest.len() < 2000 * 60_000, "{}", rest.len());
     assert_eq!(served.backend.context().output_bytes(), 0);
     served.stop().await;
@@ -194,7 +194,7 @@ async fn pushes_are_bounded_without_any_setting() {
 }
 
 #[tokio::test]
-async fn no_output_limit_is_too_low_for_a_status() {
+async fn a_status_reply_passes_any_output_limit() {
     let served = TestServer::new().await;
     served.backend.configure(&[("client-output-buffer-limit", "normal 1 1 1")]);
     let mut wire = served.connect().await;

@@ -181,7 +181,7 @@ async fn the_replies_of_one_entry_are_bounded() {
     for client in &mut clients {
         client.send("INCR n\r\nGET k\r\n").await;
     }
-    until("all groups wait", || served.backend.rounds().1 == 41).await;
+    until("all request groups wait", || served.backend.rounds().1 == 41).await;
     served.backend.release();
     assert!(served.client_bytes() <= 2 * SHARE, "{}", served.client_bytes());
     until("the rest fit", || served.client_bytes() <= SHARE).await;

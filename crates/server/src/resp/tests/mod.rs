@@ -104,7 +104,7 @@ impl TestClient {
     async fn read_to_end(&mut self) -> String {
         let mut rest = Vec::new();
         // A reset is fine: only the bytes before it matter.
-        let _end = within(self.stream.read_to_end(&mut rest)).await;
+        let _ = within(self.stream.read_to_end(&mut rest)).await;
         String::from_utf8_lossy(&rest).into_owned()
     }
 }

@@ -90,7 +90,7 @@ async fn a_client_is_unregistered_before_quit_closes_it() {
 }
 
 #[tokio::test]
-async fn a_broken_stream_is_answered_and_closed() {
+async fn a_protocol_error_gets_a_reply_and_closes_the_connection() {
     let served = TestServer::new().await;
     for (bytes, error) in [
         ("*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n", "expected '$', got 'f'"),
@@ -140,7 +140,7 @@ async fn a_client_that_writes_all_before_it_reads_is_served() {
 }
 
 #[tokio::test]
-async fn requests_of_many_clients_are_kept_apart() {
+async fn concurrent_clients_get_their_own_replies() {
     let served = TestServer::new().await;
     let mut tasks = Vec::new();
     for client in 0..20 {

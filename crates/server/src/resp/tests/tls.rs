@@ -57,12 +57,12 @@ async fn exchange(stream: &mut Stream<TcpStream>, request: &[u8], expected: &[u8
 }
 
 #[tokio::test]
-async fn commands_and_large_pipelines_go_through() {
+async fn commands_and_large_pipelines_work_over_tls() {
     let root = tempfile::tempdir().expect("a directory");
     let secure = serve(root.path(), &Authority::new("ours")).await;
     let mut stream = secure.connect("localhost").await;
     exchange(&mut stream, b"PING\r\nSET a 1\r\n", b"+PONG\r\n+OK\r\n").await;
-    // Replies far beyond what a socket and a record take at once, read only after all has been asked.
+    // Replies far beyond what a socket and a record take at once, read only after all requests are sent.
     let value = vec![b'v'; 300_000];
     let mut set = format!("*3\r\n$3\r\nSET\r\n$1\r\nb\r\n${}\r\n", value.len()).into_bytes();
     set.extend_from_slice(&value);
@@ -82,7 +82,7 @@ async fn commands_and_large_pipelines_go_through() {
 }
 
 #[tokio::test]
-async fn certificates_are_renewed_while_clients_stay() {
+async fn certificate_rotation_keeps_clients_connected() {
     let root = tempfile::tempdir().expect("a directory");
     let ca = Authority::new("ours");
     let secure = serve(root.path(), &ca).await;
