@@ -143,11 +143,12 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
 fn write(source: RdbSource, path: &Path) -> io::Result<()> {
     let name = path.file_name().and_then(OsStr::to_str);
     let name = name.ok_or_else(|| io::Error::other("rdb-file must be the path of a file"))?;
-    let dir = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let disk = RealDisk::new(dir)?;
     let partial = format!("{name}{PARTIAL}");
     let written = (|| {
-        let _absent = disk.remove(&partial);
+        // It exists only after an interrupted save.
+        let _ = disk.remove(&partial);
         let mut file = create_in_place_of(path, &dir.join(&partial))?;
         let mut copier = RdbEncoder::new(source, RdbParts::ALL, FieldExpiries::Kept, DrainOrder::Interleaved);
         while let Some(piece) = copier.next_chunk() {
@@ -158,7 +159,7 @@ fn write(source: RdbSource, path: &Path) -> io::Result<()> {
         disk.sync_dir("")
     })();
     if written.is_err() {
-        let _removed = disk.remove(&partial);
+        let _ = disk.remove(&partial);
     }
     written
 }
@@ -176,7 +177,8 @@ fn create_in_place_of(old: &Path, new: &Path) -> io::Result<File> {
         // The node may not belong to that group. The file then stays private, unless everybody could read it.
         let has_group = fchown(&file, None, Some(old.gid())).is_ok();
         if has_group || old.mode() & 0o004 != 0 {
-            let _unsupported = file.set_permissions(old.permissions());
+            // The file system may not support permissions.
+            let _ = file.set_permissions(old.permissions());
         }
     }
     Ok(file)
