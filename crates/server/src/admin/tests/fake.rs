@@ -127,6 +127,6 @@ impl AdminBackend for Fake {
     }
 }
 
-fn empty<T: Default>() -> BoxFuture<'static, T> {
+fn empty<T: Default + Send + 'static>() -> BoxFuture<'static, T> {
     async { T::default() }.boxed()
 }
