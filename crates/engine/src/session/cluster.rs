@@ -20,10 +20,10 @@ impl<B: Backend> Session<B> {
         };
         if !args.is(0, "CLUSTER") {
             // Every node serves every key, so the other three commands have nothing to change.
-            self.reply.ok();
+            self.output.reply.ok();
             return Ok(());
         }
-        emulation.answer(&self.client.origin, args, &mut self.reply)
+        emulation.answer(&self.client.origin, args, &mut self.output.reply)
     }
 
     /// Holds a topology query during an election. Clients send one when they lose the master, and some do not repeat it
@@ -32,8 +32,7 @@ impl<B: Backend> Session<B> {
         let is_query = ["SLOTS", "SHARDS", "NODES"].iter().any(|name| args.is(1, name));
         if is_query && self.backend.context().cluster_emulation().is_some() {
             // Without a leader, the reply shows this node's last known topology.
-            let _confirmed =
-                tokio::time::timeout(ELECTION_TIMEOUT, self.backend.confirm_read(ReadMode::Index)).await;
+            let _ = tokio::time::timeout(ELECTION_TIMEOUT, self.backend.confirm_read(ReadMode::Index)).await;
         }
     }
 }
