@@ -281,6 +281,22 @@ class Program:
         )
 
 
+def deref_targets(workspace: Workspace, crate: Crate, inner: Json) -> Iterator[tuple[str, bool]]:
+    """Yields `*Target` for a type that implements `Deref`, and whether that is hidden.
+
+    One of our own types must be exported to be a target, so that the surface lists its methods too.
+    """
+    for item, block in impls(crate, inner):
+        if block["trait"] and not block["blanket_impl"] and crate.key(block["trait"]["id"])[-1] == "Deref":
+            (target,) = (one for one in map(crate.item, block["items"]) if one["name"] == "Target")
+            renderer = Renderer(workspace, crate)
+            name = renderer.type(target["inner"]["assoc_type"]["type"])
+            exported = {export.key for export in workspace.library.exports}
+            if any(key[0] in workspace.crates for key in renderer.mentioned - exported):
+                sys.exit(f"{renderer.type(block['for'])} exposes {name} through Deref: the library must export it")
+            yield "*" + name.removeprefix(f"{LIBRARY}::"), is_hidden(item)
+
+
 def surface(workspace: Workspace) -> Iterator[str]:
     """Yields each public path with its fields, variants and methods. Further paths of an item refer to the first."""
     for export in workspace.library.exports:
@@ -294,6 +310,7 @@ def surface(workspace: Workspace) -> Iterator[str]:
         parts += map(crate.item, inner.get("variants", inner.get("items", [])))
         found = [(part["name"], is_hidden(part)) for part in parts]
         found += [(member["name"] + "()", hidden) for member, _, hidden in members(crate, inner)]
+        found += deref_targets(workspace, crate, inner)
         shown = sorted(part for part, hidden in found if export.is_hidden or not hidden)
         yield f"{state} {name}" + (f": {' '.join(shown)}" if shown else "")
         if rest := sorted(part for part, hidden in found if hidden and not export.is_hidden):

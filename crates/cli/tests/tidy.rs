@@ -44,7 +44,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("node", &["commands", "engine", "keyspace", "raft", "recovery", "resp", "settings", "storage"]),
+    (
+        "node",
+        &["commands", "engine", "keyspace", "raft", "recovery", "resp", "service", "settings", "storage"],
+    ),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
         "server",

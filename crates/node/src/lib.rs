@@ -1,21 +1,20 @@
 //! Embed Quorate, a highly available, Redis-compatible in-memory store, in a Rust application.
 //!
-//! A [`Node`] is one member of a Raft cluster. Configure it with [`NodeOptions`], start it with [`Node::start`], and
-//! send it Redis commands through a [`Client`]. The client runs in the same process, so the node listens only on its
-//! peer port.
+//! A [`Node`] is one member of a Raft cluster. Configure and start it with a [`NodeBuilder`], and send it Redis
+//! commands through a [`Client`]. The client runs in the same process, so the node listens only on its peer port.
 //!
 //! Any node accepts reads and writes. By default, a write is acknowledged once a quorum has fsynced it, and reads are
 //! linearizable. After an error, [`ClientError::had_no_effect`] reports whether the command is safe to retry.
 //!
 //! ```no_run
-//! use quorate::{Components, Membership, Node, NodeOptions};
+//! use quorate::{Components, Membership, NodeBuilder};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     // A single-node cluster. With three nodes, give each its own number and address, and the same peers.
 //!     let peers = [(1, "127.0.0.1:16379".to_owned())].into();
-//!     let options = NodeOptions::new("data", Membership::Static { number: 1, peers }, "127.0.0.1:16379");
-//!     let node = Node::start(options, Components::real()).await?;
+//!     let builder = NodeBuilder::new("data", Membership::Static { number: 1, peers }, "127.0.0.1:16379");
+//!     let node = builder.leader_priority(50).start(Components::real()).await?;
 //!     node.serving().await?;
 //!
 //!     let client = node.client();
@@ -32,6 +31,8 @@
 
 pub mod admin;
 pub mod backup;
+mod builder;
+mod internals;
 mod node;
 mod released;
 
@@ -45,12 +46,14 @@ pub use quorate_resp::Value;
 pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
 
+pub use self::builder::NodeBuilder;
 pub use self::node::Node;
 
 // The rest are internals that earlier releases exported. `tests/compat/surface.txt` lists every public item.
 
 #[doc(hidden)]
 pub use {
+    self::internals::NodeInternals,
     quorate_engine::{
         Allocator, BindAddress, DeclaredFiles, Extensions, FORMATS, Gauges, LogStats, LogStats as LogFigures,
         ManagedMembership, ProcessMemory, Unbound, check_writable, listen_at,

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
-use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
+use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotReady, Phase};
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
 ///
@@ -22,7 +22,7 @@ use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
-pub struct Node(pub(crate) quorate_engine::Node);
+pub struct Node(pub(crate) NodeInternals);
 
 impl Node {
     /// Starts a node and returns once its peer port is bound. The node then forms or joins its cluster in the
@@ -31,7 +31,7 @@ impl Node {
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        quorate_engine::Node::start(options, components).await.map(Node)
+        NodeInternals::start(options, components).await.map(Node)
     }
 
     /// Waits until the node serves clients.

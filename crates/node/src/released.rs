@@ -16,7 +16,8 @@ use crate::admin::Durability;
 use crate::group::{Failure, RequestGroup, Slot};
 use crate::session::{Admission, Backend, NodeFacts, Reader, ServerContext};
 use crate::{
-    Components, CriticalTasks, Error, Extensions, Gauges, LogStats, Node, NodeOptions, NotReady, ReadMode,
+    Components, CriticalTasks, Error, Extensions, Gauges, LogStats, Node, NodeInternals, NodeOptions,
+    NotReady, ReadMode,
 };
 
 #[doc(hidden)]
@@ -26,7 +27,7 @@ impl Node {
         components: Components,
         extensions: Extensions,
     ) -> Result<Node, Error> {
-        quorate_engine::Node::start_with(options, components, extensions).await.map(Node)
+        NodeInternals::start_with(options, components, extensions).await.map(Node)
     }
 
     pub fn essential(&self) -> &CriticalTasks {
@@ -66,10 +67,9 @@ impl Node {
     }
 }
 
-/// The engine's other methods, which have no guarantee.
 #[doc(hidden)]
 impl Deref for Node {
-    type Target = quorate_engine::Node;
+    type Target = NodeInternals;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -230,4 +230,5 @@ macro_rules! released_backend {
 }
 
 released_backend!(Node);
+released_backend!(NodeInternals);
 released_backend!(InMemoryBackend);

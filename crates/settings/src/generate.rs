@@ -1,4 +1,4 @@
-//! The macros that expand the table: a constant for each row, `EngineSettings`, and `with_settings!` for other crates.
+//! The macros that expand the table: a constant for each row, `EngineSettings`, and macros for other crates.
 
 /// Expands the table. `table.rs` describes the syntax of a row.
 macro_rules! settings {
@@ -28,6 +28,12 @@ macro_rules! settings {
                 $callback! { $($($id => $field: $value $(as $kind)?;)+)+ }
             };
         }
+
+        /// Expands to the name and the description of a constant's setting, as a literal for `#[doc]`.
+        #[macro_export]
+        macro_rules! description {$($(
+            ($id) => { concat!("The setting `", $name, "`.", $($doc),+) };
+        )+)+}
     };
 }
 
@@ -35,7 +41,7 @@ macro_rules! settings {
 macro_rules! engine_settings {
     ($(engine $id:ident => $field:ident: $value:ty;)+) => {
         /// The settings that the node and Raft read, and for which `quorate::NodeOptions` has no field. That struct
-        /// is exhaustive, so it can get none. An embedded node has their defaults.
+        /// is exhaustive, so it can get none. `quorate::NodeBuilder` has a method for each.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub struct EngineSettings {$(
             #[doc = concat!("The value of [`", stringify!($id), "`].")]
@@ -46,6 +52,14 @@ macro_rules! engine_settings {
             fn default() -> Self {
                 Self { $($field: $id.default_value(),)+ }
             }
+        }
+
+        /// Calls a macro with every field of [`EngineSettings`], as `CONSTANT => field: Type;`.
+        #[macro_export]
+        macro_rules! with_engine_settings {
+            ($callback:ident) => {
+                $callback! { $($id => $field: $value;)+ }
+            };
         }
 
         /// Copies the [`EngineSettings`] from a struct that has a field for each setting.

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 pub use self::transaction::Watch;
 use crate::node::Node;
-use crate::session::{ClientOrigin, Flow, ReadMode, Session};
+use crate::session::{Backend, ClientOrigin, Flow, ReadMode, Session};
 
 /// The error of a command sent through a [`Client`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,6 +49,9 @@ impl ClientError {
 
 /// An in-process connection to a [`Node`], with the same guarantees as a network connection. It runs one command at
 /// a time; each clone is a separate connection.
+///
+/// It starts in the node's read mode if that is `index` or `lease`, and otherwise in `index`: its reads are
+/// linearizable unless it sends `CLIENT READMODE LOCAL`.
 ///
 /// ```no_run
 /// # async fn run(node: quorate::Node) -> Result<(), quorate::ClientError> {
@@ -111,7 +114,10 @@ impl Client {
         let origin = ClientOrigin { local: true, fd: -1, ..ClientOrigin::default() };
         let mut session = Session::new(self.node.clone(), origin);
         session.trust();
-        session.set_read_mode(ReadMode::Index);
+        // Released applications and the admin API rely on linearizable reads, even on a node whose default is `local`.
+        if self.node.read_mode() == ReadMode::Local {
+            session.set_read_mode(ReadMode::Index);
+        }
         let mut hello = VecDeque::from([Request::from_args([&b"HELLO"[..], b"3"])]);
         let _greeting = session.execute(&mut hello).await;
         let _greeting = session.take_output();

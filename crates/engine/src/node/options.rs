@@ -65,7 +65,7 @@ pub struct NodeOptions {
     pub secrets: Secrets,
     /// The initial password of the default user in a new cluster. It never overwrites a password that is set later.
     pub first_password: Option<FirstPassword>,
-    /// The default read mode of new connections.
+    /// The default read mode of new connections. A [`Client`](crate::Client) starts in `Index` instead of `Local`.
     pub read_mode: ReadMode,
     /// The maximum staleness of a read in `local` mode.
     pub staleness_max: Duration,

@@ -3,19 +3,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_engine::Node;
 use quorate_engine::session::{Backend, ReadMode};
-use quorate_engine::{Client, Node};
 
 use crate::expiry::cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// An embedded client starts in read mode `index`, whatever the node's default is.
-async fn lease_client(node: &Node) -> Client {
-    let client = node.client();
-    client.execute(&["CLIENT", "READMODE", "LEASE"]).await.expect("a reply");
-    client
-}
 
 /// Repeats a write until dropped.
 async fn keep_writing(node: &Node, request: Vec<&str>) {
@@ -27,7 +20,7 @@ async fn keep_writing(node: &Node, request: Vec<&str>) {
 
 /// Returns once a read was local although an entry was pending from before it began until after it ended.
 async fn read_ahead_of_a_pending_entry(follower: &Node) {
-    let client = lease_client(follower).await;
+    let client = follower.client();
     loop {
         let (before, received) = (follower.metrics(), follower.facts().last_log);
         let reply = client.execute(&["STRLEN", "k"]).await.expect("a reply");
@@ -55,7 +48,7 @@ async fn stays_local_and_sees_its_key(name: &str, policy: &str, other: &[&str], 
     let follower = nodes.iter().find(|node| !leads(node)).expect("a follower");
     let reads = async {
         read_ahead_of_a_pending_entry(follower).await;
-        let (writer, reader) = (leader.client(), lease_client(follower).await);
+        let (writer, reader) = (leader.client(), follower.client());
         for _ in 0..100 {
             let written = writer.execute(own).await.expect("a reply");
             let read = reader.execute(&["STRLEN", "k"]).await.expect("a reply");

@@ -1,0 +1,180 @@
+//! The builder of a node. Its methods take their descriptions and bounds from the settings table.
+//!
+//! Each row that is marked `engine` gets a method by itself. The other rows are mapped to the fields of
+//! [`NodeOptions`] below; that struct is exhaustive, so the mapping does not grow.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_settings::{self as table, EngineSettings, OutOfBounds, Row, description, with_engine_settings};
+
+use crate::{Components, Error, Extensions, LogEngineKind, Membership, Node, NodeOptions, ReadMode};
+
+/// Configures and starts a [`Node`]. The methods are named after the server's settings, and have the same defaults
+/// and bounds.
+///
+/// ```no_run
+/// use std::time::Duration;
+/// use quorate::{Components, Membership, NodeBuilder, ReadMode};
+///
+/// # async fn run() -> Result<(), quorate::Error> {
+/// let peers = (1..=3).map(|number| (number, format!("10.0.0.{number}:16379"))).collect();
+/// let node = NodeBuilder::new("data", Membership::Static { number: 2, peers }, "10.0.0.2:16379")
+///     .secret("the same on all nodes")
+///     .read_mode(ReadMode::Lease)
+///     .election(Duration::from_secs(1))
+///     .leader_priority(50)
+///     .start(Components::real())
+///     .await?;
+/// # Ok(()) }
+/// ```
+///
+/// For an option that has no method, set its field in [`NodeOptions`], and continue with `NodeBuilder::from`.
+/// [`Client`](crate::Client) describes how the read mode applies to it. An embedded node keeps no log for an archive or
+/// for undo, so the limit on that log has no effect.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct NodeBuilder {
+    options: NodeOptions,
+    settings: EngineSettings,
+}
+
+impl From<NodeOptions> for NodeBuilder {
+    fn from(options: NodeOptions) -> NodeBuilder {
+        NodeBuilder { options, settings: EngineSettings::default() }
+    }
+}
+
+impl NodeBuilder {
+    /// Returns a builder with production defaults for everything except the three given values.
+    pub fn new(
+        data_dir: impl Into<PathBuf>,
+        membership: Membership,
+        peer_bind: impl Into<String>,
+    ) -> NodeBuilder {
+        NodeOptions::new(data_dir, membership, peer_bind).into()
+    }
+
+    /// Sets the shared secret that the nodes use to authenticate each other.
+    pub fn secret(mut self, secret: impl Into<Vec<u8>>) -> NodeBuilder {
+        self.options.secret = Some(secret.into());
+        self
+    }
+
+    /// Sets the address advertised to other nodes. Defaults to the first address of `peer_bind`.
+    pub fn announce_peer(mut self, address: impl Into<String>) -> NodeBuilder {
+        self.options.announce.peer = address.into();
+        self
+    }
+
+    /// Checks the settings, and starts the node as [`Node::start`] does.
+    ///
+    /// # Errors
+    /// Those of [`Node::start`]. An invalid setting is reported as [`Error::System`] with the kind `InvalidInput`,
+    /// before the data directory is touched.
+    pub async fn start(self, components: Components) -> Result<Node, Error> {
+        self.check_options().and_then(|()| self.check_settings()).map_err(invalid)?;
+        let NodeOptions { election, heartbeat, .. } = self.options;
+        if election < heartbeat.saturating_mul(3) {
+            return Err(invalid(format!(
+                "election: {election:?} is less than three heartbeats of {heartbeat:?}; raise election or lower heartbeat"
+            )));
+        }
+        let mut extensions = Extensions::default();
+        extensions.settings = self.settings;
+        Node::start_with(self.options, components, extensions).await
+    }
+}
+
+fn invalid(problem: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    let source = Arc::new(io::Error::new(io::ErrorKind::InvalidInput, problem));
+    Error::System { what: "invalid setting", source }
+}
+
+/// The value of a numeric field, in the unit of its row.
+trait Amount {
+    fn amount(self) -> u64;
+}
+
+impl Amount for u64 {
+    fn amount(self) -> u64 {
+        self
+    }
+}
+
+impl Amount for usize {
+    fn amount(self) -> u64 {
+        self as u64
+    }
+}
+
+impl Amount for Duration {
+    fn amount(self) -> u64 {
+        u64::try_from(self.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+macro_rules! setter {
+    ($row:ident => $method:ident: $type:ty = $($field:ident).+) => {
+        #[doc = description!($row)]
+        pub fn $method(mut self, value: $type) -> NodeBuilder {
+            self.$($field).+ = value;
+            self
+        }
+    };
+}
+
+macro_rules! engine_setters {
+    ($($row:ident => $field:ident: $type:ty;)+) => {
+        impl NodeBuilder {
+            $(setter!($row => $field: $type = settings.$field);)+
+
+            fn check_settings(&self) -> Result<(), OutOfBounds> {
+                $(table::$row.check_bounds(&self.settings.$field)?;)+
+                Ok(())
+            }
+        }
+    };
+}
+
+macro_rules! numeric_setters {
+    ($($row:ident => $method:ident: $type:ty = $($field:ident).+;)+) => {
+        impl NodeBuilder {
+            $(setter!($row => $method: $type = $($field).+);)+
+
+            fn check_options(&self) -> Result<(), OutOfBounds> {
+                $(table::$row.check(self.$($field).+.amount())?;)+
+                Ok(())
+            }
+        }
+    };
+}
+
+impl NodeBuilder {
+    setter!(RDB_FILE => rdb_file: Option<PathBuf> = options.rdb_file);
+    setter!(BIND_OUTGOING => bind_outgoing: Option<IpAddr> = options.bind_outgoing);
+    setter!(READ_MODE => read_mode: ReadMode = options.read_mode);
+    setter!(LOG_ENGINE => log_engine: LogEngineKind = options.log_engine);
+}
+
+numeric_setters! {
+    STALENESS_MAX => staleness_max: Duration = options.staleness_max;
+    HEARTBEAT => heartbeat: Duration = options.heartbeat;
+    ELECTION => election: Duration = options.election;
+    HOLD_MAX => hold_max: Duration = options.limits.hold;
+    DRAIN_MAX => drain_max: Duration = options.drain_max;
+    HOLD_BYTES_MAX => hold_bytes_max: usize = options.limits.waiting_bytes_max;
+    BATCH_REQUESTS_MAX => batch_requests_max: usize = options.limits.batch_groups_max;
+    BATCH_BYTES_MAX => batch_bytes_max: usize = options.limits.batch_bytes_max;
+    BATCHES_IN_FLIGHT_MAX => batches_in_flight_max: usize = options.limits.batches_in_flight_max;
+    PROCESS_MEMORY_MAX => process_memory_max: u64 = options.process_memory_max;
+    SEGMENT_BYTES => segment_bytes: u64 = options.segment_bytes;
+    SNAPSHOT_LOG_BYTES => snapshot_log_bytes: u64 = options.snapshot_log_bytes;
+    LOG_KEPT_BYTES_MAX => log_kept_bytes_max: u64 = options.log_kept_bytes_max;
+    SNAPSHOT_SEND_BYTES_PER_SECOND => snapshot_send_bytes_per_second: u64 = options.snapshot_send_bytes_per_second;
+}
+
+with_engine_settings!(engine_setters);
