@@ -1,6 +1,7 @@
-//! Compares the current interfaces with the compatibility lists of each release, `tests/compat/VERSION/`.
+//! Compares the current interfaces with those of each release, which are listed in `tests/compat/lists/`.
 //!
-//! A list has one `SUBJECT: FACT` per line. A fact's first words determine which changes are compatible:
+//! Each line of a list is `SUBJECT: FACT`, after a column with the version that added it. A fact's first words
+//! determine which changes are compatible:
 //!
 //! | fact | compatible change |
 //! |---|---|
@@ -9,30 +10,33 @@
 //! | `in order A, B, …` | Items may be inserted anywhere. |
 //! | any other | None. |
 //!
-//! A new subject must be added to a list. `QUORATE_RELEASE=VERSION` writes the lists of that version if all others
-//! hold. `next` also includes the additions since the last release.
+//! A new subject must be added to a list. `QUORATE_RELEASE=VERSION` records the current facts under that version, unless
+//! they break another one. The version `next` stands for the changes since the last release.
 
-use std::collections::BTreeSet;
+mod list;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Checks the current facts against every release's list of this name.
+use self::list::List;
+
+/// Checks the current facts against every release in the list of this name.
 ///
 /// # Panics
 /// On an incompatible change. The message names each one, and the kind of `user` that it breaks.
 pub fn keep(name: &str, user: &str, now: &[String]) {
-    let mut found = Vec::new();
-    for (path, list) in lists(name) {
-        let path = path.strip_prefix(root()).unwrap_or(&path).display().to_string();
-        found.extend(broken(&list, now).iter().map(|what| format!("{user} that uses {what} ({path})")));
-    }
+    let mut list = read(name);
+    let found: Vec<_> = broken_since(&list, now)
+        .iter()
+        .map(|(what, version)| format!("{user} that uses {what} ({name}, since {version})"))
+        .collect();
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
-    if let Some(version) = std::env::var_os("QUORATE_RELEASE") {
-        let folder = released().join(version);
-        fs::create_dir_all(&folder).expect("a folder for the lists");
-        fs::write(folder.join(name), now.join("\n") + "\n").expect("a list can be written");
+    if let Ok(version) = std::env::var("QUORATE_RELEASE") {
+        list.record(&version, now);
+        fs::write(path(name), list.to_string()).expect("a list can be written");
     }
-    assert!(!lists(name).is_empty(), "no release has a list called {name}");
+    assert!(!list.versions().is_empty(), "there is no list called {name}");
 }
 
 /// Like [`keep`], for lists whose subjects are the same in every run.
@@ -52,25 +56,29 @@ fn unlisted<'a>(listed: &BTreeSet<String>, now: &'a [String]) -> BTreeSet<&'a st
     now.iter().map(|line| parts(line).0).filter(|subject| !known.contains(subject)).collect()
 }
 
-/// Returns all lines of the lists with this name.
+/// Returns the lines of all versions in the list of this name.
 pub fn lines(name: &str) -> BTreeSet<String> {
-    lists(name).iter().flat_map(|(_, list)| list.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
+    read(name).lines().map(str::to_owned).collect()
 }
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+fn path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat/lists").join(name)
 }
 
-fn released() -> PathBuf {
-    root().join("tests/compat")
+/// Returns the list of this name, which is empty until it is first written.
+fn read(name: &str) -> List {
+    List::parse(&fs::read_to_string(path(name)).unwrap_or_default())
 }
 
-/// Returns each release's list of this name, with its path.
-fn lists(name: &str) -> Vec<(PathBuf, String)> {
-    let folders = fs::read_dir(released()).into_iter().flatten().flatten();
-    let mut paths: Vec<_> = folders.map(|folder| folder.path().join(name)).collect();
-    paths.sort();
-    paths.into_iter().filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?))).collect()
+/// Returns each incompatible change, with the first version that it breaks.
+fn broken_since<'a>(list: &'a List, now: &[String]) -> BTreeMap<String, &'a str> {
+    let mut found = BTreeMap::new();
+    for version in list.versions() {
+        for what in broken(&list.lines_of(version), now) {
+            found.entry(what).or_insert(version);
+        }
+    }
+    found
 }
 
 /// Splits a line into subject and fact.
@@ -78,9 +86,8 @@ fn parts(line: &str) -> (&str, &str) {
     line.split_once(": ").unwrap_or((line, ""))
 }
 
-/// Describes each incompatible change since `list`.
-fn broken(list: &str, now: &[String]) -> Vec<String> {
-    let released: BTreeSet<&str> = list.lines().collect();
+/// Describes each incompatible change to the lines of one release.
+fn broken(released: &BTreeSet<&str>, now: &[String]) -> Vec<String> {
     let subjects: BTreeSet<&str> = released.iter().map(|line| parts(line).0).collect();
     let present: BTreeSet<&str> = now.iter().map(String::as_str).collect();
     let facts = |subject: &str| -> Vec<&str> {
@@ -96,7 +103,7 @@ fn broken(list: &str, now: &[String]) -> Vec<String> {
         };
         (!fact.starts_with("needs ")).then(|| format!("\"{line}\" would stop working: {why}"))
     });
-    let new = present.difference(&released).filter_map(|line| {
+    let new = present.difference(released).filter_map(|line| {
         let (subject, fact) = parts(line);
         let surprises = fact.starts_with("needs ") && subjects.contains(subject);
         surprises.then(|| format!("\"{subject}\" would stop working: now it {fact}"))
@@ -139,7 +146,7 @@ mod tests {
         assert!(old.is_empty() || LIST.lines().any(|line| line == old), "{old}");
         let rest = LIST.lines().filter(|line| *line != old);
         let now: Vec<String> = rest.chain(new.iter().copied()).map(str::to_owned).collect();
-        broken(LIST, &now)
+        broken(&LIST.lines().collect(), &now)
     }
 
     #[test]
@@ -162,6 +169,19 @@ mod tests {
         let listed = LIST.lines().map(str::to_owned).collect();
         let now = ["set: option XX", "put: needs key", "put: option NX"].map(str::to_owned);
         assert_eq!(unlisted(&listed, &now), ["put"].into());
+    }
+
+    #[test]
+    fn a_change_names_the_first_version_that_it_breaks() {
+        let list = List::parse(
+            "0.1.0\tget: a command\n0.1.0..0.3.0\tget: needs key\n0.2.0\tset: a command\nnext\tput: a command\n",
+        );
+        let now = ["get: a command", "get: needs key", "put: a command"].map(str::to_owned);
+        let expected = [
+            ("\"get\" would stop working: now it needs key".to_owned(), "0.3.0"),
+            ("\"set: a command\" would stop working: it is gone".to_owned(), "0.2.0"),
+        ];
+        assert_eq!(broken_since(&list, &now), BTreeMap::from(expected));
     }
 
     #[test]
