@@ -80,7 +80,7 @@ fn precedence(version: &str) -> (Vec<u32>, bool, String) {
         return (vec![u32::MAX], true, String::new());
     }
     let (numbers, suffix) = version.split_once('-').unwrap_or((version, ""));
-    let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("invalid version {version:?}"));
+    let number = |text: &str| text.parse::<u32>().unwrap_or_else(|_| panic!("invalid version {version:?}"));
     (numbers.split('.').map(number).collect(), suffix.is_empty(), suffix.to_owned())
 }
 
