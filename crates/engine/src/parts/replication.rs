@@ -92,7 +92,7 @@ impl Replication {
     }
 
     /// Shuts Raft down. If it is stuck on a full disk, closes the log to unblock it.
-    pub(super) async fn shut_down_raft(&self) {
+    pub(crate) async fn shut_down_raft(&self) {
         let mut ended = std::pin::pin!(self.raft.shutdown());
         if tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, &mut ended).await.is_ok() {
             return;
