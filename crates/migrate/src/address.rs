@@ -1,7 +1,11 @@
 //! The address of a Redis server as people type it or copy it from an application's settings.
 //!
+//! A URL parser would reject or change what is accepted here: a password with an unescaped `/`, `?`, `#` or `+`, an IPv6
+//! host without brackets, and an address without a scheme.
+//!
 //! Invariant: an error never shows credentials or control characters.
 
+use percent_encoding::percent_decode_str;
 use quorate_settings::HostPort;
 use quorate_tls::Client;
 
@@ -92,11 +96,7 @@ impl Address {
 
     /// Returns `host:port`, without credentials.
     pub fn name(&self) -> String {
-        if self.host.contains(':') {
-            format!("[{}]:{}", self.host, self.port)
-        } else {
-            format!("{}:{}", self.host, self.port)
-        }
+        HostPort { host: &self.host, port: self.port }.to_string()
     }
 }
 
@@ -120,21 +120,10 @@ fn uses_tls(scheme: &str) -> Result<bool, &'static str> {
 }
 
 fn percent_decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((&byte, behind)) = rest.split_first() {
-        rest = behind;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let (digits, behind) = rest.split_at_checked(2)?;
-        // `from_str_radix` would accept a sign.
-        digits.iter().all(u8::is_ascii_hexdigit).then_some(())?;
-        bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
-        rest = behind;
-    }
-    String::from_utf8(bytes).ok()
+    let bytes: Vec<u8> = percent_decode_str(text).collect();
+    // The library copies a `%` that starts no escape. Each valid escape is two bytes longer than its result.
+    let is_valid = bytes.len() + 2 * text.matches('%').count() == text.len();
+    String::from_utf8(bytes).ok().filter(|_| is_valid)
 }
 
 #[cfg(test)]
@@ -152,6 +141,7 @@ mod tests {
         assert_eq!((tls("rediss://a"), tls("redis://a"), tls("a")), (Some(true), Some(false), Some(false)));
         assert_eq!(parse("[::1]:7"), plain("[::1]:7"));
         assert_eq!(parse("::1"), plain("[::1]:6379"));
+        assert_eq!(parse("redis://[fe80::1%eth0]:7"), plain("[fe80::1%eth0]:7"));
         for here in ["7001", ":7001", "redis://7001", "redis://:7001"] {
             assert_eq!(parse(here), plain("127.0.0.1:7001"), "{here}");
         }
@@ -159,7 +149,9 @@ mod tests {
             |user: Option<&str>| Some(("a:1".to_owned(), user.map(str::to_owned), Some("p@:".to_owned())));
         assert_eq!(parse("redis://:p%40%3a@a:1/"), with(None));
         assert_eq!(parse("redis://u:p%40%3A@a:1"), with(Some("u")));
-        for wrong in ["", "a:x", "70000", "redis://a/b/c", "redis://:%4@a", "redis://:%+4@a"] {
+        for wrong in
+            ["", "a:x", "70000", "redis://a/b/c", "redis://:%4@a", "redis://:%+4@a", ":%%41@a", ":%ff@a"]
+        {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }
@@ -172,6 +164,10 @@ mod tests {
             ("REDIS://a:1/3/", false, None, 3),
             ("valkeys://:p/?@a:1/0", true, Some("p/?"), 0),
             ("tcp://a:1?database=2&password=p%40", false, Some("p@"), 2),
+            ("redis://u:#[é] +:@\\@a:1", false, Some("#[é] +:@\\"), 0),
+            ("%2541%C3%a9%00@a:1/2", false, Some("%41é\0"), 2),
+            ("redis://:@a:1", false, Some(""), 0),
+            ("a:1?password=a+b=#", false, Some("a+b=#"), 0),
             ("redis://a:1/?ssl=True", true, None, 0),
         ] {
             let (address, found) = Address::parse_with_database(text).expect(text);

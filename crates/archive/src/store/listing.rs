@@ -6,6 +6,12 @@
 //! The library also rejects a whole listing for one key that is not a valid path, so such keys are masked.
 
 use std::borrow::Cow;
+use std::ops::Range;
+
+use object_store::path::Path;
+use quick_xml::Reader;
+use quick_xml::escape::unescape;
+use quick_xml::events::Event;
 
 /// The start of a token that holds a marker. It needs no escaping in XML or in a URL.
 const MARKER_TOKEN: &str = "quorate-marker-";
@@ -32,12 +38,12 @@ pub(crate) fn check<'a>(page: &'a str, requested: Option<&str>) -> Result<Cow<'a
         return Ok(page.into());
     }
     // A server that ignores the position would send the same page forever.
-    let advances = |token: &str| requested != Some(&token.replace("&amp;", "&"));
+    let advances = |token: &str| requested != Some(&*unescape(token).unwrap_or(token.into()));
     if let Some(token) = last_element(page, "NextContinuationToken") {
         return if advances(token) { Ok(page.into()) } else { Err(Problem::Truncated) };
     }
     // Only a listing with a delimiter must state its marker.
-    let last_key = || last_element(page, "Key").filter(|_| !page.contains("<CommonPrefixes>"));
+    let last_key = || last_element(page, "Key").filter(|_| texts(page, &["CommonPrefixes"]).next().is_none());
     let token =
         last_element(page, "NextMarker").or_else(last_key).map(|marker| format!("{MARKER_TOKEN}{marker}"));
     let token = token.filter(|token| advances(token)).ok_or(Problem::Truncated)?;
@@ -51,36 +57,15 @@ pub(crate) fn check<'a>(page: &'a str, requested: Option<&str>) -> Result<Cow<'a
 
 /// Masks the keys and prefixes of a page that have an empty or relative segment, or a control character.
 pub(super) fn mask_invalid_keys(page: &str) -> String {
-    let mut masked = String::with_capacity(page.len());
-    for element in page.split_inclusive('<') {
-        let key = ["Key>", "Prefix>"].iter().find_map(|tag| element.strip_prefix(tag)?.strip_suffix('<'));
-        match key.and_then(|key| Some(key.len() - valid_bytes(key)?)) {
-            Some(rest_bytes) => masked.extend([&element[..element.len() - 1 - rest_bytes], MASKED, "<"]),
-            None => masked.push_str(element),
-        }
+    let is_valid = |escaped: &str| unescape(escaped).is_ok_and(|key| Path::parse(key).is_ok());
+    let (mut masked, mut copied) = (String::with_capacity(page.len()), 0);
+    for text in texts(page, &["Key", "Prefix"]).filter(|text| !is_valid(&page[text.clone()])) {
+        let ends = page[text.clone()].match_indices('/').map(|(slash, _)| text.start + slash + 1);
+        let valid_end = ends.take_while(|end| is_valid(&page[text.start..*end])).last();
+        masked.extend([&page[copied..valid_end.unwrap_or(text.start)], MASKED]);
+        copied = text.end;
     }
-    masked
-}
-
-/// Returns the offset of the first invalid segment of an escaped key. A slash at its start or end is valid.
-fn valid_bytes(key: &str) -> Option<usize> {
-    let is_control_reference = |reference: &str| {
-        let number = reference.split(';').next().unwrap_or_default();
-        let code = number.strip_prefix('x').map_or(number.parse(), |hex| u8::from_str_radix(hex, 16));
-        code.is_ok_and(|code| code.is_ascii_control())
-    };
-    let mut offset = usize::from(key.starts_with('/'));
-    for segment in key[offset..].split_inclusive('/') {
-        let name = segment.strip_suffix('/').unwrap_or(segment);
-        if matches!(name, "" | "." | "..")
-            || name.contains(|character: char| character.is_ascii_control())
-            || name.split("&#").skip(1).any(is_control_reference)
-        {
-            return Some(offset);
-        }
-        offset += segment.len();
-    }
-    None
+    masked + &page[copied..]
 }
 
 /// Returns the continuation token of a request.
@@ -101,7 +86,29 @@ pub(super) fn marker_query(query: &str) -> Option<String> {
 
 /// Returns the text of the last element with this name, unless it is empty. The text stays escaped.
 fn last_element<'a>(page: &'a str, name: &str) -> Option<&'a str> {
-    Some(page.rsplit_once(&format!("<{name}>"))?.1.split_once('<')?.0).filter(|text| !text.is_empty())
+    texts(page, &[name]).last().map(|text| &page[text]).filter(|text| !text.is_empty())
+}
+
+/// Locates the text at the start of each element that has one of these names. It stops at malformed XML, which the
+/// library then rejects.
+fn texts(page: &str, names: &[&str]) -> impl Iterator<Item = Range<usize>> {
+    let mut reader = Reader::from_str(page);
+    // A key that is not escaped properly is masked.
+    reader.config_mut().allow_dangling_amp = true;
+    std::iter::from_fn(move || {
+        loop {
+            match reader.read_event().ok()? {
+                Event::Start(tag)
+                    if names.iter().any(|name| name.as_bytes() == tag.local_name().as_ref()) =>
+                {
+                    let start = page.len() - reader.get_ref().len();
+                    return Some(start..start + page[start..].find('<')?);
+                }
+                Event::Eof => return None,
+                _ => {}
+            }
+        }
+    })
 }
 
 #[cfg(test)]
@@ -119,7 +126,11 @@ mod tests {
             ("a/b\n", Some("a/")),
             ("a/b&#13;", Some("a/")),
             ("a/&#x1;b", Some("a/")),
+            ("a/&#0;b", Some("a/")),
+            ("a//b&c", Some("a/")),
             ("a/it&#39;s/..b/", None),
+            ("a&#x2F;é&amp;b", None),
+            ("<![CDATA[a&b]]>", None),
             ("/a", None),
             ("", None),
         ] {
@@ -130,12 +141,26 @@ mod tests {
     }
 
     #[test]
+    fn the_pages_of_all_servers_pass_unchanged() {
+        for page in [
+            "<ListBucketResult/>",
+            "<ListBucketResult><Prefix/>\n<Prefix></Prefix></ListBucketResult>\0<",
+            "\u{feff}<?xml version=\"1.0\"?>\n<ListBucketResult xmlns=\"a>b\"><Key>é</Key></ListBucketResult>",
+            "<ListObjectsV2Output><IsTruncated> false </IsTruncated></ListObjectsV2Output>",
+            "<A><NextContinuationToken>&amp;</NextContinuationToken><IsTruncated>True</IsTruncated></A>",
+        ] {
+            assert_eq!(check(page, None).map(|page| mask_invalid_keys(&page)).as_deref(), Ok(page));
+        }
+    }
+
+    #[test]
     fn a_truncated_page_continues_or_fails() {
         let (keys, empty_token) =
             ("<Key>a</Key><Key>b</Key>", "<NextContinuationToken/><NextMarker>m</NextMarker>");
         for (elements, requested, expected) in [
             ("<NextContinuationToken>t</NextContinuationToken>", None, Some("t")),
             ("<NextContinuationToken>t</NextContinuationToken>", Some("t"), None),
+            ("<NextContinuationToken>&lt;&amp;</NextContinuationToken>", Some("<&"), None),
             (empty_token, None, Some("quorate-marker-m")),
             (keys, Some("quorate-marker-a"), Some("quorate-marker-b")),
             (keys, Some("quorate-marker-b"), None),
