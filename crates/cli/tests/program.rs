@@ -15,14 +15,11 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
-use quorate_engine::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
-use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
+use quorate_engine::admin::{Call, ClusterStatus, Done, Refusal, RefusalKind};
 use quorate_server::Secret;
-use quorate_server::admin::{self, AdminBackend, AdminOptions, BackupPart, Limits, router, run};
+use quorate_server::admin::{self, AdminBackend, AdminOptions, Limits, router, run};
 use quorate_tls::{ClientCertificates, Protocols, Server, ServerOptions};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -59,36 +56,7 @@ struct Fake {
     no_quorum: bool,
 }
 
-/// Implements the methods that no test of the command line reaches.
-macro_rules! unused {
-    ($($name:ident($($argument:ty),*) -> $result:ty;)+) => {$(
-        fn $name(&self, $(_: $argument),*) -> $result {
-            panic!("unexpected call of {}", stringify!($name))
-        }
-    )+};
-}
-
 impl AdminBackend for Fake {
-    unused! {
-        accept_loss() -> Result<bool, Refusal>;
-        archive() -> BoxFuture<'_, quorate_server::ArchiveStatus>;
-        bug_report() -> BoxFuture<'_, admin::BugReport>;
-        clients(admin::ClientFilter) -> BoxFuture<'_, admin::ClientList>;
-        commands() -> BoxFuture<'_, admin::CommandTable>;
-        doctor() -> BoxFuture<'_, quorate_server::doctor::Report>;
-        history(Option<u16>) -> BoxFuture<'_, admin::History>;
-        hot_keys() -> BoxFuture<'_, admin::ClusterHotKeys>;
-        key_browser() -> &admin::KeyBrowser;
-        log_entries(u64) -> BoxFuture<'_, Result<Bytes, Refusal>>;
-        log_range() -> BoxFuture<'_, Result<quorate_engine::cluster_log::LogRange, Refusal>>;
-        report() -> BoxFuture<'_, NodeReport>;
-        reset_default_user(quorate_commands::PasswordHash) -> BoxFuture<'_, Result<Done, Refusal>>;
-        restore_keys(Vec<KeyRestore>) -> BoxFuture<'_, Result<RestoreOutcome, Refusal>>;
-        stats() -> BoxFuture<'_, admin::ClusterStats>;
-        stream_backup() -> BoxFuture<'_, Result<BoxStream<'static, std::io::Result<Bytes>>, Refusal>>;
-        users() -> BoxFuture<'_, Result<quorate_commands::Users, Refusal>>;
-    }
-
     fn status(&self) -> BoxFuture<'_, admin::StatusResponse> {
         let status = ClusterStatus {
             cluster: "abcd".into(),
@@ -113,29 +81,14 @@ impl AdminBackend for Fake {
         };
         async { answer }.boxed()
     }
-    fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>> {
-        async { Err(Refusal { kind: RefusalKind::Unavailable, detail: "no backup here".into() }) }.boxed()
-    }
-    fn read_backup(&self, id: String, _: u64) -> BoxFuture<'_, Result<BackupPart, Refusal>> {
-        async { Err(Refusal { kind: RefusalKind::NotFound, detail: id }) }.boxed()
-    }
-    fn slow_requests(&self) -> BoxFuture<'_, quorate_engine::metrics::SlowRequests> {
-        async { Default::default() }.boxed()
-    }
-    fn metrics_text(&self) -> String {
-        String::new()
-    }
     fn live(&self) -> bool {
         true
     }
     fn ready(&self) -> Result<(), quorate_engine::NotReady> {
         Ok(())
     }
-    fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {
-        async { Ok(BTreeMap::new()) }.boxed()
-    }
-    fn set_settings(&self, _: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
-        async { Ok(Done { changed: false, message: String::new(), nodes: vec![] }) }.boxed()
+    fn users(&self) -> BoxFuture<'_, Result<quorate_commands::Users, Refusal>> {
+        panic!("these tests send no Redis login")
     }
 }
 

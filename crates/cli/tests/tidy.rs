@@ -87,7 +87,8 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("object_store", &["archive"]),
     ("reqwest", &["archive"]),
     ("axum", &["server"]),
-    ("utoipa", &["server"]),
+    // The others derive schemas, behind a feature that only the server enables.
+    ("utoipa", &["engine", "recovery", "server"]),
     ("utoipa-axum", &["server"]),
     ("clap", &["cli"]),
     ("clap_complete", &["cli"]),

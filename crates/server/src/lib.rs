@@ -12,7 +12,6 @@ mod inspect;
 mod lifecycle;
 mod metrics;
 mod multi_listener;
-mod node_admin;
 mod options;
 mod ports;
 pub mod resp;
@@ -26,9 +25,9 @@ mod task_group;
 #[cfg(test)]
 mod test_node;
 
+pub use admin::settings::is_cluster_setting;
 pub use archiver::{ArchiveBranch, ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};
 pub use metrics::LOG_LINES_DROPPED;
-pub use node_admin::is_cluster_setting;
 pub use options::{
     Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerPattern, PeerTls, ReadMode,
     Roles, ServeOptions, TlsAuthClients, is_this_host,

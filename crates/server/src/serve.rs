@@ -19,13 +19,12 @@ use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::{self, AdminOptions};
+use crate::admin::{self, AdminOptions, LocalNode};
 use crate::cluster::{Emulation, TlsPort};
 use crate::control_runtime::ControlRuntime;
 use crate::descriptors::ConnectionLimit;
 use crate::lifecycle;
 use crate::multi_listener::MultiListener;
-use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
 use crate::secret::{is_world_readable, password};
 use crate::secret_file::{self, SecretFile};
@@ -233,15 +232,15 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         if let Some(report) = hooks.status.clone() {
             admin.run("status", lifecycle::report_status(node.clone(), report));
         }
-        let backend = Arc::new(NodeAdmin::new(node.clone(), hooks, all, services.archiver.clone()));
+        let local = LocalNode::layer(node.clone(), hooks, all, services.archiver.clone());
         if let Some(listener) = ports.probes {
             admin.tasks.spawn(
                 "probe port",
-                admin::run_probe_port(adopt(listener)?, backend.clone(), admin.stop.clone()),
+                admin::run_probe_port(adopt(listener)?, local.clone(), admin.stop.clone()),
             );
         }
         if let Some(listener) = ports.admin {
-            let router = admin::router(backend, &admin_options);
+            let router = admin::router(Arc::new(node.clone()), &admin_options).layer(local);
             let serving = admin::run_port(
                 adopt(listener)?,
                 tls.admin,

@@ -1,4 +1,4 @@
-//! A cluster of one node in the test's own process, for tests of the background services.
+//! A cluster of one node in the test's own process, for tests of the background services and the admin API.
 
 use std::path::Path;
 

@@ -3,7 +3,8 @@
 //! Any node accepts a call and forwards it to the leader. Every call is idempotent or reports what it changed.
 //!
 //! These types are JSON both in the API and between nodes, so that a mixed-version cluster can be administered. Their
-//! field names must not change.
+//! field names must not change. `serde(default)` lets a field be missing from an older version; `schema(required)`
+//! documents that this version always sends it.
 
 use std::collections::BTreeMap;
 
@@ -101,20 +102,26 @@ impl Call {
 
 /// Where a node listens, as `host:port`; empty where it does not.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Addresses {
     /// Peer protocol.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub peer: String,
     /// RESP, as announced to clients.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub resp: String,
     /// The admin HTTP API.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub admin: String,
     /// The Sentinel façade.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub sentinel: String,
 }
 
 /// The result of a successful call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Done {
     /// Whether anything changed.
     pub changed: bool,
@@ -122,11 +129,13 @@ pub struct Done {
     pub message: String,
     /// The nodes that the call was about, for example the id given to an added node.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub nodes: Vec<u64>,
 }
 
 /// A backup that a node has created and serves for a limited time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Backup {
     /// Its name.
     pub id: String,
@@ -170,6 +179,7 @@ pub enum RefusalKind {
 
 /// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// The leader.
@@ -186,6 +196,7 @@ pub enum Role {
 
 /// The cluster as one node sees it, with the reports of the nodes that it could reach.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterStatus {
     /// The cluster's id in hexadecimal; empty before it has formed.
     pub cluster: String,
@@ -203,8 +214,10 @@ pub struct ClusterStatus {
     pub joint: bool,
     /// The cluster's feature level, which all members support.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub feature_level: u32,
     /// The members, by id.
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, NodeStatus>))]
     pub nodes: BTreeMap<u64, NodeStatus>,
 }
 
@@ -248,6 +261,7 @@ impl Serialize for ClusterStatus {
 
 /// One member of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeStatus {
     /// Its id in the cluster; a node that lost its disk comes back under a new one.
     pub id: u64,
@@ -265,6 +279,7 @@ pub struct NodeStatus {
     pub report: Option<NodeReport>,
     /// Why it did not reply, as far as the queried node knows; empty if it did.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub trouble: String,
     /// For a voter: how many milliseconds its wall clock is ahead of cluster time (negative if behind), if the queried
     /// node knows.
@@ -274,6 +289,7 @@ pub struct NodeStatus {
 
 /// A node's report on itself.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeReport {
     /// The version of its binary.
     pub version: String,
@@ -309,6 +325,7 @@ pub struct NodeReport {
     pub draining: bool,
     /// The highest feature level that its binary supports.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub feature_level: u32,
     /// The process id.
     pub pid: u32,
@@ -338,14 +355,18 @@ impl Acknowledge {
 
 /// The durability of acknowledged writes, as one node sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Durability {
-    /// The setting that the node has applied.
+    /// The setting that the node has applied: `disk` or `memory`.
+    #[cfg_attr(feature = "openapi", schema(required, value_type = String))]
     pub acknowledge: Acknowledge,
     /// Whether the node crashed while it may have held acknowledged writes only in memory, and has not caught up yet.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub in_doubt: bool,
     /// Entries that the node has committed from memory as the leader, since it started.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub memory_commits: u64,
     /// The cluster's latest loss report.
     pub loss: Option<LossReport>,
@@ -354,6 +375,7 @@ pub struct Durability {
 /// A report that acknowledged writes may be missing, because all voters crashed. Times are cluster time, in
 /// milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LossReport {
     /// Writes acknowledged after this time may be missing. It is the timestamp of an entry that survived.

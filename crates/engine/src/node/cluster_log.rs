@@ -38,18 +38,24 @@ const REJECTED: u8 = 1;
 
 /// The committed entries that can be read, and the snapshots from which they continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct LogRange {
     /// The cluster's id in hexadecimal.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub cluster: String,
-    /// The first entry. It is `last + 1` if only a snapshot is left.
+    /// The first entry. From 0, a replay needs no snapshot. It is `last + 1` if only a snapshot is left.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub first: u64,
     /// The last entry.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub last: u64,
     /// The current cluster time, in milliseconds since the Unix epoch.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub time_ms: u64,
     /// The snapshots, oldest first.
+    #[cfg_attr(feature = "openapi", schema(required))]
     pub snapshots: Vec<Backup>,
 }
 

@@ -30,13 +30,16 @@ pub struct KeyRestore {
 
 /// The result of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RestoreOutcome {
     /// A log index that includes all of these writes.
     pub index: u64,
     /// The number of keys that were restored.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub restored: usize,
     /// The number of keys whose version had changed.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub changed: usize,
     /// The keys that got an error reply.
     pub failed: Vec<FailedRestore>,
@@ -44,9 +47,11 @@ pub struct RestoreOutcome {
 
 /// A key that could not be restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct FailedRestore {
     /// Its position in the request.
+    #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub position: usize,
     /// The error reply.
     pub error: String,

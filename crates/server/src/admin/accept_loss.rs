@@ -1,20 +1,22 @@
 //! The route with which an operator accepts a loss of writes.
 
 use axum::Json;
-use axum::extract::State;
 use quorate_engine::admin::Done;
 
-use super::SharedBackend;
-use super::problem::Problem;
-use super::schema::doc;
+use super::backend::Local;
+use super::problem::{JsonResult, Problem, ProblemKind};
 
 /// Let a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an absent
 /// voter has are lost. Acts on the node that receives the request, and works without a leader. Changes nothing unless
 /// that node is in doubt and has no leader. Fails while the node is loading its data.
 #[utoipa::path(post, path = "/v1/node/accept-loss", tag = "operation",
-    responses((status = 200, description = "The result.", body = doc::Done)))]
-pub(super) async fn accept_loss(State(backend): State<SharedBackend>) -> Result<Json<Done>, Problem> {
-    let changed = backend.accept_loss()?;
+    responses((status = 200, description = "The result.", body = Done)))]
+pub(super) async fn accept_loss(local: Local) -> JsonResult<Done> {
+    if local.node.id().is_none() {
+        let detail = "the node is still starting; repeat the request once it has loaded its data";
+        return Err(Problem::new(ProblemKind::Unavailable, detail));
+    }
+    let changed = local.node.accept_loss();
     let message = if changed {
         "the loss is accepted; a majority of voters can now elect a leader"
     } else {

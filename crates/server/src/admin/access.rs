@@ -66,7 +66,7 @@ pub(super) fn is_read(method: &Method) -> bool {
 }
 
 /// Whether Redis clients have admin rights without a password.
-pub(crate) fn is_open(users: &Users) -> bool {
+pub(super) fn is_open(users: &Users) -> bool {
     let default = users.default_user();
     default.is_enabled() && default.needs_no_password() && is_admin(default)
 }

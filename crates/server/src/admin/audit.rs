@@ -18,8 +18,7 @@ use serde_json::Value;
 use super::access::Level;
 use super::owner::Connection;
 use super::registry::required_level;
-use super::routes::SETTINGS;
-use crate::is_cluster_setting;
+use super::settings::is_cluster_setting;
 
 /// Longer request text is truncated.
 const TEXT_BYTES_MAX: usize = 2048;
@@ -45,7 +44,7 @@ impl Audit {
     /// Records the arguments of an authorized request.
     pub(super) fn describe(&self, route: &str, query: Option<&str>, body: Option<Value>) {
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
-        let has_secrets = [SETTINGS, super::default_user::PATH].contains(&route);
+        let has_secrets = [super::settings::PATH, super::default_user::PATH].contains(&route);
         let body = body.map(|body| if has_secrets { redact(body) } else { body });
         self.0.lock().arguments = query + &body.map(|body| format!(" {body}")).unwrap_or_default();
     }

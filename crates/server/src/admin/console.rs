@@ -1,15 +1,16 @@
 //! The web console: its embedded files, and the routes for statistics, commands, clients and keys.
 
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use utoipa_axum::routes;
 
-use super::SharedBackend;
 use super::access::Level;
-use super::problem::{Problem, ProblemKind};
+use super::backend::Local;
+use super::problem::{JsonResult, Problem, ProblemKind};
 use super::registry::Routes;
+use crate::inspect;
 use crate::inspect::clients::{ClientList, ClientQuery};
 use crate::inspect::commands::CommandTable;
 use crate::inspect::history::{History, HistoryQuery};
@@ -112,86 +113,69 @@ async fn console_file(Path(name): Path<String>) -> Result<Response, Problem> {
 /// Get the statistics of all nodes, and the latest elections and membership changes. Works without a quorum.
 #[utoipa::path(get, path = "/v1/stats", tag = "console",
     responses((status = 200, description = "The statistics.", body = ClusterStats)))]
-async fn stats(State(backend): State<SharedBackend>) -> Json<ClusterStats> {
-    Json(backend.stats().await)
+async fn stats(local: Local) -> Json<ClusterStats> {
+    Json(ClusterStats::new(local.node.cluster_metrics().await))
 }
 
 /// Get the throughput, latency, memory, evictions and connections of the last three hours. Works without a quorum.
 #[utoipa::path(get, path = "/v1/history", tag = "console", params(HistoryQuery),
     responses((status = 200, description = "The series.", body = History)))]
-async fn history(State(backend): State<SharedBackend>, Query(query): Query<HistoryQuery>) -> Json<History> {
-    Json(backend.history(query.seconds).await)
+async fn history(local: Local, Query(query): Query<HistoryQuery>) -> Json<History> {
+    Json(inspect::history::collect(&local.node, query.seconds).await)
 }
 
 /// Get the calls of each command and the error replies by code, summed over all nodes. Works without a quorum.
 #[utoipa::path(get, path = "/v1/commands", tag = "console",
     responses((status = 200, description = "The counters.", body = CommandTable)))]
-async fn commands(State(backend): State<SharedBackend>) -> Json<CommandTable> {
-    Json(backend.commands().await)
+async fn commands(local: Local) -> Json<CommandTable> {
+    Json(inspect::commands::collect(&local.node).await)
 }
 
 /// List the most requested keys. A Redis user needs the same permissions as for a listing of keys.
 #[utoipa::path(get, path = "/v1/hot-keys", tag = "console",
     responses((status = 200, description = "The keys.", body = HotKeyList)))]
-async fn hot_keys(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
-) -> Result<Json<HotKeyList>, Problem> {
+async fn hot_keys(local: Local, viewer: Extension<Viewer>) -> JsonResult<HotKeyList> {
     viewer.require("SCAN", &[b"0"])?;
-    Ok(Json(backend.hot_keys().await.seen_by(&viewer)))
+    Ok(Json(inspect::hot_keys::collect(&local.node).await.seen_by(&viewer)))
 }
 
 /// List the clients of all nodes. A Redis user must be allowed to run `CLIENT LIST`.
 #[utoipa::path(get, path = "/v1/clients", tag = "console", params(ClientQuery),
     responses((status = 200, description = "The clients.", body = ClientList)))]
 async fn clients(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
+    local: Local,
+    viewer: Extension<Viewer>,
     Query(query): Query<ClientQuery>,
-) -> Result<Json<ClientList>, Problem> {
+) -> JsonResult<ClientList> {
     viewer.require("CLIENT LIST", &[])?;
-    Ok(Json(backend.clients(query.validate()?).await))
+    Ok(Json(inspect::clients::collect(&local.node, query.validate()?).await))
 }
 
 /// List keys, one page at a time. A Redis user must be allowed to run `SCAN`, and sees the keys on which it may run
 /// `TYPE`.
 #[utoipa::path(get, path = "/v1/keys", tag = "console", params(KeyQuery),
     responses((status = 200, description = "A page of keys.", body = KeyPage)))]
-async fn keys(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
-    Query(query): Query<KeyQuery>,
-) -> Result<Json<KeyPage>, Problem> {
-    Ok(Json(backend.key_browser().list(&viewer, query).await?))
+async fn keys(local: Local, viewer: Extension<Viewer>, Query(query): Query<KeyQuery>) -> JsonResult<KeyPage> {
+    Ok(Json(local.key_browser.list(&viewer, query).await?))
 }
 
 /// Get a key and a page of its value. A Redis user must be allowed to read the whole value.
 #[utoipa::path(get, path = "/v1/key", tag = "console", params(KeyName),
     responses((status = 200, description = "The key, or nulls if it does not exist.", body = KeyDetail)))]
-async fn key(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
-    Query(query): Query<KeyName>,
-) -> Result<Json<KeyDetail>, Problem> {
-    Ok(Json(backend.key_browser().detail(&viewer, query).await?))
+async fn key(local: Local, viewer: Extension<Viewer>, Query(query): Query<KeyName>) -> JsonResult<KeyDetail> {
+    Ok(Json(local.key_browser.detail(&viewer, query).await?))
 }
 
 /// Get the progress and the result of this node's latest search for the largest keys.
 #[utoipa::path(get, path = "/v1/largest-keys", tag = "console",
     responses((status = 200, description = "The latest search.", body = Search)))]
-async fn largest_keys(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
-) -> Result<Json<Search>, Problem> {
-    Ok(Json(backend.key_browser().largest(&viewer)?))
+async fn largest_keys(local: Local, viewer: Extension<Viewer>) -> JsonResult<Search> {
+    Ok(Json(local.key_browser.largest(&viewer)?))
 }
 
 /// Start a background search for the largest keys on this node, unless one is running.
 #[utoipa::path(post, path = "/v1/largest-keys", tag = "console",
     responses((status = 200, description = "The running search.", body = Search)))]
-async fn find_largest_keys(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
-) -> Result<Json<Search>, Problem> {
-    Ok(Json(backend.key_browser().find_largest(&viewer).await?))
+async fn find_largest_keys(local: Local, viewer: Extension<Viewer>) -> JsonResult<Search> {
+    Ok(Json(local.key_browser.find_largest(&viewer).await?))
 }

@@ -3,15 +3,15 @@
 //! Users are replicated and persistent, so a restart does not undo `ACL SETUSER default off`, as it does in Redis.
 
 use axum::Json;
-use axum::extract::State;
 use quorate_commands::PasswordHash;
 use quorate_engine::admin::Done;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::SharedBackend;
-use super::problem::{Problem, ProblemKind};
-use super::schema::{Object, doc};
+use super::backend::Local;
+use super::problem::{JsonResult, Problem, ProblemKind};
+use super::schema::Object;
+use super::settings::run_change;
 
 pub(super) const PATH: &str = "/v1/users/default/reset";
 
@@ -26,16 +26,19 @@ pub(super) struct DefaultUserReset {
 
 /// Enable the Redis user `default` with all permissions and one password. Other users do not change.
 #[utoipa::path(post, path = "/v1/users/default/reset", tag = "operation", request_body = DefaultUserReset,
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 pub(super) async fn reset_default_user(
-    State(backend): State<SharedBackend>,
+    local: Local,
     Json(Object(DefaultUserReset { new_password })): Json<Object<DefaultUserReset>>,
-) -> Result<Json<Done>, Problem> {
+) -> JsonResult<Done> {
     if new_password.is_empty() {
         return Err(Problem::new(
             ProblemKind::Invalid,
             "invalid new_password: expected at least one character",
         ));
     }
-    Ok(Json(backend.reset_default_user(PasswordHash::of(new_password.as_bytes())).await?))
+    let hash = format!("#{}", PasswordHash::of(new_password.as_bytes()).to_hex());
+    let args = ["ACL", "SETUSER", "default", "reset", "on", &hash, "~*", "&*", "+@all"].map(str::to_owned);
+    let message = "the user default is enabled, with all permissions and the new password".to_owned();
+    Ok(Json(run_change(&local.client, &args, message, "repeat the request").await?))
 }

@@ -1,14 +1,13 @@
 //! The routes of the health diagnosis.
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use utoipa_axum::routes;
 
-use super::SharedBackend;
 use super::access::Level;
+use super::backend::Local;
 use super::registry::Routes;
-use crate::doctor::Report;
-use crate::inspect::bug_report::BugReport;
+use crate::doctor::{Report, examine};
+use crate::inspect::bug_report::{BugReport, collect};
 use crate::inspect::viewer::Viewer;
 
 pub(super) fn routes() -> Routes {
@@ -22,19 +21,16 @@ pub(super) fn routes() -> Routes {
 /// quorum. The response is 200 whatever the verdict.
 #[utoipa::path(get, path = "/v1/doctor", tag = "health",
     responses((status = 200, description = "The diagnosis.", body = Report)))]
-async fn doctor(State(backend): State<SharedBackend>) -> Json<Report> {
-    Json(backend.doctor().await.anonymized())
+async fn doctor(local: Local) -> Json<Report> {
+    Json(examine(&local.node).await.anonymized())
 }
 
 /// Diagnose the cluster, and name the clients and keys behind each finding in its `sources`. A Redis user sees them
 /// only if it may run every command on every key.
 #[utoipa::path(get, path = "/v1/doctor/full", tag = "health",
     responses((status = 200, description = "The diagnosis.", body = Report)))]
-async fn full_doctor(
-    State(backend): State<SharedBackend>,
-    Extension(viewer): Extension<Viewer>,
-) -> Json<Report> {
-    let report = backend.doctor().await;
+async fn full_doctor(local: Local, viewer: Extension<Viewer>) -> Json<Report> {
+    let report = examine(&local.node).await;
     Json(if viewer.is_unrestricted() { report } else { report.anonymized() })
 }
 
@@ -42,6 +38,6 @@ async fn full_doctor(
 /// of clients. Works without a quorum.
 #[utoipa::path(get, path = "/v1/bug-report", tag = "health",
     responses((status = 200, description = "The report.", body = BugReport)))]
-async fn bug_report(State(backend): State<SharedBackend>) -> Json<BugReport> {
-    Json(backend.bug_report().await)
+async fn bug_report(local: Local) -> Json<BugReport> {
+    Json(collect(&local.node).await)
 }

@@ -1,10 +1,10 @@
 //! The admin HTTP API: status, membership, operations, settings, health and metrics.
 //!
-//! This module handles HTTP, JSON and authentication, and calls the node through [`AdminBackend`]. [`crate::serve`]
-//! runs it as a task of its own, off the path of client requests.
+//! This module handles HTTP, JSON and authentication, and its handlers call the node. [`crate::serve`] runs it as a task
+//! of its own, off the path of client requests.
 //!
 //! ```text
-//! connection ─► problem::ensure ─► audit ─► timeout ─► access ─► input ─► routes ─► AdminBackend
+//! connection ─► problem::ensure ─► audit ─► timeout ─► access ─► input ─► routes ─► node
 //! ```
 //!
 //! Invariants:
@@ -28,12 +28,13 @@ mod problem;
 mod registry;
 mod routes;
 mod schema;
-mod slow;
+pub(crate) mod settings;
 mod status;
 #[cfg(test)]
 mod tests;
 mod undo;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -48,8 +49,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::access::Level;
-pub(crate) use self::access::is_open;
-pub use self::backend::{AdminBackend, BackupPart, SharedBackend};
+use self::backend::Local;
+pub(crate) use self::backend::LocalNode;
+pub use self::backend::{AdminBackend, SharedBackend};
 pub use self::connections::run;
 pub(crate) use self::connections::run_port;
 pub use self::problem::{PROBLEM_JSON, Problem, ProblemKind};
@@ -58,13 +60,6 @@ pub use self::registry::is_read_only;
 pub use self::schema::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 pub use self::status::StatusResponse;
 use crate::Secrets;
-pub use crate::inspect::bug_report::BugReport;
-pub use crate::inspect::clients::{ClientFilter, ClientList};
-pub use crate::inspect::commands::CommandTable;
-pub use crate::inspect::history::History;
-pub use crate::inspect::hot_keys::ClusterHotKeys;
-pub use crate::inspect::keys::KeyBrowser;
-pub use crate::inspect::stats::ClusterStats;
 use crate::multi_listener::MultiListener;
 
 /// Concurrent connections of the probe port. They fit into the descriptors that `crate::descriptors` reserves.
@@ -118,11 +113,13 @@ impl Default for Limits {
     }
 }
 
-/// Builds the API as a service, without a socket.
+/// Builds the API as a service, without a socket. Routes that need more than the backend fail until the node adds
+/// itself as a layer.
 pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
     let mut described =
         OpenApiRouter::with_openapi(openapi::base_document()).merge(all_routes().into_router());
     openapi::add_problems(described.get_openapi_mut());
+    status::complete_schema(described.get_openapi_mut());
     let (router, document) = described.split_for_parts();
     let inputs = input::Inputs::of(&serde_json::to_value(&document).expect("the document is JSON"));
     let document = Document(document.to_json().expect("the document is strings and maps").into());
@@ -141,12 +138,10 @@ pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
 }
 
 /// Serves the probe port: health checks and metrics, without credentials. It has no other route.
-pub(crate) async fn run_probe_port(
-    listener: MultiListener,
-    backend: SharedBackend,
-    shutdown: CancellationToken,
-) {
+pub(crate) async fn run_probe_port(listener: MultiListener, local: Local, shutdown: CancellationToken) {
+    let backend: SharedBackend = Arc::new(local.node.clone());
     let router = routes::probes()
+        .layer(local)
         .layer(map_response(problem::ensure))
         .layer(map_response(add_headers))
         .with_state(backend);

@@ -5,6 +5,7 @@
 //!
 //! Invariant: every response with a status of 400 or above has this content type.
 
+use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
@@ -17,6 +18,9 @@ use utoipa::ToSchema;
 pub const PROBLEM_JSON: &str = "application/problem+json";
 /// Maximum length of an axum error text that is used as the detail.
 const DETAIL_BYTES_MAX: usize = 4096;
+
+/// What most handlers return.
+pub(super) type JsonResult<T> = Result<Json<T>, Problem>;
 
 /// An error response (RFC 9457), with a machine-readable `kind` and a human-readable `detail`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

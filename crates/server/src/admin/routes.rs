@@ -1,6 +1,6 @@
-//! The route handlers. Each makes one backend call. Their attributes and doc comments generate the OpenAPI document.
+//! The list of routes, and most handlers. Their attributes and doc comments generate the OpenAPI document.
 
-use std::collections::BTreeMap;
+use std::io;
 
 use axum::Json;
 use axum::body::Body;
@@ -8,26 +8,24 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION, VARY};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use quorate_engine::admin::{Call, Done, NodeReport};
+use futures_util::stream;
+use quorate_engine::admin::{Backup, Call, Done, NodeReport};
+use quorate_engine::metrics::SlowRequests;
 use utoipa_axum::routes;
 
 use super::SharedBackend;
 use super::access::Level;
-use super::problem::{Problem, ProblemKind};
+use super::backend::Local;
+use super::problem::{JsonResult, Problem, ProblemKind};
 use super::registry::Routes;
 use super::schema::{
-    AddNode, Force, NewAddresses, Nodes, Object, Offset, RemoveMany, Replacement, SettingChanges,
-    TakeSnapshot, Transfer, change_texts, doc,
+    AddNode, Force, NewAddresses, Nodes, Object, Offset, RemoveMany, Replacement, TakeSnapshot, Transfer,
 };
 use super::status::StatusResponse;
 use crate::ArchiveStatus;
 
-type JsonResult<T> = Result<Json<T>, Problem>;
-
 /// The route that creates backups.
 pub(super) const BACKUPS: &str = "/v1/backups";
-/// The route whose body may hold secrets.
-pub(super) const SETTINGS: &str = "/v1/settings";
 /// The route that `metrics-open` makes public.
 pub(super) const METRICS: &str = "/metrics";
 
@@ -37,7 +35,7 @@ pub(super) fn all() -> Routes {
         .route(Level::Status, routes!(cluster))
         .route(Level::Status, routes!(node))
         .merge(super::doctor::routes())
-        .route(Level::Read, routes!(super::slow::slow_requests))
+        .route(Level::Read, routes!(slow_requests))
         .route(Level::Admin, routes!(add_node, remove_nodes))
         .route(Level::Admin, routes!(remove_node))
         .route(Level::Admin, routes!(promote))
@@ -56,7 +54,7 @@ pub(super) fn all() -> Routes {
         .route(Level::Admin, routes!(stream_backup))
         .route(Level::Admin, routes!(read_backup))
         .merge(super::undo::routes())
-        .route(Level::Read, routes!(settings, set_settings))
+        .route(Level::Read, routes!(super::settings::settings, super::settings::set_settings))
         .route(Level::Public, routes!(livez))
         .route(Level::Public, routes!(readyz))
         .route(Level::Status, routes!(metrics))
@@ -72,6 +70,12 @@ async fn change(backend: &SharedBackend, call: Call) -> JsonResult<Done> {
     Ok(Json(backend.call(call).await?))
 }
 
+/// Rejects a parameter that exceeds OpenAPI's integers, which are signed.
+pub(super) fn check_int64(name: &str, value: u64) -> Result<(), Problem> {
+    let detail = || format!("invalid {name} {value}: expected at most {}", i64::MAX);
+    i64::try_from(value).map(drop).map_err(|_| Problem::new(ProblemKind::Invalid, detail()))
+}
+
 /// Returns the body, or the default if it is missing or null.
 fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
     body.and_then(|Json(body)| body).map(|Object(body)| body).unwrap_or_default()
@@ -79,23 +83,30 @@ fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
 
 /// Get the cluster status as seen by this node. Works without a quorum; `quorum` is then false.
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
-    responses((status = 200, description = "The cluster status.", body = doc::ClusterStatus)))]
+    responses((status = 200, description = "The cluster status.", body = StatusResponse)))]
 async fn cluster(State(backend): State<SharedBackend>) -> Json<StatusResponse> {
     Json(backend.status().await)
 }
 
 /// Get this node's own status, without contacting other nodes.
 #[utoipa::path(get, path = "/v1/node", tag = "cluster",
-    responses((status = 200, description = "The node's status.", body = doc::NodeReport)))]
-async fn node(State(backend): State<SharedBackend>) -> Json<NodeReport> {
-    Json(backend.report().await)
+    responses((status = 200, description = "The node's status.", body = NodeReport)))]
+async fn node(local: Local) -> Json<NodeReport> {
+    Json(local.node.report())
+}
+
+/// Get the recent slow requests of all nodes, up to 128 each, with the time in each stage. Works without a quorum.
+#[utoipa::path(get, path = "/v1/slow", tag = "cluster",
+    responses((status = 200, description = "The slow requests.", body = SlowRequests)))]
+async fn slow_requests(local: Local) -> Json<SlowRequests> {
+    Json(local.node.slow_requests().await)
 }
 
 /// Add a node as a learner. Idempotent: returns 201 if the node was added, 200 if it was already a member.
 #[utoipa::path(post, path = "/v1/nodes", tag = "membership", request_body = AddNode, responses(
     (status = 201, description = "The node was added.",
-        body = doc::Done, headers(("Location" = String, description = "The path of the new node"))),
-    (status = 200, description = "The result.", body = doc::Done),
+        body = Done, headers(("Location" = String, description = "The path of the new node"))),
+    (status = 200, description = "The result.", body = Done),
 ))]
 async fn add_node(
     State(backend): State<SharedBackend>,
@@ -113,7 +124,7 @@ async fn add_node(
 
 /// Remove several nodes in one change. If the leader is among them, it transfers leadership first.
 #[utoipa::path(delete, path = "/v1/nodes", tag = "membership", params(RemoveMany),
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn remove_nodes(
     State(backend): State<SharedBackend>,
     Query(RemoveMany { nodes, force }): Query<RemoveMany>,
@@ -128,7 +139,7 @@ async fn remove_nodes(
 
 /// Remove a node. If it is the leader, it transfers leadership first.
 #[utoipa::path(delete, path = "/v1/nodes/{id}", tag = "membership", params(("id" = u64, Path), Force),
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn remove_node(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
@@ -139,7 +150,7 @@ async fn remove_node(
 
 /// Promote a learner to voter. The learner must have caught up with the leader.
 #[utoipa::path(post, path = "/v1/nodes/{id}/promote", tag = "membership", params(("id" = u64, Path), Force),
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn promote(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
@@ -150,7 +161,7 @@ async fn promote(
 
 /// Demote a voter to learner.
 #[utoipa::path(post, path = "/v1/nodes/{id}/demote", tag = "membership", params(("id" = u64, Path), Force),
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn demote(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
@@ -161,7 +172,7 @@ async fn demote(
 
 /// Replace this node with a learner, in one joint-consensus change.
 #[utoipa::path(post, path = "/v1/nodes/{id}/replace", tag = "membership", params(("id" = u64, Path)),
-    request_body = Replacement, responses((status = 200, description = "The result.", body = doc::Done)))]
+    request_body = Replacement, responses((status = 200, description = "The result.", body = Done)))]
 async fn replace(
     State(backend): State<SharedBackend>,
     Path(old): Path<u64>,
@@ -174,7 +185,7 @@ async fn replace(
 /// announces the addresses in its settings (`announce-host` and related) again. The leader tracks the peer
 /// address, and records the one at which it reaches the node.
 #[utoipa::path(put, path = "/v1/nodes/{id}/addresses", tag = "membership", params(("id" = u64, Path)),
-    request_body = NewAddresses, responses((status = 200, description = "The result.", body = doc::Done)))]
+    request_body = NewAddresses, responses((status = 200, description = "The result.", body = Done)))]
 async fn set_addresses(
     State(backend): State<SharedBackend>,
     Path(node): Path<u64>,
@@ -185,21 +196,21 @@ async fn set_addresses(
 
 /// Drain a node in preparation for a graceful shutdown.
 #[utoipa::path(put, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn drain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> JsonResult<Done> {
     change(&backend, Call::Drain { node, on: true }).await
 }
 
 /// Return a drained node to service.
 #[utoipa::path(delete, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn undrain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> JsonResult<Done> {
     change(&backend, Call::Drain { node, on: false }).await
 }
 
 /// Promote several learners to voters in one change. They must have caught up with the leader.
 #[utoipa::path(post, path = "/v1/voters", tag = "membership", request_body = Nodes,
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn make_voters(
     State(backend): State<SharedBackend>,
     Json(Object(Nodes { nodes, force })): Json<Object<Nodes>>,
@@ -209,7 +220,7 @@ async fn make_voters(
 
 /// Demote several voters to learners in one change.
 #[utoipa::path(post, path = "/v1/learners", tag = "membership", request_body = Nodes,
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn make_learners(
     State(backend): State<SharedBackend>,
     Json(Object(Nodes { nodes, force })): Json<Object<Nodes>>,
@@ -219,7 +230,7 @@ async fn make_learners(
 
 /// Transfer leadership to another voter.
 #[utoipa::path(post, path = "/v1/leader/transfer", tag = "operation", request_body = Option<Transfer>,
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn transfer(
     State(backend): State<SharedBackend>,
     body: Option<Json<Option<Object<Transfer>>>>,
@@ -230,7 +241,7 @@ async fn transfer(
 
 /// Take a snapshot on one node or on all nodes.
 #[utoipa::path(post, path = "/v1/snapshots", tag = "operation", request_body = Option<TakeSnapshot>,
-    responses((status = 200, description = "The result.", body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = Done)))]
 async fn take_snapshot(
     State(backend): State<SharedBackend>,
     body: Option<Json<Option<Object<TakeSnapshot>>>>,
@@ -243,17 +254,20 @@ async fn take_snapshot(
 /// node's last contact with one.
 #[utoipa::path(get, path = "/v1/archive", tag = "cluster",
     responses((status = 200, description = "The status.", body = ArchiveStatus)))]
-async fn archive(State(backend): State<SharedBackend>) -> Json<ArchiveStatus> {
-    Json(backend.archive().await)
+async fn archive(local: Local) -> Json<ArchiveStatus> {
+    match &local.archiver {
+        Some(archiver) => Json(archiver.current_status().await),
+        None => Json(ArchiveStatus::default()),
+    }
 }
 
 /// Create a backup: a snapshot that includes every write acknowledged before the request. Any node serves
 /// its file. If the snapshot does not fit on the volume, use `GET /v1/backups/stream`.
 #[utoipa::path(post, path = "/v1/backups", tag = "operation",
-    responses((status = 201, description = "The backup was created.", body = doc::Backup,
+    responses((status = 201, description = "The backup was created.", body = Backup,
     headers(("Location" = String, description = "The path of the backup file")))))]
-async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, Problem> {
-    let backup = backend.backup().await?;
+async fn make_backup(local: Local) -> Result<Response, Problem> {
+    let backup = local.node.backup().await?;
     let location = format!("{BACKUPS}/{}", backup.id);
     Ok((StatusCode::CREATED, [(LOCATION, location)], Json(backup)).into_response())
 }
@@ -262,8 +276,10 @@ async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, P
 /// cannot be resumed, and the node aborts it if the client stalls.
 #[utoipa::path(get, path = "/v1/backups/stream", tag = "operation",
     responses((status = 200, description = "The file.", body = Vec<u8>, content_type = "application/octet-stream")))]
-async fn stream_backup(State(backend): State<SharedBackend>) -> Result<Response, Problem> {
-    let chunks = backend.stream_backup().await?;
+async fn stream_backup(local: Local) -> Result<Response, Problem> {
+    let chunks = stream::try_unfold(local.node.stream_backup().await?, |mut backup| async move {
+        Ok::<_, io::Error>(backup.next_chunk().await?.map(|chunk| (chunk, backup)))
+    });
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response())
 }
 
@@ -273,35 +289,21 @@ async fn stream_backup(State(backend): State<SharedBackend>) -> Result<Response,
     responses((status = 200, description = "The file, from the offset on.",
         body = Vec<u8>, content_type = "application/octet-stream")))]
 async fn read_backup(
-    State(backend): State<SharedBackend>,
+    local: Local,
     Path(id): Path<String>,
     Query(Offset { offset }): Query<Offset>,
 ) -> Result<Response, Problem> {
-    if i64::try_from(offset).is_err() {
-        let detail = format!("invalid offset {offset}: expected at most {}", i64::MAX);
-        return Err(Problem::new(ProblemKind::Invalid, detail));
-    }
-    let part = backend.read_backup(id, offset).await?;
+    check_int64("offset", offset)?;
+    let file = local.node.find_snapshot(id).await?;
+    let bytes = file.bytes().saturating_sub(offset);
+    let chunks = stream::try_unfold((file, offset), |(file, offset)| async move {
+        let chunk = file.read_at(offset).await.map_err(io::Error::other)?;
+        let next = (file, offset + chunk.len() as u64);
+        Ok::<_, io::Error>((!chunk.is_empty()).then_some((chunk, next)))
+    });
     let headers =
-        [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, part.bytes.to_string())];
-    Ok((headers, Body::from_stream(part.chunks)).into_response())
-}
-
-/// Get the cluster settings by name. Secrets are masked.
-#[utoipa::path(get, path = "/v1/settings", tag = "settings",
-    responses((status = 200, description = "The settings.", body = BTreeMap<String, String>)))]
-async fn settings(State(backend): State<SharedBackend>) -> JsonResult<BTreeMap<String, String>> {
-    Ok(Json(backend.settings().await?))
-}
-
-/// Change cluster settings atomically.
-#[utoipa::path(patch, path = "/v1/settings", tag = "settings", request_body = SettingChanges,
-    responses((status = 200, description = "The result.", body = doc::Done)))]
-async fn set_settings(
-    State(backend): State<SharedBackend>,
-    Json(changes): Json<SettingChanges>,
-) -> JsonResult<Done> {
-    Ok(Json(backend.set_settings(change_texts(changes)).await?))
+        [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, bytes.to_string())];
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 /// Liveness check. Restart the process if it fails. Requires no token.
@@ -330,7 +332,8 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
 #[utoipa::path(get, path = "/metrics", tag = "health",
     responses((status = 200, description = "The metrics.",
         content((String = "application/openmetrics-text"), (String = "text/plain")))))]
-async fn metrics(State(backend): State<SharedBackend>, headers: HeaderMap) -> impl IntoResponse {
-    let (content_type, text) = super::exposition::negotiate(&headers, backend.metrics_text());
+async fn metrics(local: Local, headers: HeaderMap) -> impl IntoResponse {
+    let text = crate::metrics::text(&local.node, &local.hooks, &local.tls, local.archiver.clone());
+    let (content_type, text) = super::exposition::negotiate(&headers, text);
     ([(CONTENT_TYPE, content_type), (VARY, "accept")], text)
 }

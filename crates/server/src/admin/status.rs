@@ -5,17 +5,23 @@ use std::collections::BTreeMap;
 use quorate_engine::admin::{ClusterStatus, Durability};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use utoipa::openapi::{OpenApi, RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
-/// The cluster status, as the admin API sends it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// The cluster status as seen by one node. `failures_tolerated` is how many more voters can fail before the cluster
+/// loses its quorum; only ready voters count.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterStatus)]
 #[serde(try_from = "Value")]
 #[non_exhaustive]
 pub struct StatusResponse {
     /// The fields that the library has too.
     #[serde(flatten)]
+    #[schema(ignore)]
     pub status: ClusterStatus,
     /// The `leader-priority` of each member that has one above 0, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, u64>)]
     pub leader_priorities: BTreeMap<u64, u64>,
     /// The durability of acknowledged writes. `None` from an older version.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,6 +37,24 @@ impl From<ClusterStatus> for StatusResponse {
     }
 }
 
+/// Adds the fields of [`ClusterStatus`] to the schema of [`StatusResponse`]. The derive would describe two objects.
+pub(super) fn complete_schema(document: &mut OpenApi) {
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    let mut nested = Vec::new();
+    ClusterStatus::schemas(&mut nested);
+    schemas.extend(nested);
+    let (Some(RefOr::T(Schema::Object(response))), RefOr::T(Schema::Object(status))) =
+        (schemas.get_mut(&*StatusResponse::name()), ClusterStatus::schema())
+    else {
+        unreachable!("a route returns the status, and both types are structs");
+    };
+    response.properties.extend(status.properties);
+    response.required.extend(status.required);
+    // `ClusterStatus` computes this field when it is serialised.
+    response.properties.insert("failures_tolerated".to_owned(), u32::schema());
+    response.required.push("failures_tolerated".to_owned());
+}
+
 /// serde cannot read the integer keys of a flattened struct directly.
 impl TryFrom<Value> for StatusResponse {
     type Error = serde_json::Error;
@@ -43,35 +67,5 @@ impl TryFrom<Value> for StatusResponse {
             durability: Option::<Durability>::deserialize(&json["durability"])?,
             voters_wanted: Option::<u64>::deserialize(&json["voters_wanted"])?,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_status_is_read_with_and_without_the_further_fields() {
-        let mut sent = json!({
-            "cluster": "abcd", "answered_by": 1, "term": 2, "leader": 1, "committed": 12, "quorum": true,
-            "joint": false, "feature_level": 5, "failures_tolerated": 0,
-            "nodes": { "1": {
-                "id": 1, "number": 1, "role": "leader", "voter": true, "alive": false, "report": null,
-                "trouble": "", "clock_ahead_ms": null,
-                "addresses": { "peer": "", "resp": "", "admin": "", "sentinel": "" }
-            } }
-        });
-        let round_trip = |sent: &Value| {
-            let read: StatusResponse = serde_json::from_str(&sent.to_string()).expect("a status");
-            serde_json::to_value(read).expect("JSON")
-        };
-        assert_eq!(round_trip(&sent), sent);
-        sent["leader_priorities"] = json!({ "1": 100 });
-        sent["durability"] = json!({
-            "acknowledge": "memory", "in_doubt": true, "memory_commits": 4, "loss": { "after_ms": 5, "reported_ms": 6 }
-        });
-        assert_eq!(round_trip(&sent), sent);
     }
 }

@@ -1,94 +1,134 @@
-//! Tests of the API against a fake node: the call that each route makes, and the error responses.
+//! Tests of the API: the call that each route makes, and the error responses. The backend is a fake. Routes that need
+//! more get a real node.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, Request};
-use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt, stream};
 use quorate_commands::Users;
-use quorate_engine::admin::{
-    Addresses, Backup, Call, ClusterStatus, Done, NodeReport, NodeStatus, Refusal, RefusalKind, Role,
-};
-use quorate_recovery::undo::{KeyRestore, RestoreOutcome};
+use quorate_engine::admin::{Call, Done, NodeReport, Refusal, RefusalKind};
+use quorate_engine::{Node, NotReady};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-use self::fake::Fake;
 use super::owner::{Connection, Owner};
 use super::{
-    AdminBackend, AdminOptions, BackupPart, Limits, PROBLEM_JSON, Problem, ProblemKind, StatusResponse,
+    AdminBackend, AdminOptions, Limits, LocalNode, PROBLEM_JSON, Problem, ProblemKind, StatusResponse,
     router, run,
 };
-use crate::Secret;
+use crate::{Hooks, Secret, test_node};
 
 mod access;
 mod console;
 mod document;
-mod fake;
 mod undo;
 
 const TOKEN: &str = "0123456789abcdef";
 
-fn report() -> NodeReport {
-    NodeReport {
-        version: "0.1.0".into(),
-        uptime_seconds: 1,
-        incarnation: 1,
-        term: 1,
-        leader: Some(1),
-        last_log: 9,
-        applied: 9,
-        snapshot: 0,
-        first_log: 1,
-        log_bytes: 100,
-        keys: 2,
-        memory_bytes: 3,
-        clients: 4,
-        ready: true,
-        trouble: String::new(),
-        draining: false,
-        feature_level: 1,
-        pid: 5,
+/// A status with every field, as it is sent.
+fn status() -> Value {
+    json!({
+        "cluster": "abcd", "answered_by": 1, "term": 2, "leader": 1, "committed": 12, "quorum": true,
+        "joint": false, "feature_level": 5, "failures_tolerated": 0,
+        "nodes": { "1": {
+            "id": 1, "number": 1, "role": "leader", "voter": true, "alive": true, "report": NodeReport::default(),
+            "trouble": "", "clock_ahead_ms": -2,
+            "addresses": { "peer": "h:1", "resp": "", "admin": "", "sentinel": "" }
+        } },
+        "leader_priorities": { "1": 100 },
+        "durability": {
+            "acknowledge": "memory", "in_doubt": true, "memory_commits": 4, "loss": { "after_ms": 5, "reported_ms": 6 }
+        },
+        "voters_wanted": 3
+    })
+}
+
+/// Records calls and succeeds, unless configured to reject, hang or be unhealthy.
+#[derive(Default)]
+struct Fake {
+    calls: Mutex<Vec<Value>>,
+    reject: Option<RefusalKind>,
+    hang: bool,
+    unhealthy: bool,
+    /// `None` while the node starts.
+    users: Option<Users>,
+}
+
+impl AdminBackend for Fake {
+    fn status(&self) -> BoxFuture<'_, StatusResponse> {
+        async { serde_json::from_value(status()).expect("a status") }.boxed()
+    }
+    fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
+        self.calls.lock().expect("calls").push(json!(call));
+        async move {
+            match self.reject {
+                _ if self.hang => std::future::pending().await,
+                Some(kind) => Err(Refusal { kind, detail: "because".into() }),
+                None => Ok(Done { changed: true, message: "done".into(), nodes: vec![4] }),
+            }
+        }
+        .boxed()
+    }
+    fn live(&self) -> bool {
+        !self.unhealthy
+    }
+    fn ready(&self) -> Result<(), NotReady> {
+        if self.unhealthy { Err(NotReady::Starting("catching up".into())) } else { Ok(()) }
+    }
+    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
+        let starting = Refusal { kind: RefusalKind::Unavailable, detail: "starting".into() };
+        async { self.users.clone().ok_or(starting) }.boxed()
     }
 }
 
-fn status() -> ClusterStatus {
-    let addresses = Addresses { peer: "127.0.0.1:1".into(), ..Addresses::default() };
-    let node = NodeStatus {
-        id: 1,
-        number: 1,
-        role: Role::Leader,
-        voter: true,
-        alive: true,
-        addresses,
-        report: Some(report()),
-        trouble: String::new(),
-        clock_ahead_ms: Some(-2),
-    };
-    ClusterStatus {
-        cluster: "abcd".into(),
-        answered_by: 1,
-        term: 1,
-        leader: Some(1),
-        committed: 9,
-        quorum: true,
-        joint: false,
-        feature_level: 1,
-        nodes: BTreeMap::from([(1, node)]),
+/// A real node for the routes that need one.
+struct TestNode {
+    node: Node,
+    _dir: tempfile::TempDir,
+}
+
+impl TestNode {
+    async fn start() -> TestNode {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        TestNode { node: test_node::start(dir.path()).await, _dir: dir }
+    }
+
+    fn api_with(&self, fake: Fake, options: AdminOptions) -> (Arc<Fake>, Router) {
+        let (fake, api) = api(fake, options);
+        (fake, api.layer(LocalNode::layer(self.node.clone(), Hooks::default(), Vec::new(), None)))
+    }
+
+    fn api(&self) -> Router {
+        self.api_with(Fake::default(), AdminOptions::default()).1
+    }
+
+    /// Replaces the parameters in a route with valid values.
+    async fn fill(&self, route: &str) -> String {
+        if route.contains("/backups/{id}") {
+            return route.replace("{id}", &self.node.backup().await.expect("a backup").id);
+        }
+        route.replace("{id}", "4").replace("{file}", "main.js")
+    }
+}
+
+impl Drop for TestNode {
+    fn drop(&mut self) {
+        tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(self.node.stop()));
     }
 }
 
 struct TestResponse {
     status: u16,
     headers: HeaderMap,
+    bytes: Bytes,
     text: String,
 }
 
@@ -136,7 +176,7 @@ async fn send_as(api: &Router, owner: Owner, line: &str, headers: &[&str], body:
     let response = api.clone().oneshot(request).await.expect("infallible");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let bytes = to_bytes(response.into_body(), 1 << 20).await.expect("a body");
-    TestResponse { status, headers, text: String::from_utf8(bytes.to_vec()).expect("text") }
+    TestResponse { status, headers, text: String::from_utf8_lossy(&bytes).into_owned(), bytes }
 }
 
 #[tokio::test]
@@ -170,42 +210,41 @@ async fn each_route_makes_its_call() {
         ("POST /v1/leader/transfer", r#"{"to":2}"#, json!({"call":"transfer","to":2})),
         ("POST /v1/snapshots", "", json!({"call":"snapshot","node":null})),
         ("POST /v1/snapshots", r#"{"node":2}"#, json!({"call":"snapshot","node":2})),
-        (
-            "PATCH /v1/settings",
-            r#"{"maxmemory":100,"requirepass":"x","appendonly":true}"#,
-            json!({"maxmemory":"100","requirepass":"x","appendonly":"yes"}),
-        ),
     ];
     let (fake, api) = api(Fake::default(), AdminOptions::default());
     for (line, body, call) in cases {
-        let answer = send(&api, line, &[], body).await;
-        assert!(matches!(answer.status, 200 | 201), "{line}: {}", answer.text);
-        assert_eq!(answer.json(), json!({"changed": true, "message": "done", "nodes": [4]}), "{line}");
+        let response = send(&api, line, &[], body).await;
+        assert!(matches!(response.status, 200 | 201), "{line}: {}", response.text);
+        assert_eq!(response.json(), json!({"changed": true, "message": "done", "nodes": [4]}), "{line}");
         assert_eq!(fake.calls.lock().expect("calls").pop(), Some(call), "{line}");
     }
     let added = send(&api, "POST /v1/nodes", &[], r#"{"addresses":{"peer":"h:1"}}"#).await;
     assert_eq!((added.status, added.header("location")), (201, "/v1/nodes/4"));
 }
 
-#[tokio::test]
-async fn reads_return_the_backend_values() {
-    let (_, api) = api(Fake::default(), AdminOptions::default());
-    let cases = [
-        ("/v1/cluster", serde_json::to_value(status()).expect("JSON")),
-        ("/v1/node", serde_json::to_value(report()).expect("JSON")),
-        ("/v1/settings", json!({"maxmemory": "0"})),
-    ];
-    for (path, expected) in cases {
-        let answer = send(&api, &format!("GET {path}"), &[], "").await;
-        assert_eq!((answer.status, answer.json()), (200, expected), "{path}");
-        assert_eq!(answer.header("cache-control"), "no-store");
-    }
-    assert_eq!(send(&api, "GET /metrics", &[], "").await.text, "# EOF\n");
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_take_strings_numbers_and_booleans() {
+    let node = TestNode::start().await;
+    let changes = r#"{"maxmemory-policy":"allkeys-lru","timeout":100,"lazyfree-lazy-expire":true}"#;
+    assert_eq!(send(&node.api(), "PATCH /v1/settings", &[], changes).await.json()["changed"], true);
+    let settings = send(&node.api(), "GET /v1/settings", &[], "").await.json();
+    let shown = ["maxmemory-policy", "timeout", "lazyfree-lazy-expire"].map(|name| &settings[name]);
+    assert_eq!(json!(shown), json!(["allkeys-lru", "100", "yes"]));
+    let unknown = send(&node.api(), "PATCH /v1/settings", &[], r#"{"unknown":1}"#).await;
+    assert_eq!(unknown.problem().kind, ProblemKind::Invalid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_return_the_state_of_the_node() {
+    let node = TestNode::start().await;
+    let api = node.api();
+    let cluster = send(&api, "GET /v1/cluster", &[], "").await;
+    assert_eq!((cluster.json(), cluster.header("cache-control")), (status(), "no-store"));
+    assert_eq!(send(&api, "GET /v1/node", &[], "").await.json()["pid"], std::process::id());
+    assert!(send(&api, "GET /metrics", &[], "").await.text.ends_with("# EOF\n"));
     let classic = send(&api, "GET /metrics", &["Accept: text/plain"], "").await;
-    assert_eq!(
-        (classic.header("content-type"), &*classic.text),
-        ("text/plain; version=0.0.4; charset=utf-8", "")
-    );
+    assert_eq!(classic.header("content-type"), "text/plain; version=0.0.4; charset=utf-8");
+    assert!(!classic.text.contains("# EOF"));
     let page = send(&api, "GET /", &[], "").await;
     assert!(page.text.starts_with("<!doctype html>") && page.header("content-type").starts_with("text/html"));
     assert!(!page.text.contains("//cdn") && !page.text.contains("https://"), "no outside assets");
@@ -213,18 +252,19 @@ async fn reads_return_the_backend_values() {
 
 #[tokio::test]
 async fn failed_health_checks_give_the_reason() {
-    let (_, well) = api(Fake::default(), AdminOptions::default());
-    let (_, ill) = api(Fake { unhealthy: true, ..Fake::default() }, AdminOptions::default());
+    let (_, healthy) = api(Fake::default(), AdminOptions::default());
+    let (_, unhealthy) = api(Fake { unhealthy: true, ..Fake::default() }, AdminOptions::default());
     for path in ["GET /livez", "GET /readyz"] {
-        assert_eq!(send(&well, path, &[], "").await.status, 200);
+        assert_eq!(send(&healthy, path, &[], "").await.status, 200);
     }
-    assert_eq!(send(&ill, "GET /livez", &[], "").await.problem().kind, ProblemKind::Internal);
-    let answer = send(&ill, "GET /readyz", &[], "").await;
-    assert_eq!((answer.status, answer.problem().detail.as_str()), (503, "catching up"));
+    assert_eq!(send(&unhealthy, "GET /livez", &[], "").await.problem().kind, ProblemKind::Internal);
+    let response = send(&unhealthy, "GET /readyz", &[], "").await;
+    assert_eq!((response.status, response.problem().detail.as_str()), (503, "catching up"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn every_error_is_a_problem() {
+    let node = TestNode::start().await;
     let long = format!(r#"{{"nodes":[{}4]}}"#, "4,".repeat(64 << 10));
     let cases = [
         ("GET /v1/nothing", "", 404, ProblemKind::NotFound),
@@ -241,12 +281,12 @@ async fn every_error_is_a_problem() {
         ("POST /v1/voters", "", 415, ProblemKind::UnsupportedMediaType),
         ("POST /v1/voters", &long, 413, ProblemKind::TooLarge),
     ];
-    let (fake, api) = api(Fake::default(), AdminOptions::default());
+    let (fake, api) = node.api_with(Fake::default(), AdminOptions::default());
     for (line, body, status, kind) in cases {
-        let answer = send(&api, line, &[], body).await;
-        assert_eq!((answer.status, answer.problem().kind), (status, kind), "{line}: {}", answer.text);
+        let response = send(&api, line, &[], body).await;
+        assert_eq!((response.status, response.problem().kind), (status, kind), "{line}: {}", response.text);
         if status == 405 {
-            assert_eq!(answer.header("allow"), "GET,HEAD");
+            assert_eq!(response.header("allow"), "GET,HEAD");
         }
     }
     let text = send(&api, "POST /v1/voters", &["Content-Type: text/plain"], r#"{"nodes":[4]}"#).await;
@@ -267,14 +307,9 @@ async fn rejections_keep_their_kind_and_reason() {
     ];
     for (kind, status) in cases {
         let (_, api) = api(Fake { reject: Some(kind), ..Fake::default() }, AdminOptions::default());
-        for line in ["POST /v1/snapshots", "GET /v1/settings"] {
-            let problem = send(&api, line, &[], "").await.problem();
-            assert_eq!((problem.status, problem.detail.as_str()), (status, "because"), "{line}");
-            assert_eq!(
-                serde_json::to_value(problem.kind).expect("JSON"),
-                serde_json::to_value(kind).expect("JSON")
-            );
-        }
+        let problem = send(&api, "POST /v1/snapshots", &[], "").await.problem();
+        assert_eq!((problem.status, problem.detail.as_str()), (status, "because"));
+        assert_eq!(json!(problem.kind), json!(kind));
     }
 }
 
@@ -284,18 +319,19 @@ async fn a_hanging_call_times_out() {
     assert_eq!(send(&api, "POST /v1/snapshots", &[], "").await.problem().status, 504);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_token_guards_all_but_health() {
+    let node = TestNode::start().await;
     let options = AdminOptions { token: Some(Secret::new(TOKEN).into()), ..AdminOptions::default() };
     let (_, closed) = api(Fake::default(), options.clone());
-    let (_, metrics_open) = api(Fake::default(), AdminOptions { metrics_open: true, ..options });
+    let (_, metrics_open) = node.api_with(Fake::default(), AdminOptions { metrics_open: true, ..options });
     for path in ["/", "/livez", "/readyz"] {
         assert_eq!(send(&closed, &format!("GET {path}"), &[], "").await.status, 200, "{path}");
     }
     for path in ["/v1/cluster", "/metrics", "/openapi.json", "/v1/nothing", "/livez/", "//"] {
-        let answer = send(&closed, &format!("GET {path}"), &[], "").await;
-        assert_eq!(answer.problem().status, 401, "{path}");
-        assert_eq!(answer.header("www-authenticate"), "Bearer");
+        let response = send(&closed, &format!("GET {path}"), &[], "").await;
+        assert_eq!(response.problem().status, 401, "{path}");
+        assert_eq!(response.header("www-authenticate"), "Bearer");
     }
     assert_eq!(send(&metrics_open, "GET /metrics", &[], "").await.status, 200);
     assert_eq!(send(&metrics_open, "GET /v1/cluster", &[], "").await.status, 401);
@@ -315,76 +351,19 @@ async fn the_token_guards_all_but_health() {
 }
 
 #[tokio::test]
-async fn the_document_has_every_route_and_its_errors() {
-    let routes = [
-        "get /",
-        "get /console/{file}",
-        "get /v1/clients",
-        "get /v1/key",
-        "get /v1/keys",
-        "get /v1/largest-keys",
-        "post /v1/largest-keys",
-        "get /v1/stats",
-        "get /livez",
-        "get /metrics",
-        "get /openapi.json",
-        "get /readyz",
-        "get /v1/archive",
-        "get /v1/cluster",
-        "get /v1/doctor",
-        "get /v1/doctor/full",
-        "post /v1/backups",
-        "get /v1/backups/stream",
-        "get /v1/backups/{id}",
-        "get /v1/log",
-        "get /v1/log/entries",
-        "post /v1/undo",
-        "post /v1/leader/transfer",
-        "post /v1/learners",
-        "get /v1/node",
-        "post /v1/node/accept-loss",
-        "delete /v1/nodes",
-        "post /v1/nodes",
-        "delete /v1/nodes/{id}",
-        "put /v1/nodes/{id}/addresses",
-        "post /v1/nodes/{id}/demote",
-        "delete /v1/nodes/{id}/drain",
-        "put /v1/nodes/{id}/drain",
-        "post /v1/nodes/{id}/promote",
-        "post /v1/nodes/{id}/replace",
-        "get /v1/settings",
-        "patch /v1/settings",
-        "get /v1/slow",
-        "get /v1/bug-report",
-        "get /v1/commands",
-        "get /v1/history",
-        "get /v1/hot-keys",
-        "post /v1/snapshots",
-        "post /v1/users/default/reset",
-        "post /v1/voters",
-    ];
+async fn the_document_describes_the_responses_of_every_route() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     let document = send(&api, "GET /openapi.json", &[], "").await.json();
-    let mut described = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         for (method, operation) in item.as_object().expect("methods") {
-            described.insert(format!("{method} {path}"));
             for (status, response) in operation["responses"].as_object().expect("responses") {
                 let description = response["description"].as_str().unwrap_or_default();
                 assert!(!description.is_empty(), "OpenAPI requires a description: {method} {path} {status}");
             }
             let problem = &operation["responses"]["default"]["content"][PROBLEM_JSON]["schema"]["$ref"];
             assert_eq!(problem, "#/components/schemas/Problem", "{method} {path}");
-            // A described route exists: whatever it answers, it is not "no such path" or "no such method".
-            let line = format!(
-                "{} {}",
-                method.to_uppercase(),
-                path.replace("{id}", "4").replace("{file}", "main.js")
-            );
-            assert!(!matches!(send(&api, &line, &[], "").await.status, 404 | 405), "{line}");
         }
     }
-    assert_eq!(described, routes.iter().map(|r| (*r).to_owned()).collect());
     check_references(&document, &document);
     assert!(document["components"]["securitySchemes"]["bearer"].is_object());
 }
@@ -404,45 +383,27 @@ fn check_references(document: &Value, part: &Value) {
     }
 }
 
+/// These two schemas are not derived from one type.
 #[tokio::test]
-async fn responses_match_the_openapi_schemas() {
+async fn assembled_schemas_have_the_fields_that_are_sent() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     let document = send(&api, "GET /openapi.json", &[], "").await.json();
-    let durability =
-        serde_json::from_value(json!({"loss": {"after_ms": 1, "reported_ms": 2}})).expect("valid");
-    let real = StatusResponse {
-        status: status(),
-        leader_priorities: [(1, 100)].into(),
-        durability,
-        voters_wanted: Some(3),
-    };
-    let real = serde_json::to_value(real).expect("JSON");
-    let done =
-        serde_json::to_value(Done { changed: true, message: String::new(), nodes: vec![] }).expect("JSON");
-    let backup = Backup { id: "00-aa".into(), index: 9, time_ms: 8, bytes: 7 };
-    let backup = serde_json::to_value(backup).expect("JSON");
-    let cases = [
-        ("ClusterStatus", &real),
-        ("NodeStatus", &real["nodes"]["1"]),
-        ("NodeReport", &real["nodes"]["1"]["report"]),
-        ("Addresses", &real["nodes"]["1"]["addresses"]),
-        ("Done", &done),
-        ("Backup", &backup),
-    ];
+    let missing = json!(quorate_engine::metrics::MissingReport::Unreachable(String::new()));
     let names =
         |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<BTreeSet<_>>();
-    for (schema, value) in cases {
-        assert_eq!(names(&document["components"]["schemas"][schema]["properties"]), names(value), "{schema}");
+    for (schema, sent) in [("ClusterStatus", status()), ("MissingReport", missing)] {
+        assert_eq!(names(&document["components"]["schemas"][schema]["properties"]), names(&sent), "{schema}");
     }
-    // The types agree too: the mirror reads what is sent.
-    let _: super::schema::doc::ClusterStatus = serde_json::from_value(real).expect("as described");
-    let _: super::schema::doc::Done = serde_json::from_value(done).expect("as described");
-    let _: super::schema::doc::Backup = serde_json::from_value(backup).expect("as described");
-    for role in [Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Outsider] {
-        let sent = serde_json::to_value(role).expect("JSON");
-        let described = document["components"]["schemas"]["Role"]["enum"].as_array().expect("roles");
-        assert!(described.contains(&sent), "{sent}");
+}
+
+#[test]
+fn a_status_of_an_older_version_is_read() {
+    let mut sent = status();
+    for name in ["leader_priorities", "durability", "voters_wanted"] {
+        sent.as_object_mut().expect("an object").remove(name);
     }
+    let read: StatusResponse = serde_json::from_str(&sent.to_string()).expect("a status");
+    assert_eq!(json!(read), sent);
 }
 
 async fn listening(limits: Limits) -> (std::net::SocketAddr, CancellationToken, tokio::task::JoinHandle<()>) {
@@ -473,7 +434,7 @@ async fn connections_are_served_bounded_and_stopped() {
     let mut waiting = TcpStream::connect(address).await.expect("waits in the queue");
     waiting.write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n").await.expect("writes");
     read_all(slow).await;
-    // The answer comes, and then the idle connection is closed too.
+    // The response comes, and then the idle connection is closed too.
     assert!(read_all(waiting).await.starts_with("HTTP/1.1 200 OK\r\n"));
 
     let idle = TcpStream::connect(address).await.expect("connects");

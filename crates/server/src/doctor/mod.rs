@@ -43,12 +43,6 @@ pub(crate) async fn examine(node: &Node) -> Report {
     rules::diagnose(&collect(&node.clone().into()).await)
 }
 
-/// Diagnoses a cluster from its status alone, without the checks that need the members' own facts.
-#[cfg(test)]
-pub(crate) fn examine_status(status: &quorate_engine::admin::ClusterStatus) -> Report {
-    rules::diagnose(&Facts::from_status(status))
-}
-
 async fn collect(node: &ExaminedNode) -> Facts {
     // Read first, because the node may finish meanwhile.
     let is_recovering = match node.stage() {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::{add_section, collect_section, commands, history, split_reports};
-use crate::node_admin::SECRETS;
+use crate::admin::settings::SECRETS;
 use crate::{ServeOptions, doctor};
 
 const SECTION: &str = "bug-report";
@@ -20,7 +20,7 @@ const SECTION: &str = "bug-report";
 /// Everything that a bug report needs. Its fields are meant for people, and may change between versions.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(value_type = Object)]
-pub struct BugReport(BTreeMap<&'static str, Value>);
+pub(crate) struct BugReport(BTreeMap<&'static str, Value>);
 
 pub(super) fn register(node: &Node, options: &ServeOptions) {
     let node_settings = options.by_name();

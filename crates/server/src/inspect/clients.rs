@@ -31,7 +31,7 @@ pub(crate) struct ClientQuery {
 /// A valid query for clients, as it is sent to each node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClientFilter {
+pub(crate) struct ClientFilter {
     /// In lower case.
     text: String,
     limit: usize,
@@ -40,7 +40,7 @@ pub struct ClientFilter {
 /// The clients of the cluster.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
-pub struct ClientList {
+pub(crate) struct ClientList {
     /// The number of clients that match the filter.
     pub(super) total: usize,
     /// The matching clients that use the most memory, in descending order.

@@ -17,7 +17,7 @@ const OTHER_CODES: &str = "other";
 /// The counters of all nodes, each since the node's start or its last `CONFIG RESETSTAT`.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
-pub struct CommandTable {
+pub(crate) struct CommandTable {
     /// The commands that were used, by name.
     pub(super) commands: BTreeMap<String, CommandCounters>,
     /// Error replies by code. The codes that scripts define are summed as `other`.

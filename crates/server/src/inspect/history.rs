@@ -35,7 +35,7 @@ pub(crate) struct HistoryQuery {
 /// The main series of the last three hours. A node's part begins when the node starts.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = ClusterHistory)]
-pub struct History {
+pub(crate) struct History {
     /// Cluster time, in milliseconds since the Unix epoch.
     now_ms: i64,
     /// A point every 10 seconds, oldest first.

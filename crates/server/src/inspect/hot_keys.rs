@@ -15,7 +15,7 @@ const SECTION: &str = "hot-keys";
 
 /// The estimates of all nodes, before an ACL is applied.
 #[derive(Debug, Default)]
-pub struct ClusterHotKeys {
+pub(crate) struct ClusterHotKeys {
     pub(super) all: HotKeys,
     pub(super) missing: BTreeMap<String, String>,
 }

@@ -27,7 +27,7 @@ const CURSOR_END: u64 = 1 << 48;
 
 /// Read-only access to the keys of a node.
 #[derive(Clone)]
-pub struct KeyBrowser {
+pub(crate) struct KeyBrowser {
     pub(super) source: Arc<dyn Source>,
     pub(super) search: Arc<Mutex<Search>>,
 }

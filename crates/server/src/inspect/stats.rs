@@ -12,7 +12,7 @@ const EVENTS_MAX: usize = 50;
 
 /// Statistics of all nodes.
 #[derive(Debug, Default, Serialize, ToSchema)]
-pub struct ClusterStats {
+pub(crate) struct ClusterStats {
     /// The statistics of each node, by node id.
     nodes: BTreeMap<String, NodeStats>,
     /// Why a node's statistics are missing, by node id.

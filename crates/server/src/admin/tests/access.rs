@@ -1,6 +1,7 @@
 //! Who may use which route. `SECURITY.md` has the same table.
 
 use std::collections::VecDeque;
+use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -48,7 +49,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
     ("GET /v1/largest-keys", "", Kind::Keys),
     ("POST /v1/largest-keys", "", Kind::Keys),
     ("GET /v1/settings", "", Kind::Settings),
-    ("PATCH /v1/settings", r#"{"timeout":1}"#, Kind::Admin),
+    ("PATCH /v1/settings", r#"{"timeout":100}"#, Kind::Admin),
     ("POST /v1/backups", "", Kind::Admin),
     ("GET /v1/backups/stream", "", Kind::Admin),
     ("GET /v1/backups/{id}", "", Kind::Admin),
@@ -88,8 +89,9 @@ fn basic(login: &str) -> String {
     format!("Authorization: Basic {}", STANDARD.encode(login))
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn every_route_admits_exactly_the_callers_of_its_row() {
+    let node = TestNode::start().await;
     let ops = "ACL SETUSER ops on >pass:word +@admin";
     let open = users_after(&[ops]).await;
     let protected = users_after(&[
@@ -151,7 +153,7 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
         (token_only, protected, OTHER_USER, basic("default:secret"), [401, 401, 401]),
     ];
     for (row, (options, users, owner, header, [status, settings, admin])) in callers.into_iter().enumerate() {
-        let (fake, api) = api(Fake { users: users.cloned(), ..Fake::default() }, options.clone());
+        let (fake, api) = node.api_with(Fake { users: users.cloned(), ..Fake::default() }, options.clone());
         let headers: &[&str] = if header.is_empty() { &[] } else { &[&header] };
         for (route, body, kind) in ROUTES {
             let expected = match kind {
@@ -162,19 +164,26 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
                 Kind::Keys if admin == 200 && header == basic("ops:pass:word") => 403,
                 Kind::Admin | Kind::Keys => admin,
             };
-            let line = route.replace("{id}", "4").replace("{file}", "main.js");
+            let line = node.fill(route).await;
             let head = line.strip_prefix("GET").map(|path| format!("HEAD{path}"));
             for line in [Some(line), head].into_iter().flatten() {
-                let answer = send_as(&api, owner, &line, headers, body).await;
-                let got = if answer.status == 201 { 200 } else { answer.status };
-                assert_eq!(got, expected, "caller {row} ({owner:?}, {header}): {line}: {}", answer.text);
+                let mut response = send_as(&api, owner, &line, headers, body).await;
+                // A node streams one backup at a time, and releases the previous one in the background.
+                let deadline = Instant::now() + Duration::from_secs(30);
+                while line.ends_with("/stream")
+                    && (response.status, expected) == (503, 200)
+                    && Instant::now() < deadline
+                {
+                    response = send_as(&api, owner, &line, headers, body).await;
+                }
+                let got = if response.status == 201 { 200 } else { response.status };
+                assert_eq!(got, expected, "caller {row} ({owner:?}, {header}): {line}: {}", response.text);
             }
         }
         assert_eq!(fake.calls.lock().expect("calls").is_empty(), admin != 200, "caller {row}");
     }
 
-    let (_, api) = api(Fake::default(), AdminOptions::default());
-    let document = send(&api, "GET /openapi.json", &[], "").await.json();
+    let document = send(&node.api(), "GET /openapi.json", &[], "").await.json();
     let mut described = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         let methods = item.as_object().expect("methods").keys();
@@ -184,9 +193,10 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
     assert_eq!(described, rows.collect(), "every route needs a row in ROUTES");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn no_route_ignores_an_argument_of_a_change() {
-    let (fake, api) = api(Fake::default(), AdminOptions::default());
+    let node = TestNode::start().await;
+    let (fake, api) = node.api_with(Fake::default(), AdminOptions::default());
     let last_call = || fake.calls.lock().expect("calls").pop();
     for (route, valid, _) in ROUTES.iter().filter(|(route, ..)| !route.starts_with("GET")) {
         let line = route.replace("{id}", "4");
@@ -209,8 +219,8 @@ async fn no_route_ignores_an_argument_of_a_change() {
             _ => &[("", valid), ("application/json; charset=utf-8", valid)],
         };
         for (content_type, body) in same {
-            let answer = send(&api, &line, &[&format!("Content-Type: {content_type}")], body).await;
-            assert!(answer.status < 300, "{line} {content_type} {body}: {}", answer.text);
+            let response = send(&api, &line, &[&format!("Content-Type: {content_type}")], body).await;
+            assert!(response.status < 300, "{line} {content_type} {body}: {}", response.text);
             assert_eq!(last_call(), call, "{line} {content_type} {body}");
         }
     }

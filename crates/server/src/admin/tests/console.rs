@@ -23,9 +23,10 @@ fn the_page_works_under_a_path() {
     assert!(!page.contains("src=\"/") && !page.contains("href=\"/"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn invalid_queries_are_rejected() {
-    let (_, api) = api(Fake::default(), AdminOptions::default());
+    let node = TestNode::start().await;
+    let api = node.api();
     let long = "x".repeat(600);
     for path in [
         "keys?db=256",
@@ -47,9 +48,10 @@ async fn invalid_queries_are_rejected() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn pages_of_other_origins_cannot_request_keys_or_clients() {
-    let (_, api) = api(Fake::default(), AdminOptions::default());
+    let node = TestNode::start().await;
+    let api = node.api();
     for (site, status) in [("same-origin", 200), ("none", 200), ("same-site", 403), ("cross-site", 403)] {
         let header = format!("Sec-Fetch-Site: {site}");
         for line in [
