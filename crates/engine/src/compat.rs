@@ -1,4 +1,5 @@
-//! Released names that the library cannot define itself, because of Rust's orphan rule. Only the library uses them.
+//! Released names that the library cannot define itself, because of Rust's orphan rule or because they need the engine's
+//! internals. Only the library uses them.
 #![allow(missing_docs, reason = "each item is documented under its current name")]
 
 use std::sync::Arc;
@@ -6,13 +7,82 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
+use quorate_raft::{LogId, Net, TcpNet};
+use quorate_storage::{Disk, Executor};
 use tokio::time::Instant;
 
 use crate::admin::Durability;
-use crate::clock::LeaderClock;
+use crate::clients::presence::Presence;
+use crate::clients::stalls::Stalls;
+use crate::clock::{LeaderClock, SystemClock, WallClock};
 use crate::group::{Failure, RequestGroup, Slot};
 use crate::session::{self, ConnectedClient, Log, NodeFacts, Reader, ServerContext, Session, Targets};
-use crate::{NotReady, ReadMode};
+use crate::{Allocator, DeclaredFiles, ManagedMembership, Node, NodeConfig, NodeOptions, NotReady, ReadMode};
+
+/// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.
+pub struct Components {
+    #[doc(hidden)]
+    pub clock: Box<dyn WallClock>,
+    #[doc(hidden)]
+    pub net: Arc<dyn Net>,
+    #[doc(hidden)]
+    pub disk: Option<Arc<dyn Disk>>,
+    #[doc(hidden)]
+    pub executor: Executor,
+    #[doc(hidden)]
+    pub seeds: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// TLS for peer connections. With `None`, they use plaintext.
+    pub tls: Option<Arc<quorate_tls::Peers>>,
+}
+
+impl Components {
+    /// Returns the production components: the system clock, TCP and the file system.
+    pub fn real() -> Components {
+        Components {
+            clock: Box::new(SystemClock),
+            net: Arc::new(TcpNet),
+            disk: None,
+            executor: Executor::Thread,
+            seeds: Arc::new(crate::parts::config::random_seed),
+            tls: None,
+        }
+    }
+}
+
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Extensions {
+    pub managed: Option<Arc<ManagedMembership>>,
+    pub holds: crate::retained::Holds,
+    pub declared: DeclaredFiles,
+    pub restore: Option<quorate_recovery::RestoreSource>,
+    pub settings: quorate_settings::EngineSettings,
+    pub allocator: Option<Allocator>,
+}
+
+/// Converts the released forms of a node's configuration.
+pub fn node_config(options: NodeOptions, components: Components, extensions: Extensions) -> NodeConfig {
+    let Components { clock, net, disk, executor, seeds, tls } = components;
+    let Extensions { managed, holds, declared, restore, settings, allocator } = extensions;
+    let extended = NodeConfig { managed, holds, declared, restore, settings, allocator, ..options.into() };
+    NodeConfig { clock: clock.into(), net, disk, executor, seeds, tls, ..extended }
+}
+
+/// The released setters. Only the first call of each counts.
+#[doc(hidden)]
+impl Node {
+    pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
+        self.inner.status.allocated_bytes.get_or_init(|| Box::new(measure));
+    }
+
+    pub fn observe_batches(&self, observe: impl Fn(u64, (u64, u64), u64) + Send + Sync + 'static) {
+        self.inner.shared.batch_observer.get_or_init(|| Arc::new(observe));
+    }
+
+    pub fn observe_entries(&self, observe: impl Fn(LogId, Option<Vec<u64>>) + Send + Sync + 'static) {
+        self.inner.shared.entry_observer.get_or_init(|| Arc::new(observe));
+    }
+}
 
 /// The released form of [`session::Backend`].
 pub trait Backend: Send + Sync + 'static {
@@ -50,7 +120,7 @@ pub trait Backend: Send + Sync + 'static {
     fn clients_elsewhere(&self, _kind: &[u8]) -> impl Future<Output = String> + Send {
         std::future::ready(String::new())
     }
-    fn ask_elsewhere(&self, _client: Option<u64>, _question: Bytes) -> impl Future<Output = i64> + Send {
+    fn ask_elsewhere(&self, _client: Option<u64>, _request: Bytes) -> impl Future<Output = i64> + Send {
         std::future::ready(0)
     }
     fn admission(&self) -> Admission;
@@ -77,94 +147,75 @@ pub trait Backend: Send + Sync + 'static {
     fn facts(&self) -> NodeFacts;
 }
 
-impl<B: Backend> session::Backend for B {
-    fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send {
-        Backend::write(self, group)
-    }
-    fn confirm_read(&self, mode: ReadMode) -> impl Future<Output = Result<Millis, Failure>> + Send {
-        Backend::barrier(self, mode)
-    }
-    fn confirm_reads(
-        &self,
-        mode: ReadMode,
-        reads: &[Slot],
-    ) -> impl Future<Output = Result<Millis, Failure>> + Send {
-        Backend::barrier_for(self, mode, reads)
-    }
-    fn due_by(&self) -> Option<Millis> {
-        Backend::due_by(self)
-    }
-    fn commit_tick(&self) -> impl Future<Output = ()> + Send {
-        Backend::stamp(self)
-    }
-    fn time(&self) -> Millis {
-        Backend::time(self)
-    }
-    fn abandon(&self, ticket: Ticket) {
-        Backend::abandon(self, ticket)
-    }
-    fn claim(&self, ticket: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send {
-        Backend::claim(self, ticket)
-    }
-    fn settle(&self, ticket: Ticket, is_received: bool) {
-        Backend::settle(self, ticket, is_received)
-    }
-    fn dismiss(&self) {
-        Backend::dismiss(self)
-    }
-    fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
-        Backend::wait_for(self, db, keys)
-    }
-    fn is_stopping(&self) -> bool {
-        Backend::is_stopping(self)
-    }
-    fn read_mode(&self) -> ReadMode {
-        Backend::read_mode(self)
-    }
-    fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
-        Backend::with_state(self, f)
-    }
-    fn context(&self) -> &ServerContext {
-        Backend::front(self)
-    }
-    fn clients_elsewhere(&self, kind: &[u8]) -> impl Future<Output = String> + Send {
-        Backend::clients_elsewhere(self, kind)
-    }
-    fn ask_elsewhere(&self, client: Option<u64>, question: Bytes) -> impl Future<Output = i64> + Send {
-        Backend::ask_elsewhere(self, client, question)
-    }
-    fn admission(&self) -> session::Admission {
-        Backend::admission(self).into()
-    }
-    fn readiness(&self) -> Result<(), NotReady> {
-        Backend::readiness(self)
-    }
-    fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send {
-        Backend::snapshot(self)
-    }
-    fn durable(
-        &self,
-        here: bool,
-        others: usize,
-        until: Option<Instant>,
-    ) -> impl Future<Output = (bool, usize)> + Send {
-        Backend::durable(self, here, others, until)
-    }
-    fn replicated(&self, others: usize, until: Option<Instant>) -> impl Future<Output = usize> + Send {
-        Backend::replicated(self, others, until)
-    }
-    fn durability(&self) -> Durability {
-        Backend::durability(self)
-    }
-    fn shutdown(&self) {
-        Backend::shutdown(self)
-    }
-    fn end_task(&self, task: &str) -> bool {
-        Backend::end_task(self, task)
-    }
-    fn facts(&self) -> NodeFacts {
-        Backend::facts(self)
-    }
+/// A type of the library that wraps one of the engine's backends, and so implements the released [`Backend`].
+pub trait BackendWrapper: Send + Sync + 'static {
+    type Wrapped: session::Backend;
+
+    fn wrapped(&self) -> &Self::Wrapped;
+}
+
+/// Implements each of the two traits in terms of the other. A line is `released name = current name(signature)`.
+macro_rules! convert_backends {
+    ($(fn $released:ident = $current:ident($($argument:ident: $type:ty),*) $(-> $output:ty)?;)+) => {
+        impl<B: Backend> session::Backend for B {
+            $(fn $current(&self, $($argument: $type),*) $(-> $output)? {
+                Backend::$released(self, $($argument),*)
+            })+
+            fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
+                Backend::wait_for(self, db, keys)
+            }
+            fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
+                Backend::with_state(self, f)
+            }
+            fn admission(&self) -> session::Admission {
+                Backend::admission(self).into()
+            }
+        }
+
+        #[doc(hidden)]
+        impl<W: BackendWrapper> Backend for W {
+            $(fn $released(&self, $($argument: $type),*) $(-> $output)? {
+                session::Backend::$current(self.wrapped(), $($argument),*)
+            })+
+            fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
+                session::Backend::wait_for(self.wrapped(), db, keys)
+            }
+            fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
+                session::Backend::with_state(self.wrapped(), f)
+            }
+            fn admission(&self) -> Admission {
+                session::Backend::admission(self.wrapped()).into()
+            }
+        }
+    };
+}
+
+convert_backends! {
+    fn write = write(group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
+    fn barrier = confirm_read(mode: ReadMode) -> impl Future<Output = Result<Millis, Failure>> + Send;
+    fn barrier_for = confirm_reads(mode: ReadMode, reads: &[Slot])
+        -> impl Future<Output = Result<Millis, Failure>> + Send;
+    fn due_by = due_by() -> Option<Millis>;
+    fn stamp = commit_tick() -> impl Future<Output = ()> + Send;
+    fn time = time() -> Millis;
+    fn abandon = abandon(ticket: Ticket);
+    fn claim = claim(ticket: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send;
+    fn settle = settle(ticket: Ticket, is_received: bool);
+    fn dismiss = dismiss();
+    fn is_stopping = is_stopping() -> bool;
+    fn read_mode = read_mode() -> ReadMode;
+    fn front = context() -> &ServerContext;
+    fn clients_elsewhere = clients_elsewhere(kind: &[u8]) -> impl Future<Output = String> + Send;
+    fn ask_elsewhere = query_other_nodes(client: Option<u64>, request: Bytes) -> impl Future<Output = i64> + Send;
+    fn readiness = readiness() -> Result<(), NotReady>;
+    fn snapshot = snapshot() -> impl Future<Output = Result<(), String>> + Send;
+    fn durable = durable(here: bool, others: usize, until: Option<Instant>)
+        -> impl Future<Output = (bool, usize)> + Send;
+    fn replicated = replicated(others: usize, until: Option<Instant>) -> impl Future<Output = usize> + Send;
+    fn durability = durability() -> Durability;
+    fn shutdown = shutdown();
+    fn end_task = end_task(task: &str) -> bool;
+    fn facts = facts() -> NodeFacts;
 }
 
 /// The released form of [`session::Admission`].
@@ -259,6 +310,22 @@ impl ConnectedClient {
 
     pub fn may_be_let_go(&self) -> bool {
         self.is_blocked_locally()
+    }
+}
+
+#[doc(hidden)]
+impl Stalls {
+    #[must_use]
+    pub fn recent(&self) -> Option<Instant> {
+        let now = Instant::now();
+        Some(self.input_arrival()).filter(|arrival| *arrival < now)
+    }
+}
+
+#[doc(hidden)]
+impl Presence {
+    pub fn note_stall(&self, start: Instant) {
+        self.date_back(start);
     }
 }
 

@@ -21,7 +21,7 @@ mod services;
 pub mod session;
 
 pub use quorate_machine::level;
-pub use quorate_raft::{CriticalTasks, Net, NodeId, Secrets};
+pub use quorate_raft::{CriticalTasks, Net, NodeId, Secrets, TcpNet};
 pub use quorate_resp::Value;
 pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
@@ -29,13 +29,14 @@ pub use quorate_storage::disk::check_writable;
 
 pub use self::apply::first_password::FirstPassword;
 pub use self::host::allocator::{Allocator, ProcessMemory};
+pub use self::host::binding::{BindAddress, Unbound, listen_at};
 pub use self::host::clock;
 pub use self::membership::admin;
-pub use self::node::binding::{BindAddress, Unbound, listen_at};
 pub use self::node::client::{Client, ClientError, Watch};
 pub use self::node::formats::FORMATS;
-pub use self::node::options::{Components, Extensions, Membership, NodeOptions, belongs_to_cluster};
-pub use self::node::{Error, LogStats, Node, Phase, Stage, backup, cluster_log, retained};
+pub use self::node::{LogStats, Node};
+pub use self::parts::config::{Membership, NodeOptions, belongs_to_cluster};
+pub use self::parts::{Error, NodeConfig, Phase, Stage, backup, cluster_log, retained};
 pub use self::replication::health::{Bottleneck, NotReady};
 pub use self::requests::batcher::{Gauges, Limits};
 pub use self::requests::group;

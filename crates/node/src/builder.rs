@@ -9,9 +9,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_engine::compat::node_config;
 use quorate_settings::{self as table, EngineSettings, OutOfBounds, Row, description, with_engine_settings};
 
-use crate::{Components, Error, Extensions, LogEngineKind, Membership, Node, NodeOptions, ReadMode};
+use crate::{
+    Components, Error, Extensions, LogEngineKind, Membership, Node, NodeInternals, NodeOptions, ReadMode,
+};
 
 /// Configures and starts a [`Node`]. The methods are named after the server's settings, and have the same defaults
 /// and bounds.
@@ -83,9 +86,9 @@ impl NodeBuilder {
                 "election: {election:?} is less than three heartbeats of {heartbeat:?}; raise election or lower heartbeat"
             )));
         }
-        let mut extensions = Extensions::default();
-        extensions.settings = self.settings;
-        Node::start_with(self.options, components, extensions).await
+        let mut config = node_config(self.options, components, Extensions::default());
+        config.settings = self.settings;
+        quorate_engine::Node::start(config).await.map(|node| Node(NodeInternals(node)))
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, TryFutureExt};
 use quorate_commands::EvictedWithoutTtl;
+use quorate_engine::compat::node_config;
 use quorate_engine::metrics::{GroupBacklog, HostPressure, HotKeys, IncidentKind, Incidents, UnreadOutput};
 use quorate_engine::retained::{ArchiveMarker, Leadership};
 use quorate_service::Blocking;
@@ -33,9 +34,10 @@ use crate::{
 #[derive(Clone)]
 pub struct NodeInternals(pub(crate) quorate_engine::Node);
 
-/// Defines methods that call the engine's method of the same name.
+/// Defines methods that call the wrapped value's method of the same name.
 macro_rules! forward {
-    ($(async fn $name:ident(&self $(, $argument:ident: $type:ty)*) $(-> $output:ty)?;)+) => {$(
+    ($($(#[$attribute:meta])* async fn $name:ident(&self $(, $argument:ident: $type:ty)*) $(-> $output:ty)?;)+) => {$(
+        $(#[$attribute])*
         pub async fn $name(&self $(, $argument: $type)*) $(-> $output)? {
             self.0.$name($($argument),*).await
         }
@@ -47,10 +49,11 @@ macro_rules! forward {
         }
     )+};
 }
+pub(crate) use forward;
 
 impl NodeInternals {
     pub async fn start(options: NodeOptions, components: Components) -> Result<Self, Error> {
-        quorate_engine::Node::start(options, components).await.map(Self)
+        Self::start_with(options, components, Extensions::default()).await
     }
 
     pub fn start_with(
@@ -58,7 +61,7 @@ impl NodeInternals {
         components: Components,
         extensions: Extensions,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        Box::pin(quorate_engine::Node::start_with(options, components, extensions).map_ok(Self))
+        Box::pin(quorate_engine::Node::start(node_config(options, components, extensions)).map_ok(Self))
     }
 
     pub fn add_report_section(

@@ -38,8 +38,8 @@ mod released;
 
 #[doc(inline)]
 pub use quorate_engine::{
-    Bottleneck, Client, ClientError, Components, Error, FirstPassword, Limits, Membership, NodeOptions,
-    NotReady, Phase, Watch, belongs_to_cluster,
+    Bottleneck, Client, ClientError, Error, FirstPassword, Limits, Membership, NodeOptions, NotReady, Phase,
+    Watch, belongs_to_cluster, compat::Components,
 };
 pub use quorate_raft::{NodeId, Secrets};
 pub use quorate_resp::Value;
@@ -55,8 +55,8 @@ pub use self::node::Node;
 pub use {
     self::internals::NodeInternals,
     quorate_engine::{
-        Allocator, BindAddress, DeclaredFiles, Extensions, FORMATS, Gauges, LogStats, LogStats as LogFigures,
-        ManagedMembership, ProcessMemory, Unbound, check_writable, listen_at,
+        Allocator, BindAddress, DeclaredFiles, FORMATS, Gauges, LogStats, LogStats as LogFigures,
+        ManagedMembership, ProcessMemory, Unbound, check_writable, compat::Extensions, listen_at,
     },
     quorate_raft::{CriticalTasks, CriticalTasks as Essential, Ended, ExitReason, ExitReason as How},
 };

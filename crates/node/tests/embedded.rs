@@ -17,7 +17,8 @@ use quorate::{ClientError, Components, Error, Membership, Node, NodeBuilder, Nod
 fn single_node(name: &str) -> NodeOptions {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // Remove what an earlier run has left.
-    let _nothing = std::fs::remove_dir_all(&dir);
+    // Remove what an earlier run has left.
+    let _ = std::fs::remove_dir_all(&dir);
     let address =
         TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port");
     let peers = BTreeMap::from([(1, address.to_string())]);
@@ -28,7 +29,7 @@ fn single_node(name: &str) -> NodeOptions {
 #[tokio::test]
 async fn an_address_that_is_taken_is_an_error() {
     let options = single_node("taken");
-    let _taken = TcpListener::bind(&options.peer_bind).expect("it was free a moment ago");
+    let _listener = TcpListener::bind(&options.peer_bind).expect("it was free a moment ago");
     let started = Node::start(options, Components::real()).await;
     assert!(started.is_err_and(|error| error.to_string().contains("cannot")), "an error, and no panic");
 }
@@ -98,7 +99,7 @@ async fn a_client_reads_by_lease_only_if_that_is_the_nodes_read_mode() {
 async fn a_node_with_quarantined_data_forms_no_cluster() {
     let options = single_node("aside");
     let aside = options.data_dir.join("aside-1");
-    std::fs::create_dir_all(&aside).expect("a folder of the test");
+    std::fs::create_dir_all(&aside).expect("a directory for the test");
     std::fs::write(aside.join("reason"), "for the test").expect("written");
     let node = Node::start(options.clone(), Components::real()).await.expect("a node");
     let mut phase = node.phase();

@@ -13,7 +13,7 @@ use quorate_commands::Settings;
 use quorate_engine::admin::{Addresses, Call};
 use quorate_engine::session::Backend as _;
 use quorate_engine::{
-    Allocator, Components, FirstPassword, Limits, Membership, Node, NodeOptions, Phase, session,
+    Allocator, FirstPassword, Limits, Membership, Node, NodeConfig, NodeOptions, Phase, session,
 };
 use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
@@ -183,22 +183,19 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     node_options.first_password = first_password.map(FirstPassword::new);
     node_options.config_file = path_text(hooks.config_file.as_deref());
     let all = tls.all();
-    let environment = Environment {
-        components: Components { tls: tls.peers.clone(), ..Components::real() },
-        files,
-        archive,
+    let config = NodeConfig {
+        tls: tls.peers.clone(),
         restore: hooks.restore.clone(),
-        certificates: all.clone(),
         allocator: hooks.allocator,
+        log: hooks.log.clone(),
+        migrate_targets: Some(Arc::new(Connections::default())),
+        client_capacity: if ports.resp.is_some() { connection_limit.max() } else { usize::MAX },
+        ..node_options.into()
     };
-    let services = services::start(&options, node_options, environment)
-        .await
-        .map_err(|error| start_error(&options, error))?;
+    let environment = Environment { files, archive, certificates: all.clone() };
+    let services =
+        services::start(&options, config, environment).await.map_err(|error| start_error(&options, error))?;
     let node = services.node().clone();
-    node.context().set_migrate_targets(Arc::new(Connections::default()));
-    if let Some(log) = hooks.log.clone() {
-        node.context().set_log(log);
-    }
     (hooks.bound)(ports.bound(node.peer_addr()));
 
     let [clients, sentinel, admin, others] = std::array::from_fn(|_| TaskGroup::of(&node));

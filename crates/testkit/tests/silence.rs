@@ -90,8 +90,8 @@ fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<
         let (disk, seeds, answers, slot) = (disk.clone(), seeds.clone(), answers.clone(), host_slot.clone());
         async move {
             let clock = SkewedClock { error_ms: Arc::default(), drift_per_million: 0 };
-            let components = world::components(&disk, clock, &seeds, pace, SimNet::default());
-            let node = Node::start(world::options(number, NODES, Quotas::default()), components)
+            let options = world::options(number, NODES, Quotas::default());
+            let node = Node::start(world::config(options, &disk, clock, &seeds, pace, SimNet::default()))
                 .await
                 .expect("it starts");
             *slot.lock() = Some(node.clone());

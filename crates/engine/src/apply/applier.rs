@@ -79,7 +79,11 @@ impl Applier {
 
     fn apply_entry(&self, Committed { id, payload }: Committed) -> Result<(), ApplyError> {
         if let Some(observe) = self.shared.entry_observer.get() {
-            observe(id, &payload);
+            let voters = match &payload {
+                Payload::Members(members) => Some(members.voter_ids().iter().map(|voter| voter.0).collect()),
+                Payload::Blank | Payload::Data(_) => None,
+            };
+            observe(id, voters);
         }
         match payload {
             Payload::Blank => self.shared.publish_index(id, false),

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_that_writes_have_undone_does_not_keep_a_full_node_from_compacting() {
+    fn a_full_node_compacts_again_after_writes_have_fragmented_it() {
         let stats = ProcessMemory {
             allocated_bytes: 800 << 20,
             active_bytes: 1000 << 20,
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_that_writes_have_undone_is_repeated_once_they_end() {
+    fn compaction_is_repeated_once_fragmenting_writes_end() {
         let stats = ProcessMemory {
             allocated_bytes: 800 << 20,
             active_bytes: 1000 << 20,

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_password_is_set_once_and_overwrites_none() {
+    fn the_initial_password_is_set_once_and_never_overwrites_another() {
         let mut state = State::new(Seed([0; 16]));
         let admits =
             |state: &State, password: &[u8]| state.users.authenticate(b"default", password).is_some();

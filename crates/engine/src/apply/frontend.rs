@@ -208,7 +208,7 @@ impl<'a> ClientFrontend<'a> {
 
     fn reads<'r>(&'r mut self, state: &'r State) -> ReadContext<'r> {
         let (now, seed) = (state.clock, &mut self.read_seed);
-        ReadContext { state, now, shown: now, seed, asked: &self.calls }
+        ReadContext { state, now, shown: now, seed, calls: &self.calls }
     }
 
     /// Records a write of this node in the audit trail and, if its client still waits, in the statistics.
@@ -294,7 +294,7 @@ impl Frontend for ClientFrontend<'_> {
     fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), DecodeError> {
         let (node, BatchId { index, origin, sequence, seed }) = (self.node, batch.id());
         if let Some(observe) = node.shared.batch_observer.get() {
-            observe(index, origin, sequence);
+            observe(index, (origin.node.0, origin.incarnation), sequence);
         }
         if origin == node.batcher.origin() {
             let groups = node.batcher.applied(sequence, batch.remaining());
@@ -350,7 +350,7 @@ impl Frontend for ClientFrontend<'_> {
         run: impl FnOnce() -> R,
     ) -> R {
         let client = self.calls.client.clone();
-        let _listed = self.node.context.long_commands.list(command, args, client, Some(origin));
+        let _guard = self.node.context.long_commands.list(command, args, client, Some(origin));
         run()
     }
 

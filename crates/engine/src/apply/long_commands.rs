@@ -74,8 +74,9 @@ mod tests {
     use tokio::runtime::Runtime;
 
     use super::*;
+    use crate::Node;
+    use crate::clock::SystemClock;
     use crate::cluster::tests::single_node;
-    use crate::{Components, Node};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn other_tasks_keep_running_once_a_long_step_starts() {
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn consensus_continues_during_a_long_command_or_a_long_read() {
         let runtime = Runtime::new().expect("threads");
-        let node = runtime.block_on(single_node(Components::real()));
+        let node = runtime.block_on(single_node(SystemClock));
         let command = node.inner.shared.write();
         assert!(is_responsive(&node), "a command is applied");
         drop(command);

@@ -102,7 +102,7 @@ impl MemoryGate {
     /// Before a snapshot replaces the state, without the state lock. A capture would keep the old state in memory beside
     /// the new one.
     pub(crate) fn before_replacing_state(&self) {
-        let _waiting = is_measured(&self.context).then(|| self.context.memory.pauses.begin());
+        let _guard = is_measured(&self.context).then(|| self.context.memory.pauses.begin());
         self.wait_for_captures(self.context.memory.lasting_bytes(), &|| true);
     }
 
@@ -193,7 +193,7 @@ impl CopyGate for MemoryGate {
 
     fn before_copy(&self, bytes: usize, is_shared: &dyn Fn() -> bool) {
         if !fits(&self.context, bytes) {
-            let _waiting = self.context.memory.pauses.begin();
+            let _guard = self.context.memory.pauses.begin();
             run_blocking(|| {
                 purge(&self.context);
                 self.wait_for_captures(bytes, is_shared);
@@ -273,8 +273,8 @@ mod tests {
         let holder = std::thread::spawn(move || (returned.recv_timeout(50 * POLL_INTERVAL), drop(capture)).0);
         wait();
         let has_ended = gate.context.memory.captures.get() == 0;
-        let _ended = sender.send(());
-        let _timeout = holder.join().expect("the thread does not panic");
+        let _ = sender.send(());
+        let _ = holder.join().expect("the thread does not panic");
         has_ended
     }
 
@@ -292,7 +292,7 @@ mod tests {
         let gate = full_gate();
         assert!(outlasts_a_capture(&gate, || gate.before_replacing_state()));
         gate.context.memory.measured.limit_bytes.store(1 << 40, Relaxed);
-        let _capture = gate.context.memory.captures.count(1, ());
+        let _guard = gate.context.memory.captures.count(1, ());
         gate.before_replacing_state();
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct ReadContext<'a> {
     pub(crate) shown: Millis,
     /// Seeds reads with random results.
     pub(crate) seed: &'a mut u64,
-    pub(crate) asked: &'a CallContext<'a>,
+    pub(crate) calls: &'a CallContext<'a>,
 }
 
 impl ReadContext<'_> {
@@ -41,13 +41,13 @@ impl ReadContext<'_> {
                 }
             }
             Slot::Transaction(transaction) => {
-                let began = self.asked.last_end();
+                let began = self.calls.last_end();
                 let unchanged = is_unchanged(self.state, self.now, transaction.watched());
                 transaction.write_reply(unchanged, reply, |queued, args, reply| {
                     self.read(queued.db, transaction.user_of(queued), queued.command, args, reply);
                 });
-                let took = self.asked.last_end().saturating_duration_since(began);
-                self.asked.count(transaction.command, took, &reply.as_bytes()[start..]);
+                let took = self.calls.last_end().saturating_duration_since(began);
+                self.calls.count(transaction.command, took, &reply.as_bytes()[start..]);
             }
             Slot::Ready(bytes) => reply.raw(bytes),
             // On the read path, a callback only registers tracked keys and emits no notifications.
@@ -67,7 +67,7 @@ impl ReadContext<'_> {
     ) {
         let start = reply.len();
         self.read_uncounted(db, user, command, args, reply);
-        self.asked.record_call(command, args.from(0), &reply.as_bytes()[start..]);
+        self.calls.record_call(command, args.from(0), &reply.as_bytes()[start..]);
     }
 
     /// Runs a read without recording it, because its reply may be discarded.
@@ -80,10 +80,10 @@ impl ReadContext<'_> {
         reply: &mut Reply,
     ) {
         *self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let CallContext { context, .. } = self.asked;
+        let CallContext { context, .. } = self.calls;
         let (state, now, seed, start) = (self.state, self.now, *self.seed, reply.len());
         let now = if Mutation::TimeBackwards.is_on() { self.shown.max(now) } else { now };
-        let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&context.stats.lookups));
+        let (node, lookups) = (Some(self.calls as &dyn LocalNode), Some(&context.stats.lookups));
         let shown = ReplyTime::new(self.shown, now);
         let memory_limit = context.memory.limit();
         let read = Read {
@@ -110,7 +110,7 @@ impl ReadContext<'_> {
         make_room();
         let bytes_max = context.memory.read_reply_bytes_max(state, start);
         let listed = (may_allocate_much || command.runs_script)
-            .then(|| context.long_commands.list(command, args, self.asked.client.clone(), None));
+            .then(|| context.long_commands.list(command, args, self.calls.client.clone(), None));
         quorate_commands::read_within(bytes_max, &read, command, args, reply);
         drop(listed);
         make_room();

@@ -14,14 +14,13 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_commands::{EvictedWithoutTtl, Interpreter, State};
 use quorate_keyspace::{Keyspace, Millis};
 use quorate_machine::ids::number_of;
-use quorate_raft::{LeaderId, LogId, Members, NodeId, Payload};
+use quorate_raft::{LeaderId, LogId, Members, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::apply::durability::AppliedDurability;
 use crate::apply::long_commands::run_blocking;
 use crate::apply::summary::DataSummary;
-use quorate_machine::log::batch::Origin;
 use quorate_machine::state::effects::EntryStats;
 use quorate_machine::state::machine::Replicated;
 
@@ -51,10 +50,10 @@ pub(crate) struct Proposers {
     pub(crate) timestamped: LeaderId,
 }
 
-/// A callback that gets the log index, origin and sequence number of each executed batch.
-pub(crate) type BatchObserver = Box<dyn Fn(u64, Origin, u64) + Send + Sync>;
-/// A callback that gets each entry before it is applied.
-pub(crate) type EntryObserver = Box<dyn Fn(LogId, &Payload) + Send + Sync>;
+/// Receives a batch's log index, the ID and incarnation of its origin, and its sequence number.
+pub(crate) type BatchObserver = Arc<dyn Fn(u64, (u64, u64), u64) + Send + Sync>;
+/// Receives an entry's id, with the ids of the voters if it is a membership entry.
+pub(crate) type EntryObserver = Arc<dyn Fn(LogId, Option<Vec<u64>>) + Send + Sync>;
 
 /// This node's copy of the replicated state, shared by the apply task and all readers.
 pub(crate) struct SharedState {

@@ -241,16 +241,16 @@ proptest! {
             for node in [&origin, &twin, &other] {
                 node.applier.shared.write().level = if number > 1 { LEVEL } else { 1 };
             }
-            let [(data, answered), by_twin] = [&mut origin, &mut twin].map(|node| {
+            let [(data, output), by_twin] = [&mut origin, &mut twin].map(|node| {
                 let mut slots = node.slots(parts);
                 slots.push(node.state(|state| acks(state, number)));
                 node.write(slots, time, Waker::noop())
             });
-            prop_assert_eq!(&by_twin, &(data.clone(), answered.clone()), "{:?}", parts);
+            prop_assert_eq!(&by_twin, &(data.clone(), output.clone()), "{:?}", parts);
             let is_new = |ticket: Ticket| ticket.0 >> POSITION_BITS == number as u64 + 1;
             let waiting = origin.state(|state| state.waiters.iter().filter(|(ticket, _)| is_new(*ticket)).count());
             // A client served within its own batch gets its reply through its handle.
-            prop_assert!(replies(&answered) + waiting == parts.len() || may_wait(parts), "{:?}", parts);
+            prop_assert!(replies(&output) + waiting == parts.len() || may_wait(parts), "{:?}", parts);
             other.apply(data);
             prop_assert_eq!(origin.state(State::digest), other.state(State::digest), "batch {}: {:?}", number, parts);
             if number == restored_at {
@@ -271,12 +271,12 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
         let maxmemory = limit.to_string();
         let settings = [(&b"maxmemory"[..], maxmemory.as_bytes()), (b"maxmemory-policy", policy.as_bytes())];
         let [mut origin, mut other] = [1, 2].map(|id| TestNode::new(id, Settings::default(), &settings));
-        let (data, answered) = origin.write(origin.slots(parts), 0, Waker::noop());
+        let (data, output) = origin.write(origin.slots(parts), 0, Waker::noop());
         other.apply(data);
         assert_eq!(origin.state(State::digest), other.state(State::digest), "{policy}");
         let used = origin.state(State::used_bytes);
         assert!(used < limit + 2 * ADDED_BYTES, "{policy}: {used}");
-        String::from_utf8(answered.to_vec()).expect("text")
+        String::from_utf8(output.to_vec()).expect("text")
     };
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
     let adding: Vec<Part> = (0..30).map(|key| Part::Request(add(key))).collect();
@@ -288,9 +288,9 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
     let transaction = |line| Part::Transaction { commands: vec!["GET k0", line], watches: Watches::Nothing };
     let parts = [&adding[..2], &[transaction(add(2)), transaction("DEL k0"), adding[2].clone()]].concat();
     let aborted = format!("-EXECABORT Transaction discarded because of: {}", &oom[1..]);
-    let answered = run("noeviction", &parts);
-    assert!(answered.starts_with(&format!(":0\r\n:0\r\n{aborted}*2\r\n$")), "{}", answered.len());
-    assert!(answered.ends_with("\r\n:1\r\n:0\r\n"), "{}", answered.len());
+    let output = run("noeviction", &parts);
+    assert!(output.starts_with(&format!(":0\r\n:0\r\n{aborted}*2\r\n$")), "{}", output.len());
+    assert!(output.ends_with("\r\n:1\r\n:0\r\n"), "{}", output.len());
 }
 
 /// It runs as a whole, but it must not add any multiple of the limit.

@@ -25,6 +25,7 @@ use super::registry::{ClientRegistry, ConnectedClient};
 use super::request_stats::RequestStats;
 use super::saves::SaveStatus;
 use super::slowlog::Slowlog;
+use super::stalls::Stalls;
 use super::stats::Stats;
 use super::unknown_commands::UnknownCommands;
 use crate::clients::notifications::Notifications;
@@ -62,6 +63,9 @@ pub struct ServerContext {
     pub stats: Stats,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
+    /// The released path to the stalls of [`ServerContext::clients`].
+    #[doc(hidden)]
+    pub stalls: Arc<Stalls>,
     /// The slow log.
     pub slowlog: Slowlog,
     /// The latency monitor.
@@ -157,6 +161,7 @@ impl ServerContext {
             notifications: Arc::new(Notifications::new(Arc::clone(&clients))),
             replicas: Arc::new(RedisReplicas::new(Arc::clone(&clients.memory))),
             stats: Stats::new(Arc::clone(&clients.incidents)),
+            stalls: Arc::clone(&clients.stalls),
             clients,
             pause: Pause::default(),
             slowlog: Slowlog::default(),

@@ -130,7 +130,7 @@ impl ServerContext {
         let _ = self.hooks.log.set(log);
     }
 
-    /// Tells the node how to make the allocator return freed memory to the system. The node calls `release` between
+    /// Sets the function that makes the allocator return freed memory to the system. The node calls it between
     /// dropping its data and loading a snapshot. Only the first call counts.
     pub fn set_memory_release(&self, release: fn()) {
         let _ = self.hooks.release_memory.set(release);

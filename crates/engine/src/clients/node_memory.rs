@@ -260,7 +260,7 @@ impl NodeMemory {
         MemorySample { resident_bytes, allocator: self.allocator_stats() }
     }
 
-    /// Returns a sample for a client, which may ask at any rate.
+    /// Returns a sample for a client, which may request one at any rate.
     pub(crate) fn recent_sample(&self) -> MemorySample {
         self.shown.get(Instant::now(), || self.sample(process::resident_bytes()))
     }
@@ -327,7 +327,7 @@ mod tests {
         memory.measured.is_archived.store(true, Relaxed);
         assert_eq!((claimed_mib(), memory.clients_bytes_max() >> 20), (964, 36));
         memory.measured.log_cache_bytes.store(30 << 20, Relaxed);
-        let _upload = memory.archiver.count(20 << 20, ());
+        let _guard = memory.archiver.count(20 << 20, ());
         assert_eq!(claimed_mib(), 914);
     }
 

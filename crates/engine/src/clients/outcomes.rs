@@ -1,4 +1,4 @@
-//! Counts how the requests of this node's clients end, so that the doctor can tell whether they succeed.
+//! Counts how the requests of this node's clients end, so that the doctor can see whether they succeed.
 //!
 //! Only an application's work counts as a success: health checks, logins and monitoring also pass during an outage.
 //! Likewise, the errors of a health check or of a port scanner are no failures.

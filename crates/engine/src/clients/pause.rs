@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_weaker_pause_ends_no_stronger_one() {
+    async fn a_write_pause_does_not_end_a_full_pause() {
         let pause = Pause::default();
         pause.begin(PauseScope::All, Duration::from_secs(60));
         pause.begin(PauseScope::Write, Duration::from_secs(1));

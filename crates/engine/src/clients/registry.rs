@@ -346,7 +346,7 @@ impl ConnectedClient {
         self.presence.note_left();
     }
 
-    /// Asks the connection's task to close it.
+    /// Signals the connection's task to close it.
     pub fn kill(&self) {
         self.kill.cancel();
     }
@@ -360,7 +360,7 @@ impl ConnectedClient {
         *self.user.lock() = user;
     }
 
-    /// Closes the connection after the running requests have been answered, or at once if it is idle or blocked.
+    /// Closes the connection after the running requests have their replies, or at once if it is idle or blocked.
     pub(crate) fn revoke(&self) {
         self.revoked.store(true, SeqCst);
         if !self.executing.load(SeqCst) || self.is_blocked() {

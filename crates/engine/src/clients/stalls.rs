@@ -21,8 +21,9 @@ const BACKLOG_DURATION: Duration = Duration::from_millis(250);
 /// More than the longest wait of a write can hold.
 const PERIODS_MAX: usize = 128;
 
+/// The recent stalls of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls(Mutex<State>);
+pub struct Stalls(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_start_of_a_node_that_turns_out_to_be_the_only_voter_is_no_stall() {
+    async fn startup_of_a_sole_voter_does_not_count_as_a_stall() {
         let (stalls, start) = (Stalls::default(), Instant::now());
         advance(8 * SECOND).await;
         stalls.record(start);

@@ -37,7 +37,7 @@ pub struct CommandStats {
     pub micros: AtomicU64,
     /// Calls rejected before they ran.
     pub rejected: AtomicU64,
-    /// Calls that ran and answered an error.
+    /// Calls that ran and replied with an error.
     pub failed: AtomicU64,
     /// The latency histogram.
     pub histogram: [AtomicU64; HISTOGRAM_BUCKETS],

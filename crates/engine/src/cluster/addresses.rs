@@ -68,12 +68,11 @@ pub(crate) fn seed_transport(membership: &Membership, transport: &Transport) {
 pub(crate) async fn discover_peers(membership: Membership, peers: Peers, is_settled: impl Fn() -> bool) {
     let Membership::Join { through, number } = &membership else { return };
     let cluster = Some(format!("{:032x}", peers.transport().identity().cluster));
-    let question = Discover { number: *number };
+    let query = Discover { number: *number };
     while !is_settled() {
-        let answers =
-            through.iter().map(|address| peers.call_address(address, DISCOVER, &question, RPC_TIMEOUT));
-        for (address, answer) in through.iter().zip(join_all(answers).await) {
-            if let Ok(Discovered { number: Some(number), cluster: found, .. }) = answer
+        let calls = through.iter().map(|address| peers.call_address(address, DISCOVER, &query, RPC_TIMEOUT));
+        for (address, reply) in through.iter().zip(join_all(calls).await) {
+            if let Ok(Discovered { number: Some(number), cluster: found, .. }) = reply
                 && found == cluster
             {
                 peers.transport().set_configured_address(number, address);

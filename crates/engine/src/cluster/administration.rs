@@ -245,7 +245,7 @@ impl Cluster {
         let members = self.raft.members();
         let mut view = self.leader_view().await;
         for (id, _) in members.nodes.iter().filter(|(_, info)| disk_lost && info.peer == addresses.peer) {
-            if !self.answers_now(*id).await {
+            if !self.is_reachable_now(*id).await {
                 view.lag.remove(id);
             }
         }
@@ -265,7 +265,7 @@ impl Cluster {
     }
 
     /// Whether a member is running at this moment. One that has just lost its disk still counts as alive.
-    async fn answers_now(&self, node: NodeId) -> bool {
+    async fn is_reachable_now(&self, node: NodeId) -> bool {
         node == self.me || (self.peers.is_alive(node) && self.peers.ping(node, REPORT_TIMEOUT).await.is_ok())
     }
 
@@ -298,7 +298,7 @@ impl Cluster {
         let successor = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
         self.transfer_to(successor).await?;
         // The new leader makes the change.
-        Err(reject(RefusalKind::Busy, HANDED_OVER))
+        Err(reject(RefusalKind::Busy, LEADERSHIP_TRANSFERRED))
     }
 
     /// Resolves when a node reports that it is draining, or stops accepting connections.
@@ -433,7 +433,7 @@ impl Cluster {
         let last = metrics.last_log.unwrap_or(0);
         let others = metrics.replication.iter().filter(|(node, _)| **node != self.me);
         let queries = others.map(|(node, matched)| async move {
-            // A new or freshly started leader has not heard from every member yet.
+            // A new or freshly started leader has had no reply from some members yet.
             let is_alive = self.peers.is_alive(*node) || self.peers.ping(*node, REPORT_TIMEOUT).await.is_ok();
             is_alive.then(|| (*node, last.saturating_sub(matched.map_or(0, |id| id.index))))
         });
@@ -537,7 +537,7 @@ const TRANSFERS_MAX: usize = 3;
 /// How long after the old leader a node learns of the new one, at most.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Do not reword: a node of version 0.1.0 retries on the new leader only after exactly this text.
-const HANDED_OVER: &str = "the leadership has been handed over first; ask again";
+const LEADERSHIP_TRANSFERRED: &str = "the leadership has been handed over first; ask again";
 
 fn done(message: String, nodes: Vec<u64>) -> Done {
     Done { changed: true, message, nodes }
@@ -592,6 +592,6 @@ pub(crate) fn addresses(info: &NodeInfo) -> Addresses {
 mod tests {
     #[test]
     fn the_text_that_version_0_1_0_matches_is_unchanged() {
-        assert_eq!(super::HANDED_OVER, "the leadership has been handed over first; ask again");
+        assert_eq!(super::LEADERSHIP_TRANSFERRED, "the leadership has been handed over first; ask again");
     }
 }

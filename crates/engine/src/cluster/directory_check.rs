@@ -13,13 +13,13 @@
 //!                 └─ a node with this identity is running ─────────────── wait for it to end, or give up
 //! ```
 //!
-//! [`crate::node::start`] does the quarantining. Invariant: a copy never replaces a running node.
+//! [`crate::parts::Bootstrap`] does the quarantining. Invariant: a copy never replaces a running node.
 //!
 //! Limit: peers remember only what they have seen since they started, and the incarnations that have written to the
 //! log. If all nodes restart at once or are rolled back together, none knows more. A start that ends before this check
 //! still counts as an incarnation, so later starts may be caught only by the length of their log. Version 0.1.0 does
-//! not answer the query. A node that passes for lack of replies stops once the log reveals the later start
-//! (`node::readiness`).
+//! not reply to the query. A node that passes for lack of replies stops once the log reveals the later start
+//! (`parts::catch_up`).
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -110,7 +110,7 @@ pub(crate) async fn check(
         Membership::Join { through, .. } => through.iter().collect(),
     };
     let began = Instant::now();
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     loop {
         let queries = addresses
             .iter()
@@ -119,20 +119,20 @@ pub(crate) async fn check(
         let now: Vec<NodeHistory> = join_all(queries).await.into_iter().flatten().collect();
         let is_there = now.iter().any(|past| past.is_there);
         // Keep earlier replies: a peer may not reply again.
-        answers.extend(now);
+        replies.extend(now);
         if !is_there {
-            let heard = answers.iter().map(|past| past.incarnation).max().unwrap_or_default();
-            let older = (heard >= me.incarnation).then(|| {
+            let latest_seen = replies.iter().map(|past| past.incarnation).max().unwrap_or_default();
+            let older = (latest_seen >= me.incarnation).then(|| {
                 format!(
                     "the data directory is an older copy: its last recorded start is number {}, but other \
-                     nodes have seen start {heard} of this node",
+                     nodes have seen start {latest_seen} of this node",
                     me.incarnation.saturating_sub(1)
                 )
             });
-            let votes = answers.iter().map(|past| LeaderId { term: past.voted.0, node: past.voted.1 });
+            let votes = replies.iter().map(|past| LeaderId { term: past.voted.0, node: past.voted.1 });
             let vote = votes.max().unwrap_or_default();
-            let lost = older.or_else(|| lost_tail(&answers, local)).filter(|_| !Mutation::OldDisk.is_on());
-            return Ok(CheckResult { lost, vote, committed: last_committed(&answers) });
+            let lost = older.or_else(|| lost_tail(&replies, local)).filter(|_| !Mutation::OldDisk.is_on());
+            return Ok(CheckResult { lost, vote, committed: last_committed(&replies) });
         }
         if began.elapsed() > DUPLICATE_TIMEOUT {
             let why = "the data directory was cloned; stop one of the two processes. If quorate doctor shows that the \
@@ -146,9 +146,9 @@ pub(crate) async fn check(
 
 /// Checks whether a leader has counted on entries that this log has lost. They may be acknowledged, and a vote based on
 /// this log could discard them.
-fn lost_tail(answers: &[NodeHistory], LocalLog { last, term }: LocalLog) -> Option<String> {
+fn lost_tail(replies: &[NodeHistory], LocalLog { last, term }: LocalLog) -> Option<String> {
     let entry = |past: &NodeHistory| LogId::new(past.confirmed_of.0, past.confirmed_of.1, past.confirmed);
-    let mut confirmed = answers.iter().filter(|past| past.term >= term).map(entry);
+    let mut confirmed = replies.iter().filter(|past| past.term >= term).map(entry);
     // A rolled-back log may be just as long, with entries that were overwritten since.
     confirmed.find(|entry| entry.index > last.index || *entry > last).map(|confirmed| {
         let (confirmed, last) = (describe(confirmed), describe(last));
@@ -164,12 +164,12 @@ fn describe(entry: LogId) -> String {
 }
 
 /// Returns the last entry that any peer knows to be committed.
-fn last_committed(answers: &[NodeHistory]) -> Option<LogId> {
-    let known = answers.iter().map(|past| past.committed).filter(|entry| *entry != (0, 0, 0));
+fn last_committed(replies: &[NodeHistory]) -> Option<LogId> {
+    let known = replies.iter().map(|past| past.committed).filter(|entry| *entry != (0, 0, 0));
     known.max().map(|(term, node, index)| LogId::new(term, node, index))
 }
 
-/// Answers a starting node's query. `running` is set once this node has an identity.
+/// Replies to a starting node's query. `running` is set once this node has an identity.
 pub(crate) fn history_of(
     peers: &Peers,
     running: Option<(&Raft, &SharedState)>,
@@ -207,12 +207,12 @@ pub(crate) fn history_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Components;
+    use crate::clock::SystemClock;
     use crate::cluster::tests::single_node;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_starting_node_learns_the_last_committed_entry() {
-        let node = single_node(Components::real()).await;
+        let node = single_node(SystemClock).await;
         let source = &node.inner.replication.get().expect("it serves").source;
         let committed = source.raft.committed();
         assert!(committed.is_some());

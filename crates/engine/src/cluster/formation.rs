@@ -146,11 +146,11 @@ pub(crate) async fn first_members(
     let mut members = BTreeMap::new();
     let mine = NodeInfo { number, ..administration::info(addresses) };
     members.insert(rules::first_id(number), mine);
-    for (other, address, answer) in discover(number, all, peers).await {
+    for (other, address, reply) in discover(number, all, peers).await {
         // If the cluster has formed, this node has joined it, though it has the lowest number. A FORM would then give a
         // blank peer an identity that is not a member, and that peer would wait forever.
-        let answer = answer.ok().filter(|answer| !answer.formed && !answer.undecided)?;
-        let mut info = NodeInfo { number: other, ..administration::info(&answer.addresses) };
+        let reply = reply.ok().filter(|reply| !reply.formed && !reply.undecided)?;
+        let mut info = NodeInfo { number: other, ..administration::info(&reply.addresses) };
         info.peer.clone_from(address);
         members.insert(rules::first_id(other), info);
     }
@@ -165,7 +165,7 @@ pub(crate) async fn has_formed(number: u32, all: &BTreeMap<u32, String>, peers: 
     discover(number, all, peers)
         .await
         .iter()
-        .any(|(_, _, answer)| answer.as_ref().is_ok_and(|known| known.formed))
+        .any(|(_, _, reply)| reply.as_ref().is_ok_and(|known| known.formed))
 }
 
 /// Queries the identity of every other peer. Returns each one's number, address and response.
@@ -180,7 +180,7 @@ async fn discover<'a>(
     others
         .iter()
         .zip(join_all(calls).await)
-        .map(|((other, address), answer)| (**other, *address, answer))
+        .map(|((other, address), reply)| (**other, *address, reply))
         .collect()
 }
 
@@ -200,12 +200,12 @@ async fn form_or_rejoin(
 ) -> Option<AssignedIdentity> {
     let mut missing = Vec::new();
     let mut unformed = BTreeMap::new();
-    for (other, address, answer) in discover(number, all, peers).await {
-        match answer {
-            Ok(known) if known.number.is_some_and(|said| said != other) => {
-                let said = known.number.unwrap_or_default();
+    for (other, address, reply) in discover(number, all, peers).await {
+        match reply {
+            Ok(known) if known.number.is_some_and(|claimed| claimed != other) => {
+                let claimed = known.number.unwrap_or_default();
                 report(format!(
-                    "{address} should be node {other} but identifies as node {said}; check the settings \
+                    "{address} should be node {other} but identifies as node {claimed}; check the settings \
                      node and peers on both hosts"
                 ));
                 return None;
@@ -358,13 +358,12 @@ async fn join_through(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Components;
     use crate::cluster::tests::{free_addresses, start};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_that_has_joined_gives_no_identity_to_a_blank_peer() {
         let mut all = free_addresses(4);
-        let start = async |number, membership| start(membership, &all[&number], Components::real()).await;
+        let start = async |number, membership| start(membership, &all[&number]).await;
         let listing = |number, listed: &[u32]| Membership::Static {
             number,
             peers: listed.iter().map(|listed| (*listed, all[listed].clone())).collect(),
@@ -389,10 +388,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_cluster_forms_although_its_founder_lost_its_disk() {
         let peers = free_addresses(3);
-        let start = async |number| {
-            start(Membership::Static { number, peers: peers.clone() }, &peers[&number], Components::real())
-                .await
-        };
+        let start =
+            async |number| start(Membership::Static { number, peers: peers.clone() }, &peers[&number]).await;
         let (two, three) = (start(2).await, start(3).await);
         // The only message that node 1 sent before it lost its disk.
         let form = Form { cluster: format!("{:032x}", 7), restore: Default::default() };

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use quorate_storage::disk::sim::SimDisk;
 
-use crate::{Components, Membership, Node, NodeOptions};
+use crate::clock::WallClock;
+use crate::{Membership, Node, NodeConfig, NodeOptions};
 
 /// Returns a free loopback address for each of the nodes 1 to `count`.
 pub(crate) fn free_addresses(count: u32) -> BTreeMap<u32, String> {
@@ -14,15 +15,19 @@ pub(crate) fn free_addresses(count: u32) -> BTreeMap<u32, String> {
     (1..).zip(held.iter().map(|socket| socket.local_addr().expect("bound").to_string())).collect()
 }
 
-pub(crate) async fn start(membership: Membership, address: &str, components: Components) -> Node {
-    let components = Components { disk: Some(Arc::new(SimDisk::new(1))), ..components };
-    Node::start(NodeOptions::new("", membership, address), components).await.expect("a node")
+fn config(membership: Membership, address: &str) -> NodeConfig {
+    NodeConfig { disk: Some(Arc::new(SimDisk::new(1))), ..NodeOptions::new("", membership, address).into() }
+}
+
+pub(crate) async fn start(membership: Membership, address: &str) -> Node {
+    Node::start(config(membership, address)).await.expect("a node")
 }
 
 /// Starts a cluster of one, and waits until it serves.
-pub(crate) async fn single_node(components: Components) -> Node {
+pub(crate) async fn single_node(clock: impl WallClock) -> Node {
     let peers = free_addresses(1);
-    let node = start(Membership::Static { number: 1, peers: peers.clone() }, &peers[&1], components).await;
+    let config = config(Membership::Static { number: 1, peers: peers.clone() }, &peers[&1]);
+    let node = Node::start(NodeConfig { clock: Arc::new(clock), ..config }).await.expect("a node");
     node.serving().await.expect("it serves");
     node
 }

@@ -9,6 +9,7 @@
 //! the wall clocks say. `replication` carries cluster time across leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -55,7 +56,7 @@ impl WallClock for SystemClock {
 
 /// A node's samples of the voters' wall clocks.
 pub struct SharedClock {
-    wall: Box<dyn WallClock>,
+    wall: Arc<dyn WallClock>,
     base: Millis,
     started: Instant,
     samples: Mutex<BTreeMap<NodeId, Sample>>,
@@ -74,6 +75,10 @@ struct Sample {
 impl SharedClock {
     /// Starts from the wall clock; other nodes' clocks come in by [`sample`](SharedClock::sample).
     pub fn new(wall: Box<dyn WallClock>) -> SharedClock {
+        SharedClock::of(wall.into())
+    }
+
+    pub(crate) fn of(wall: Arc<dyn WallClock>) -> SharedClock {
         let base = wall.now();
         SharedClock { wall, base, started: Instant::now(), samples: Mutex::default(), sampled: Notify::new() }
     }
@@ -247,9 +252,9 @@ impl LeaderClock {
     pub(crate) fn observe(&mut self, time: Millis) {
         let now = Instant::now();
         let elapsed = self.elapsed(now);
-        let heard = LeaderClock::new_at(time, now);
+        let reported = LeaderClock::new_at(time, now);
         *self =
-            LeaderClock { nanos: heard.nanos.max(self.nanos + elapsed - elapsed / SLEW_DIVISOR), at: now };
+            LeaderClock { nanos: reported.nanos.max(self.nanos + elapsed - elapsed / SLEW_DIVISOR), at: now };
     }
 
     /// Advances the clock to at least `least`.
@@ -293,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_wrong_clock_moves_nothing() {
+    async fn one_wrong_clock_does_not_move_cluster_time() {
         let own = Arc::new(AtomicI64::new(1_000_000));
         let clock = SharedClock::new(Box::new(ManualClock(own.clone())));
         clock.sample(NodeId(2), Millis(1_000_002), Duration::ZERO);

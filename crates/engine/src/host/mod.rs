@@ -1,6 +1,7 @@
-//! The local host: its clock, its memory, and process statistics. Nothing here is replicated.
+//! The local host: its clock, its memory, its ports, and process statistics. Nothing here is replicated.
 
 pub(crate) mod allocator;
+pub(crate) mod binding;
 pub(crate) mod budget;
 mod cgroup;
 pub mod clock;

@@ -200,15 +200,15 @@ pub enum Role {
 pub struct ClusterStatus {
     /// The cluster's id in hexadecimal; empty before it has formed.
     pub cluster: String,
-    /// The node that answered.
+    /// The node that replied.
     pub answered_by: u64,
     /// The current term.
     pub term: u64,
     /// The leader, if one is known.
     pub leader: Option<u64>,
-    /// The last committed log index that the answering node knows of.
+    /// The last committed log index that the replying node knows of.
     pub committed: u64,
-    /// Whether a majority of voters answered.
+    /// Whether a majority of voters replied.
     pub quorum: bool,
     /// Whether the cluster is in a joint configuration.
     pub joint: bool,
@@ -271,7 +271,7 @@ pub struct NodeStatus {
     pub role: Role,
     /// Whether it votes.
     pub voter: bool,
-    /// Whether it answered.
+    /// Whether it replied.
     pub alive: bool,
     /// Where it listens.
     pub addresses: Addresses,

@@ -42,6 +42,10 @@ pub(crate) fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
     Refusal { kind, detail: detail.into() }
 }
 
+pub(crate) fn unavailable(detail: impl Into<String>) -> Refusal {
+    reject(RefusalKind::Unavailable, detail)
+}
+
 /// All voters of a membership, both sides of a joint one.
 pub(crate) fn voters(members: &Members) -> BTreeSet<NodeId> {
     members.voters.iter().flatten().copied().collect()
@@ -324,7 +328,7 @@ pub(crate) fn obsolete_ids(members: &Members) -> BTreeSet<NodeId> {
 }
 
 /// Returns `(old, new)` for the learners that were admitted in place of a voter, at its address. While `old` still
-/// answers there, `new` cannot be running: it was a host with a copy of the voter's settings.
+/// replies there, `new` cannot be running: it was a host with a copy of the voter's settings.
 pub(crate) fn possible_copies(members: &Members) -> Vec<(NodeId, NodeId)> {
     let address = |id: &NodeId| members.nodes.get(id).map(|info| &info.peer);
     let mut pairs = pending_replacements(members);
@@ -442,7 +446,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_copy_of_a_living_nodes_settings_does_not_take_its_place() {
+    fn a_host_with_the_settings_of_a_running_node_does_not_replace_it() {
         let members = members(&[1, 2, 3], &[]);
         let copied = |view: &LeaderView| admit(&members, view, Some(2), "new:1", true);
         assert_eq!(kind(copied(&view(&[(1, 0), (2, 0), (3, 0)]))), RefusalKind::Invalid);

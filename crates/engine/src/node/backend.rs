@@ -1,4 +1,4 @@
-//! The [`Backend`] of a real node: passes writes to the batcher and reads to the read index, and gathers `INFO` data.
+//! The [`Backend`] of a real node: passes writes to the batcher and reads to the read index.
 //!
 //! Until the node knows its cluster, no request is queued here: a session waits for the start, or gets `-LOADING`.
 
@@ -6,41 +6,33 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
-use quorate_commands::settings::SettingId;
 use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
-use quorate_raft::NodeId;
 
 use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::Reader;
-use crate::membership::admin::{Call, Durability, Role};
-use crate::membership::rules;
+use crate::membership::admin::{Call, Durability};
 use crate::node::Node;
-use crate::parts::{Departure, Replication, Stage, sleep_until};
+use crate::parts::{Departure, Replication, Stage};
 use crate::replication::health::NotReady;
-use crate::replication::read_index::BEHIND;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::internal_requests;
-use crate::session::{
-    self, Admission, Backend, DataSummary, MemberFacts, NodeFacts, ReadMode, ServerContext, StartWait,
-};
-use quorate_machine::state::internal;
+use crate::session::{self, Admission, Backend, DataSummary, NodeFacts, ReadMode, ServerContext, StartWait};
 
-/// The reply to a local read that would exceed `staleness-max`.
-const TOO_STALE: &str =
-    "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
 /// data, even with an election or a peer whose host is down.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
-const PORT: SettingId = SettingId::of("port");
+/// The task names that `DEBUG PANIC` accepted in earlier releases, and the current ones.
+const RENAMED_TASKS: [(&str, &str); 5] = [
+    ("barriers", "read index"),
+    ("contact", "leader probe"),
+    ("silent waiters", "node timeouts"),
+    ("uses", "key accesses"),
+    ("waiting clients", "blocked clients"),
+];
 
 impl Node {
-    pub(super) fn reachable_peers(&self) -> Vec<NodeId> {
-        self.inner.replication.get().map(|replication| replication.reachable_peers()).unwrap_or_default()
-    }
-
     fn replication_if_serving(&self) -> Result<&Replication, Failure> {
         let refusal = match self.inner.lifecycle.stage() {
             Stage::Leaderless | Stage::Serving | Stage::Reloading => {
@@ -65,7 +57,7 @@ impl Backend for Node {
         let replies = replication.batcher.write_freeing(group, frees_data).await;
         let replies = replies.map_err(|failure| replication.with_cause(failure))?;
         if let Some(index) = replication.shared.durability.unconfirmed()
-            && !replication.wait_on_disks(index, self.inner.options.limits.hold).await
+            && !replication.wait_on_disks(index).await
         {
             return Err(Failure::Unknown);
         }
@@ -74,30 +66,12 @@ impl Backend for Node {
 
     async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {
         let replication = self.replication_if_serving()?;
-        let with_cause = |failure| replication.with_cause(failure);
         match mode {
-            ReadMode::Index => replication.read_index.wait(false).await.map_err(with_cause),
-            ReadMode::Lease => replication.lease_read_index(None).await,
-            ReadMode::Local => {
-                let leadership = *replication.raft.leadership().borrow();
-                let bound = self.inner.options.staleness_max;
-                let has_leader = leadership.leader_is_me
-                    || leadership.leader.is_some_and(|leader| self.inner.peers.replied_within(leader, bound));
-                let state_time = replication.shared.clock();
-                // Right after startup, only wall clocks are available.
-                let now = replication.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
-                if has_leader && (is_recent(state_time, now, bound) || replication.probe.is_within(bound)) {
-                    if replication.shared.is_held_up() {
-                        // Otherwise each such read would occupy a thread until the state is free.
-                        replication.shared.read_async(|_| ()).await;
-                    }
-                    Ok(state_time)
-                } else if has_leader && replication.probe.is_confirmed_within(bound) {
-                    Err(with_cause(Failure::Refused(BEHIND.into())))
-                } else {
-                    Err(Failure::Refused(TOO_STALE.into()))
-                }
+            ReadMode::Index => {
+                replication.read_index.wait(false).await.map_err(|failure| replication.with_cause(failure))
             }
+            ReadMode::Lease => replication.lease_read_index(None).await,
+            ReadMode::Local => replication.confirm_local_read().await,
         }
     }
 
@@ -138,19 +112,7 @@ impl Backend for Node {
 
     async fn claim(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
         let Some(replication) = self.inner.replication.get() else { return Ok(()) };
-        let acks = replication.batcher.acks();
-        while !acks.is_fresh(ticket) {
-            // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
-            // the element go to another client.
-            let requested_at = tokio::time::Instant::now();
-            let renewal = internal::renew_delivery(ticket);
-            let is_renewed = replication.batcher.write_internal(renewal).await.is_ok();
-            if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
-                return Err(acks.give_up(ticket));
-            }
-            acks.renewed(ticket, requested_at);
-        }
-        Ok(())
+        replication.claim_delivery(ticket).await
     }
 
     fn settle(&self, ticket: Ticket, is_received: bool) {
@@ -159,22 +121,14 @@ impl Backend for Node {
         }
     }
 
-    async fn ask_elsewhere(&self, client: Option<u64>, question: Bytes) -> i64 {
-        let (peers, number) =
-            (&self.inner.peers, client.and_then(|id| self.context().clients.remote_node_of(id)));
-        let is_target = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
-        let others = self.reachable_peers().into_iter().filter(is_target);
-        let answers = others.map(|node| peers.client_ops(node, question.clone()));
-        join_all(answers).await.into_iter().flatten().flatten().sum()
+    async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> i64 {
+        let Some(replication) = self.inner.replication.get() else { return 0 };
+        replication.query_other_nodes(client, request).await
     }
 
     async fn clients_elsewhere(&self, kind: &[u8]) -> String {
-        let peers = &self.inner.peers;
-        let others = self.reachable_peers().into_iter();
-        let kind = Bytes::copy_from_slice(kind);
-        // Nodes that time out or run an older version are omitted.
-        let lists = others.map(|node| peers.clients(node, kind.clone()));
-        join_all(lists).await.into_iter().flatten().collect()
+        let Some(replication) = self.inner.replication.get() else { return String::new() };
+        replication.remote_client_lines(Bytes::copy_from_slice(kind)).await
     }
 
     fn dismiss(&self) {
@@ -190,7 +144,7 @@ impl Backend for Node {
     }
 
     fn read_mode(&self) -> ReadMode {
-        self.inner.options.read_mode
+        self.inner.config.options.read_mode
     }
 
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
@@ -209,7 +163,7 @@ impl Backend for Node {
     fn refresh_context(&self) {}
 
     async fn wait_for_start(&self, wait: StartWait) {
-        let hold = self.inner.options.limits.hold;
+        let hold = self.inner.config.options.limits.hold;
         let remaining = match wait {
             StartWait::Short => {
                 START_PAUSE_MAX.min(hold).saturating_sub(self.inner.lifecycle.started.elapsed())
@@ -267,19 +221,7 @@ impl Backend for Node {
 
     async fn durable(&self, here: bool, others: usize, until: Option<tokio::time::Instant>) -> (bool, usize) {
         let Ok(replication) = self.replication_if_serving() else { return (false, 0) };
-        let index = replication.shared.applied();
-        let written = async {
-            if here {
-                tokio::select! {
-                    () = replication.wait_durable(index) => {}
-                    () = sleep_until(until) => {}
-                }
-            }
-        };
-        let counts_memory = Mutation::WaitaofCountsReceipts.is_on();
-        let ((), others) =
-            tokio::join!(written, replication.others_durable(index, others, counts_memory, until));
-        (replication.durable() >= index, others)
+        replication.wait_applied_durable(here, others, until).await
     }
 
     async fn replicated(&self, others: usize, until: Option<tokio::time::Instant>) -> usize {
@@ -298,95 +240,11 @@ impl Backend for Node {
     }
 
     fn end_task(&self, task: &str) -> bool {
-        self.inner.tasks.critical.end(task)
+        let renamed = RENAMED_TASKS.iter().find(|(released, _)| *released == task);
+        self.inner.tasks.critical.end(renamed.map_or(task, |(_, current)| *current))
     }
 
     fn facts(&self) -> NodeFacts {
-        let uptime = self.inner.lifecycle.started.elapsed();
-        let run_id = self.inner.lifecycle.run_id.clone();
-        let port = self.inner.context.node_settings.number(PORT);
-        let resp_port = u16::try_from(port).unwrap_or(0);
-        let Some(replication) = self.inner.replication.get() else {
-            let show_roles = self.inner.options.show_roles;
-            return NodeFacts { run_id, uptime, resp_port, show_roles, ..NodeFacts::default() };
-        };
-        let metrics = replication.raft.metrics();
-        let leader = metrics.leader.map(|leader| leader.0);
-        if let Some(leader) = leader {
-            replication.last_leader.store(leader, Ordering::Relaxed);
-        }
-        let last_leader = Some(replication.last_leader.load(Ordering::Relaxed)).filter(|&id| id != 0);
-        let members = replication.raft.members();
-        let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
-        let role = match metrics.role {
-            quorate_raft::Role::Leader => Role::Leader,
-            quorate_raft::Role::Follower => Role::Follower,
-            quorate_raft::Role::Candidate => Role::Candidate,
-            quorate_raft::Role::Learner if members.nodes.contains_key(&replication.identity.node) => {
-                Role::Learner
-            }
-            _ => Role::Outsider,
-        };
-        let members = members.nodes.iter().map(|(id, info)| MemberFacts {
-            id: id.0,
-            resp: info.resp.clone(),
-            sentinel: info.sentinel.clone(),
-            voter: members.is_voter(*id),
-            alive: *id == replication.identity.node || self.inner.peers.is_replicating(*id),
-            closed: *id != replication.identity.node && !self.inner.peers.is_ready(*id),
-            durable: metrics.replication.get(id).map(|matched| index(*matched)),
-        });
-        NodeFacts {
-            cluster: format!("{:032x}", replication.identity.cluster),
-            node: replication.identity.node.0,
-            run_id,
-            role: Some(role),
-            show_roles: self.inner.options.show_roles,
-            leader,
-            last_leader,
-            in_touch: replication.probe.has_quorum(),
-            term: metrics.term,
-            members: members.collect(),
-            last_log: metrics.last_log.unwrap_or(0),
-            first_log: metrics.purged.map_or(0, |id| id.index + 1),
-            log_bytes: metrics.log_bytes,
-            committed: index(metrics.committed),
-            applied: replication.shared.applied(),
-            snapshot: index(metrics.snapshot),
-            snapshot_unix_seconds: metrics.snapshots.newest_ms / 1000,
-            snapshot_running: metrics.snapshots.is_running,
-            snapshot_failed: metrics.snapshots.has_failed,
-            snapshots: metrics.snapshots.written,
-            resp_port,
-            uptime,
-            config_file: self.inner.options.config_file.clone(),
-            allocated_bytes: self.inner.memory.allocated_bytes.get().and_then(|measure| measure()),
-            expired_keys: replication.shared.expired(),
-            evicted_keys: replication.shared.evicted(),
-        }
-    }
-}
-
-/// Returns whether the state's clock lags `now` by at most `bound`.
-///
-/// A partitioned leader still believes that it leads, and so do the nodes on its side. But it commits nothing, so the
-/// state's clock stalls there.
-fn is_recent(state_time: Millis, now: Millis, bound: Duration) -> bool {
-    i128::from(now.0) - i128::from(state_time.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_with_a_stalled_clock_is_too_stale_for_local_reads() {
-        let bound = Duration::from_secs(5);
-        assert!(is_recent(Millis(1_000), Millis(6_000), bound));
-        assert!(!is_recent(Millis(1_000), Millis(6_001), bound));
-        // A new leader's clock may be ahead of ours.
-        assert!(is_recent(Millis(6_450), Millis(6_000), bound));
-        assert!(!is_recent(Millis(0), Millis(i64::MAX), bound));
-        assert!(is_recent(Millis(i64::MAX), Millis(i64::MIN), Duration::MAX));
+        self.inner.status.facts()
     }
 }

@@ -119,8 +119,9 @@ impl Client {
             session.set_read_mode(ReadMode::Index);
         }
         let mut hello = VecDeque::from([Request::from_args([&b"HELLO"[..], b"3"])]);
-        let _greeting = session.execute(&mut hello).await;
-        let _greeting = session.take_output();
+        // Switch to RESP3, and discard the reply.
+        let _ = session.execute(&mut hello).await;
+        let _ = session.take_output();
         session
     }
 
@@ -211,8 +212,8 @@ impl Client {
     }
 }
 
-async fn execute_one(slot: &mut Option<Session<Node>>, request: Request) -> Result<Value, ClientError> {
-    match round_trip(slot, VecDeque::from([request])).await?.pop() {
+async fn execute_one(current: &mut Option<Session<Node>>, request: Request) -> Result<Value, ClientError> {
+    match round_trip(current, VecDeque::from([request])).await?.pop() {
         Some(Value::Error(text)) => Err(ClientError::reply(&text)),
         Some(value) => Ok(value),
         None => Err(ClientError::Unknown),
@@ -221,11 +222,11 @@ async fn execute_one(slot: &mut Option<Session<Node>>, request: Request) -> Resu
 
 /// Runs requests on a session and returns one reply for each. Leaves `None` if the session is no longer usable.
 async fn round_trip(
-    slot: &mut Option<Session<Node>>,
+    current: &mut Option<Session<Node>>,
     mut requests: VecDeque<Request>,
 ) -> Result<Vec<Value>, ClientError> {
     // Take the session out, so that a dropped future leaves no half-finished session behind.
-    let mut session = slot.take().ok_or(ClientError::Unknown)?;
+    let mut session = current.take().ok_or(ClientError::Unknown)?;
     let request_count = requests.len();
     let mut buffer = BytesMut::new();
     let flow = loop {
@@ -238,7 +239,7 @@ async fn round_trip(
     // There is no await from here on, so the replies certainly reach the caller.
     session.client().note_written(&**session.backend());
     if flow == Flow::Continue {
-        *slot = Some(session);
+        *current = Some(session);
     }
     let mut replies = Vec::with_capacity(request_count);
     while let Ok(Some(reply)) = Value::decode(&mut buffer) {

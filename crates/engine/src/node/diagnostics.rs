@@ -4,16 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::EvictedWithoutTtl;
-use quorate_keyspace::Keyspace;
 use quorate_raft::NodeId;
 
 use crate::clients::registry::Class;
 use crate::host::pressure;
-use crate::metrics::{GroupBacklog, HostPressure, HotKey, HotKeys, LongCommand, UnreadOutput};
+use crate::metrics::{GroupBacklog, HostPressure, HotKeys, LongCommand, UnreadOutput};
 use crate::node::Node;
-
-/// The most consumer groups of one stream that are examined.
-const CONSUMER_GROUPS_MAX: usize = 32;
 
 impl Node {
     /// Probes whether a peer accepts connections while a large message does not get to it and back.
@@ -55,7 +51,7 @@ impl Node {
 
     /// Reads the host's counters. Those of a simulated host are 0.
     pub fn host_pressure(&self) -> HostPressure {
-        if self.inner.tasks.is_simulated { HostPressure::default() } else { pressure::measure() }
+        if self.inner.config.is_simulated() { HostPressure::default() } else { pressure::measure() }
     }
 
     /// Returns the clients, other than replicas, for which at least `bytes_min` wait.
@@ -76,31 +72,6 @@ impl Node {
     /// Returns the consumer groups with pending entries, of the streams that this node's clients have recently read
     /// through one. It waits while an entry is applied.
     pub async fn group_backlogs(&self) -> Vec<GroupBacklog> {
-        let mut backlogs = Vec::new();
-        for (db, name) in self.inner.context.key_sampler.streams() {
-            let of_stream = |keyspace: &Keyspace| {
-                let stream = keyspace.db(db).stored(&name)?.value().as_stream()?;
-                let groups = stream.groups().take(CONSUMER_GROUPS_MAX).filter_map(|group| {
-                    let oldest = group.pending_from(quorate_keyspace::StreamId::MIN).next()?.id;
-                    Some(GroupBacklog {
-                        db: db.as_u8(),
-                        stream: name.clone(),
-                        group: truncated(group.name()),
-                        pending: group.pending_len() as u64,
-                        oldest: (oldest.ms, oldest.seq),
-                        consumer: truncated(&group.last_pending()?.consumer),
-                    })
-                });
-                Some(Vec::from_iter(groups))
-            };
-            let found =
-                self.inner.shared.read_async(|replicated| of_stream(&replicated.state.keyspace)).await;
-            backlogs.extend(found.into_iter().flatten());
-        }
-        backlogs
+        self.inner.clients.group_backlogs().await
     }
-}
-
-fn truncated(name: &[u8]) -> Vec<u8> {
-    name[..name.len().min(HotKey::NAME_BYTES_MAX)].to_vec()
 }

@@ -12,28 +12,19 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use quorate_raft::{CriticalTasks, NodeId, Transport, TransportOptions};
+use quorate_raft::{CriticalTasks, LogId, NodeId};
 use quorate_storage::DataDir;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinError;
-use tokio::time::Instant;
+use tokio::sync::watch;
 
 use crate::cluster::LocalNode;
-use crate::membership::admin::{Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use crate::membership::admin::{Call, ClusterStatus, Done, NodeReport, Refusal};
+use crate::membership::rules::unavailable;
 use crate::membership::validation::with_valid_addresses;
-use crate::node::binding::{self, Unbound};
 use crate::node::inner::Inner;
-use crate::node::options::{Components, Extensions, NodeOptions};
-use crate::node::service::Service;
-use crate::node::start::Startup;
-use crate::parts::{Departure, Error, Phase, REMOVED, Stage, Tasks};
+use crate::parts::{Departure, Error, NodeConfig, Phase, REMOVED, Stage};
 use crate::requests::batcher::Gauges;
-
-/// The allowance in a peer message beyond the largest request group, for other entries and headers.
-const FRAME_OVERHEAD_BYTES: usize = 16 << 20;
 
 /// Statistics of the Raft log since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -56,54 +47,11 @@ impl Node {
     ///
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
-    pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        Node::start_with(options, components, Extensions::default()).await
-    }
-
-    /// [`Node::start`] with extensions. Boxed, so that the whole node, Raft included, is compiled in this crate. The
-    /// body of an `async fn` is compiled again by every crate that awaits it.
-    pub fn start_with(
-        options: NodeOptions,
-        components: Components,
-        extensions: Extensions,
-    ) -> BoxFuture<'static, Result<Node, Error>> {
-        Box::pin(Node::start_unboxed(options, components, extensions))
-    }
-
-    async fn start_unboxed(
-        options: NodeOptions,
-        components: Components,
-        extensions: Extensions,
-    ) -> Result<Node, Error> {
-        let tasks = Tasks::new(components.executor)?;
-        let (listen, net, secrets) =
-            (options.peer_bind.clone(), components.net.clone(), options.all_secrets());
-        let tls = components.tls.clone();
-        let connect_from = options.bind_outgoing;
-        let critical_tasks = tasks.critical.clone();
-        let frame_bytes_max = options.limits.group_bytes_max + FRAME_OVERHEAD_BYTES;
-        let bound = tasks.handle.spawn(async move {
-            let listeners = binding::for_peers(&net, &listen).await?;
-            let transport = TransportOptions {
-                critical_tasks,
-                secrets,
-                tls,
-                connect_from,
-                frame_bytes_max,
-                ..TransportOptions::default()
-            };
-            Transport::serve(net, listeners, transport).map_err(|source| Unbound { address: listen, source })
-        });
-        let ended = |error: JoinError| Unbound { address: options.peer_bind.clone(), source: error.into() };
-        let transport = bound.await.map_err(ended)??;
-
-        let (form, formed) = mpsc::channel(4);
-        let Components { clock, disk, executor, seeds, .. } = components;
-        let run_id = format!("{:016x}{:016x}{:08x}", seeds(), seeds(), seeds() as u32);
-        let inner = Arc::new(Inner::new(options, extensions, tasks, transport.clone(), clock, run_id));
-        transport.set_service(Arc::new(Service::new(&inner, form)));
-        inner.start(Startup { inner: inner.clone(), disk, executor, seeds, formed });
-        Ok(Node { inner })
+    ///
+    /// The future is boxed, so that the whole node, Raft included, is compiled in this crate. The body of an `async fn`
+    /// is compiled again by every crate that awaits it.
+    pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, Error>> {
+        Box::pin(async move { Inner::start(Arc::new(config)).await.map(|inner| Node { inner }) })
     }
 
     /// Returns the address of the peer port, with the port number that was actually bound.
@@ -131,22 +79,13 @@ impl Node {
         match settled.as_deref() {
             Ok(Phase::Serving) => Ok(()),
             Ok(Phase::Failed(error)) => Err(error.clone()),
-            _ => Err(Error::System {
-                what: "the node was stopped",
-                source: Arc::new(std::io::ErrorKind::Interrupted.into()),
-            }),
+            _ => Err(Error::system("the node was stopped", std::io::ErrorKind::Interrupted)),
         }
     }
 
     /// Returns this node's ID, or `None` until it has formed or joined a cluster.
     pub fn id(&self) -> Option<NodeId> {
         self.inner.replication.get().map(|replication| replication.identity.node)
-    }
-
-    /// Sets the callback that reports the allocator's allocated bytes for `INFO memory`.
-    pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
-        // Keep the first callback: a process has one allocator.
-        let _ = self.inner.memory.allocated_bytes.set(Box::new(measure));
     }
 
     /// Returns whether the node is draining for a graceful shutdown.
@@ -184,11 +123,9 @@ impl Node {
     /// See [`Refusal`].
     pub async fn admin(&self, call: Call) -> Result<Done, Refusal> {
         match self.inner.replication.get() {
-            Some(_) if self.inner.lifecycle.is_removed() => {
-                Err(Refusal { kind: RefusalKind::Unavailable, detail: REMOVED.into() })
-            }
+            Some(_) if self.inner.lifecycle.is_removed() => Err(unavailable(REMOVED)),
             Some(replication) => replication.cluster.call(with_valid_addresses(call)?).await,
-            None => Err(Refusal { kind: RefusalKind::Unavailable, detail: "the node is starting".into() }),
+            None => Err(unavailable("the node is starting")),
         }
     }
 
@@ -199,8 +136,7 @@ impl Node {
     pub async fn admin_detached(&self, call: Call) -> Result<Done, Refusal> {
         let node = self.clone();
         let task = self.inner.tasks.handle.spawn(async move { node.admin(call).await });
-        let stopped = |_| Refusal { kind: RefusalKind::Unavailable, detail: "the node is stopping".into() };
-        task.await.map_err(stopped)?
+        task.await.map_err(|_| unavailable("the node is stopping"))?
     }
 
     /// Returns the numbers of queued and in-flight writes on this node.
@@ -238,16 +174,13 @@ impl Node {
 
     /// Returns the last applied entry and the leader that proposed it, as last reported by Raft, or `None` before
     /// the first entry. It is never ahead of [`Node::digest`]. An index has the same leader on every node.
-    pub fn last_applied(&self) -> Option<quorate_raft::LogId> {
+    pub fn last_applied(&self) -> Option<LogId> {
         self.inner.replication.get()?.raft.metrics().applied
     }
 
-    /// For simulations: calls `observe` for each batch applied here, with the log index, the ID and incarnation of
-    /// the originating node, and the batch's sequence number. Only the first observer is kept.
-    pub fn observe_batches(&self, observe: impl Fn(u64, (u64, u64), u64) + Send + Sync + 'static) {
-        self.inner.shared.batch_observer.get_or_init(|| {
-            Box::new(move |index, origin, number| observe(index, (origin.node.0, origin.incarnation), number))
-        });
+    /// Returns the last entry that this node knows to be committed, on disk or in memory.
+    pub fn last_committed(&self) -> Option<LogId> {
+        self.inner.replication.get()?.raft.committed()
     }
 
     /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
@@ -255,14 +188,7 @@ impl Node {
     ///
     /// Returns `false`, and does nothing, unless this node has loaded its data, is in doubt and has no leader.
     pub fn accept_loss(&self) -> bool {
-        let Some(replication) = self.inner.replication.get() else { return false };
-        let is_accepted = replication.is_waiting_in_doubt() && replication.raft.accept_loss();
-        if is_accepted {
-            tracing::warn!(
-                "an operator has accepted the loss of writes; a majority of voters may elect a leader"
-            );
-        }
-        is_accepted
+        self.inner.replication.get().is_some_and(|replication| replication.accept_loss())
     }
 
     /// Makes the node report that it is draining, while it still accepts and serves clients.
@@ -278,38 +204,13 @@ impl Node {
     /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
     /// take over.
     pub async fn drain(&self) {
-        if let Some(replication) = self.inner.replication.get() {
-            // Without a successor, the other nodes elect a leader, which only takes longer.
-            let drain = Call::Drain { node: replication.identity.node.0, on: true };
-            let _ = replication.cluster.call(drain).await;
-        }
-        self.inner.lifecycle.set_draining(true);
+        self.inner.supervisor.drain().await;
     }
 
-    /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
+    /// Shuts the node down gracefully: transfers leadership, waits up to `drain-max` for open
     /// requests, and closes the log.
     pub async fn stop(&self) {
-        let inner = &self.inner;
-        if matches!(*inner.lifecycle.phase(), Phase::Failed(_) | Phase::Removed { .. }) {
-            // Its Raft has stopped, so it has no leadership to transfer and no requests to finish.
-            return self.kill().await;
-        }
-        inner.lifecycle.set_draining(true);
-        self.drain().await;
-        if let Some(replication) = inner.replication.get() {
-            // A starting node has only its own requests, which may be waiting for a quorum.
-            let is_starting = matches!(*inner.lifecycle.phase(), Phase::Starting(_));
-            let deadline =
-                Instant::now() + if is_starting { Duration::ZERO } else { inner.options.drain_max };
-            // Disconnect blocked clients, so that no more elements are popped for them.
-            inner.clients.blocked.dismiss();
-            while !(inner.clients.blocked.is_empty() && replication.batcher.is_drained())
-                && Instant::now() < deadline
-            {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        }
-        self.kill().await;
+        self.inner.supervisor.stop(self.inner.config.options.drain_max).await;
     }
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before the node

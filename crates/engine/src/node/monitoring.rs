@@ -86,17 +86,17 @@ impl Node {
 
     /// Returns the setting of each declared file, and whether the file is valid and the cluster matches it.
     pub fn declared_files_in_sync(&self) -> Vec<(&'static str, bool)> {
-        self.inner.extensions.declared.in_sync()
+        self.inner.config.declared.in_sync()
     }
 
     /// Returns the setting of each declared file that needs an operator, and a predicate that says why.
     pub fn declared_file_problems(&self) -> Vec<(&'static str, &'static str)> {
-        self.inner.extensions.declared.problems()
+        self.inner.config.declared.problems()
     }
 
     /// Returns where services run their blocking work.
     pub fn blocking(&self) -> Blocking {
-        self.inner.tasks.blocking()
+        self.inner.tasks.blocking
     }
 
     /// Returns how many milliseconds each voter's wall clock is ahead of cluster time (negative if behind), by node id,
@@ -116,6 +116,13 @@ impl Node {
     /// Returns a file in the data directory that was deleted or moved, and that the next start needs.
     pub fn missing_file(&self) -> Option<String> {
         self.inner.storage.missing_file()
+    }
+
+    /// Returns the id and the advertised TLS port of each other node that replies. The port is 0 if the node has none, or
+    /// does not emulate a Redis Cluster.
+    pub async fn cluster_tls_ports(&self) -> Vec<(u64, u16)> {
+        let Some(replication) = self.inner.replication.get() else { return Vec::new() };
+        replication.remote_tls_ports().await
     }
 
     /// Returns the members that have shut down gracefully within the last minute.

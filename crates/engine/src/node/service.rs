@@ -11,43 +11,114 @@ use futures_util::future::BoxFuture;
 use quorate_raft::{
     Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService, ServiceError,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use crate::cluster::LocalNode;
 use crate::cluster::directory_check::{self, HistoryQuery};
 use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
-use crate::membership::admin::{Call, Refusal};
-use crate::membership::introductions::Introduction;
+use crate::membership::admin::Call;
 use crate::membership::rules;
-use crate::node::cluster_log::{self, RelayedFiles};
-use crate::node::{Inner, Node, Stage};
+use crate::node::{Inner, Node};
+use crate::parts::Replication;
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
-    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY,
-    INTRODUCE, INVITE, JOIN, Join, Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, PeerReport,
-    READ_INDEX, REPORT, SECTION, TIME, cluster_id, decode_u64, encode_lease, json, parse,
+    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, FORM, HISTORY, INTRODUCE, INVITE, JOIN,
+    Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, READ_INDEX, REPORT, SECTION, TIME,
+    decode_u64, encode_lease, json, parse,
 };
 use crate::session::remote_clients;
 
+const MALFORMED: &str = "the message is malformed";
+
+/// Passes each request to the part that handles it.
 #[derive(Clone)]
-pub(crate) struct Service {
-    node: Weak<Inner>,
+pub(super) struct Service {
+    pub(super) node: Weak<Inner>,
     /// Passes FORM to the startup task.
-    formed: mpsc::Sender<FormRequest>,
-    relayed_files: RelayedFiles,
+    pub(super) formed: mpsc::Sender<FormRequest>,
     /// Whether it has logged that another process runs with this node's identity.
-    has_reported_clone: Arc<AtomicBool>,
+    pub(super) has_reported_clone: Arc<AtomicBool>,
 }
 
 impl Service {
-    pub(crate) fn new(node: &Arc<Inner>, formed: mpsc::Sender<FormRequest>) -> Service {
-        Service {
-            node: Arc::downgrade(node),
-            formed,
-            relayed_files: RelayedFiles::default(),
-            has_reported_clone: Arc::default(),
-        }
+    async fn dispatch(
+        self,
+        node: Arc<Inner>,
+        from: Peer,
+        kind: u8,
+        body: Bytes,
+    ) -> Result<Bytes, ServiceError> {
+        let Inner { config, context, peers, status, telemetry, member, log_access, .. } = &*node;
+        let (sender, replication) = (from.identity.node, node.replication.get());
+        let running = replication.ok_or("the node is starting");
+        Ok(match kind {
+            PING => member.pong(sender, &body),
+            READ_INDEX | LEASE => read_index(running?, sender, kind == LEASE, body).await?,
+            PROGRESS => {
+                let (index, replication) = (decode_u64(&body).ok_or(MALFORMED)?, running?);
+                // On timeout, report the progress so far.
+                let _ = tokio::time::timeout(PROGRESS_TIMEOUT, replication.wait_durable(index)).await;
+                Bytes::copy_from_slice(&replication.durable().to_le_bytes())
+            }
+            TIME => {
+                let (replication, term) = (running?, decode_u64(&body).ok_or(MALFORMED)?);
+                ClockReport::encode(replication.leader.time.report_to(LeaderId { term, node: sender.0 }))
+            }
+            DISCOVER => json(&member.describe()),
+            FORM => {
+                let form = read(&body)?;
+                member.form(form, &self.formed).await?;
+                json(&())
+            }
+            INVITE => {
+                if let Membership::Static { number, .. } = config.options.membership {
+                    former_cluster::accept_invitation(peers, number, sender, &read(&body)?);
+                }
+                json(&())
+            }
+            INTRODUCE => {
+                let theirs = read(&body)?;
+                member.check_introduction(&theirs);
+                json(&member.discovery().ok_or("voters-file is not set")?.respond(&theirs).await)
+            }
+            JOIN => {
+                let (join, replication) = (read(&body)?, running?);
+                // A joining node has no identity: whatever it had under a former id is lost.
+                let admitted = replication.cluster.admit(join).await;
+                let cluster = format!("{:032x}", replication.identity.cluster);
+                json(&admitted.map(|id| Joined {
+                    cluster,
+                    node: id.0,
+                    lineage: peers.restore_status().lineage,
+                }))
+            }
+            CALL => {
+                let (cluster, call) = (&running?.cluster, read(&body)?);
+                // Do not forward a call from a peer again: two nodes that each take the other for the leader would bounce
+                // it forever.
+                json(&match call {
+                    Call::Drain { .. } | Call::Snapshot { .. } => cluster.call(call).await,
+                    // The exception is a node that has moved, which may be unable to reach any other.
+                    Call::SetAddresses { node, .. } if node == sender.0 => cluster.call(call).await,
+                    call => cluster.change(call).await,
+                })
+            }
+            REPORT => json(&status.peer_report()),
+            SECTION => telemetry.serve_report(from, &body).await?,
+            LOG_QUERY => log_access.serve(from, &body).await,
+            HISTORY => {
+                let query: HistoryQuery = read(&body)?;
+                let running = replication.filter(|running| !running.has_other_history(NodeId(query.node)));
+                let running = running.map(|running| (&running.raft, &*running.shared));
+                json(&directory_check::history_of(peers, running, &self.has_reported_clone, &query))
+            }
+            CLIENTS => {
+                let number = rules::number_of(peers.transport().identity().node);
+                context.list_clients_for_peer(number, &body).into()
+            }
+            CLIENT_OPS => remote_clients::handle_requests(&Node { inner: node.clone() }, &body).await?,
+            kind => return Err(format!("unknown message kind {kind}").into()),
+        })
     }
 }
 
@@ -59,119 +130,44 @@ impl PeerService for Service {
         kind: u8,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, ServiceError>> {
-        let Some(node) = self.node.upgrade() else {
-            return async { Err("the node is stopping".into()) }.boxed();
-        };
-        let Service { formed, relayed_files, has_reported_clone, .. } = self.clone();
-        async move {
-            match kind {
-                PING => Ok(node.member.pong(from.identity.node, &body)),
-                READ_INDEX | LEASE => {
-                    let replication = node.replication.get().ok_or("the node is starting")?;
-                    if replication.has_other_history(from.identity.node) {
-                        return Err("the requester was never a member".into());
-                    }
-                    let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));
-                    // A request without a leadership ack is a health probe, for which no client waits.
-                    if requester.is_some() {
-                        replication.raft.notify_commit_eagerly(from.identity.node);
-                    }
-                    let wants_lease = kind == LEASE && requester.is_some();
-                    let answer = replication.source.serve(requester, wants_lease).await;
-                    let (read_index, lease) = answer?;
-                    Ok(match kind {
-                        LEASE => encode_lease(read_index, lease),
-                        _ => Bytes::copy_from_slice(&read_index.encode()),
-                    })
-                }
-                PROGRESS => progress(&node, &body).await,
-                TIME => {
-                    let replication = node.replication.get().ok_or("the node is starting")?;
-                    let term = decode_u64(&body).ok_or("the message is malformed")?;
-                    let successor = LeaderId { term, node: from.identity.node.0 };
-                    Ok(ClockReport::encode(replication.leader.time.report_to(successor)))
-                }
-                DISCOVER => Ok(json(&discovered(&node).await)),
-                FORM => form(&node, &formed, &body).await,
-                INVITE => {
-                    if let Membership::Static { number, .. } = node.options.membership {
-                        former_cluster::accept_invitation(
-                            &node.peers,
-                            number,
-                            from.identity.node,
-                            &read(&body)?,
-                        );
-                    }
-                    Ok(json(&()))
-                }
-                INTRODUCE => {
-                    let theirs: Introduction = read(&body)?;
-                    let own = format!("{:032x}", node.peers.transport().identity().cluster);
-                    if theirs.cluster == Some(own) && theirs.has_log == Some(true) {
-                        node.member.check_peer_is_known(NodeId(theirs.node));
-                    }
-                    Ok(json(&node.member.discovery().ok_or("voters-file is not set")?.respond(&theirs).await))
-                }
-                JOIN => Ok(json(&join(&node, &body).await?)),
-                CALL => {
-                    let replication = node.replication.get().ok_or("the node is starting")?;
-                    let call: Call = read(&body)?;
-                    // Do not forward a call from a peer again: two nodes that each take the other for the leader would
-                    // bounce it forever.
-                    let done = match call {
-                        Call::Drain { .. } | Call::Snapshot { .. } => replication.cluster.call(call).await,
-                        // The exception is a node that has moved, which may be unable to reach any other.
-                        Call::SetAddresses { node, .. } if node == from.identity.node.0 => {
-                            replication.cluster.call(call).await
-                        }
-                        call => replication.cluster.change(call).await,
-                    };
-                    Ok(json(&done))
-                }
-                REPORT => {
-                    let leader_priority = node.extensions.settings.leader_priority;
-                    let running = node.replication.get();
-                    Ok(json(&PeerReport {
-                        node: node.status.report(),
-                        leader_priority,
-                        is_paused: node.context.memory.pauses.is_paused(),
-                        disk: node.peers.disks.own(),
-                        unreachable_voters: running.map_or(0, |running| running.cluster.unreachable_voters()),
-                        snapshot_ticket: running.and_then(|running| running.raft.snapshot_ticket()),
-                    }))
-                }
-                SECTION => Ok(node.telemetry.serve_report(from, &body).await?),
-                LOG_QUERY => Ok(cluster_log::serve(&Node { inner: node }, &relayed_files, from, &body).await),
-                HISTORY => {
-                    let start: HistoryQuery = read(&body)?;
-                    let running = node.replication.get();
-                    let running = running.filter(|running| !running.has_other_history(NodeId(start.node)));
-                    let running = running.map(|running| (&running.raft, &*running.shared));
-                    Ok(json(&directory_check::history_of(&node.peers, running, &has_reported_clone, &start)))
-                }
-                CLIENTS => {
-                    let number = rules::number_of(node.peers.transport().identity().node);
-                    Ok(node.context.list_clients_for_peer(number, &body).into())
-                }
-                CLIENT_OPS => Ok(remote_clients::handle_requests(&Node { inner: node }, &body).await?),
-                kind => Err(format!("unknown message kind {kind}").into()),
-            }
+        match self.node.upgrade() {
+            Some(node) => self.clone().dispatch(node, from, kind, body).boxed(),
+            None => async { Err("the node is stopping".into()) }.boxed(),
         }
-        .boxed()
     }
 
-    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder) {
-        let reply = RejectionReply(Some(answer));
+    fn forward(&self, from: Peer, body: BytesMut, responder: ForwardResponder) {
+        let reply = RejectionReply(Some(responder));
         match self.node.upgrade().as_ref().and_then(|node| node.replication.get()) {
             Some(replication) => {
                 replication.raft.notify_commit_eagerly(from.identity.node);
                 replication
                     .leader
-                    .propose(Proposal { data: body, on_rejected: Box::new(move |_| reply.ask_to_resend()) })
+                    .propose(Proposal { data: body, on_rejected: Box::new(move |_| reply.request_resend()) })
             }
-            None => reply.ask_to_resend(),
+            None => reply.request_resend(),
         }
     }
+}
+
+/// Replies to a request for a read index, which may include a lease.
+async fn read_index(
+    replication: &Replication,
+    sender: NodeId,
+    with_lease: bool,
+    body: Bytes,
+) -> Result<Bytes, ServiceError> {
+    if replication.has_other_history(sender) {
+        return Err("the requester was never a member".into());
+    }
+    let requester = LeadershipAck::decode(body).map(|ack| (sender, ack));
+    // A request without a leadership ack is a health probe, for which no client waits.
+    if requester.is_some() {
+        replication.raft.notify_commit_eagerly(sender);
+    }
+    let wants_lease = with_lease && requester.is_some();
+    let (index, lease) = replication.source.serve(requester, wants_lease).await?;
+    Ok(if with_lease { encode_lease(index, lease) } else { Bytes::copy_from_slice(&index.encode()) })
 }
 
 /// Replies to a forwarded batch only if it is rejected. The origin learns of an accepted batch by applying it; a reply
@@ -179,92 +175,21 @@ impl PeerService for Service {
 struct RejectionReply(Option<ForwardResponder>);
 
 impl RejectionReply {
-    fn ask_to_resend(mut self) {
-        if let Some(answer) = self.0.take() {
-            answer.send(Bytes::from_static(BATCH_RESEND));
+    fn request_resend(mut self) {
+        if let Some(responder) = self.0.take() {
+            responder.send(Bytes::from_static(BATCH_RESEND));
         }
     }
 }
 
 impl Drop for RejectionReply {
     fn drop(&mut self) {
-        if let Some(answer) = self.0.take() {
-            answer.omit();
+        if let Some(responder) = self.0.take() {
+            responder.omit();
         }
     }
 }
 
 fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ServiceError> {
-    parse(body).map_err(|_| "the message is malformed".into())
-}
-
-/// Replies once this node has applied and fsynced the index, or after a timeout.
-async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, ServiceError> {
-    let index = decode_u64(body).ok_or("the message is malformed")?;
-    let replication = node.replication.get().ok_or("the node is starting")?;
-    // On timeout, report the progress so far.
-    let _ = tokio::time::timeout(PROGRESS_TIMEOUT, replication.wait_durable(index)).await;
-    Ok(Bytes::copy_from_slice(&replication.durable().to_le_bytes()))
-}
-
-fn own_number(node: &Inner) -> Option<u32> {
-    match &node.options.membership {
-        Membership::Static { number, .. } => Some(*number),
-        Membership::Join { number, .. } => *number,
-    }
-}
-
-async fn discovered(node: &Inner) -> Discovered {
-    let number = own_number(node);
-    let identity = node.peers.transport().identity();
-    let (formed, undecided) = match node.replication.get() {
-        // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
-        Some(replication) => (node.storage.has_log() || !replication.raft.members().nodes.is_empty(), false),
-        None => {
-            let may_have_cluster = match &node.options.membership {
-                Membership::Static { number, peers } => {
-                    former_cluster::is_listening(*number, peers, &node.peers)
-                        || !former_cluster::members(*number, peers, &node.peers).is_empty()
-                }
-                Membership::Join { .. } => false,
-            };
-            (false, may_have_cluster || node.lifecycle.stage() != Stage::Blank)
-        }
-    };
-    let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
-    // Read last: the status is set before the node stops being undecided, and before it has an identity.
-    let restore = node.peers.restore_status();
-    Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone(), restore }
-}
-
-async fn form(node: &Inner, formed: &mpsc::Sender<FormRequest>, body: &[u8]) -> Result<Bytes, ServiceError> {
-    let form: Form = read(body)?;
-    let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
-    let mine = node.peers.transport().identity().cluster;
-    if mine != 0 && mine != cluster_id {
-        return Err(format!("this node already belongs to cluster {mine:032x}").into());
-    }
-    // Until it has read its data directory, it does not know whether it was restored.
-    if mine == 0 && node.lifecycle.stage() != Stage::Blank {
-        return Err("the node is starting".into());
-    }
-    node.peers.restore_status().check(own_number(node).unwrap_or_default(), mine != 0, form.restore)?;
-    if mine != 0 {
-        return Ok(json(&()));
-    }
-    let (durable, made_durable) = oneshot::channel();
-    let request = FormRequest { cluster_id, lineage: form.restore.lineage, durable };
-    formed.send(request).await.map_err(|_| "the node is stopping")?;
-    made_durable.await.map_err(|_| "the node could not persist its identity")?;
-    Ok(json(&()))
-}
-
-async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, ServiceError> {
-    let join: Join = read(body)?;
-    let replication = node.replication.get().ok_or("the node is starting")?;
-    // A joining node has no identity: whatever it had under a former id is lost.
-    let admitted = replication.cluster.admit(join).await;
-    let cluster = format!("{:032x}", replication.identity.cluster);
-    let lineage = node.peers.restore_status().lineage;
-    Ok(admitted.map(|id| Joined { cluster, node: id.0, lineage }))
+    parse(body).map_err(|_| MALFORMED.into())
 }

@@ -1,6 +1,7 @@
 //! The tasks that keep the cluster informed of this node's clients, and that clean up after the clients of dead nodes.
 
 mod access_reports;
+mod backlogs;
 mod departures;
 mod relay;
 mod stalls;
@@ -108,7 +109,7 @@ async fn propose_node_timeouts(replication: Arc<Replication>, stop: Cancellation
             leading_since = None;
             continue;
         }
-        // A new leader needs time to hear from its peers.
+        // A new leader needs time for the replies of its peers.
         if leading_since.get_or_insert_with(Instant::now).elapsed() < LIVENESS_TIMEOUT {
             continue;
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::host::binding::Unbound;
 use crate::services::restore::RestoreError;
 
 /// The reason that a node failed to start or stopped.
@@ -39,6 +40,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn system(what: &'static str, source: impl Into<std::io::Error>) -> Error {
+        Error::System { what, source: Arc::new(source.into()) }
+    }
+
     /// Returns the storage error, with file and offset, if the cause is corruption.
     #[must_use]
     pub fn damage(&self) -> Option<&quorate_storage::Error> {
@@ -51,15 +56,20 @@ impl Error {
     }
 }
 
+impl From<Unbound> for Error {
+    fn from(Unbound { address, source }: Unbound) -> Error {
+        Error::Bind { address, source: Arc::new(source) }
+    }
+}
+
 impl From<RestoreError> for Error {
     fn from(error: RestoreError) -> Error {
-        let system = |what, source| Error::System { what, source: Arc::new(source) };
         match error {
             RestoreError::Storage(error) => Error::Storage(Arc::new(error)),
             RestoreError::Unfinished(remedy) => {
-                system("the data directory holds an unfinished restore", remedy)
+                Error::system("the data directory holds an unfinished restore", remedy)
             }
-            RestoreError::Install(source) => system("cannot install the restored state", source),
+            RestoreError::Install(source) => Error::system("cannot install the restored state", source),
         }
     }
 }

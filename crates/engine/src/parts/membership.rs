@@ -1,6 +1,7 @@
 //! This node as a member of its cluster: it finds and pings its peers, completes membership changes, and learns of its
 //! own removal.
 
+mod formation;
 mod monitor;
 mod removal;
 
@@ -11,24 +12,22 @@ use bytes::Bytes;
 use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
 
-use super::{Replication, Status, Supervisor, Tasks, Telemetry};
+use super::{NodeConfig, Replication, Status, Supervisor, Tasks, Telemetry};
 use crate::apply::divergence::Divergence;
 use crate::apply::shared::{SharedState, Standing};
-use crate::cluster::formation::Membership;
 use crate::cluster::{Cluster, addresses};
 use crate::host::clock::SharedClock;
 use crate::replication::peers::{Peers, Pong};
 use crate::services::discovery::Discovery;
-use crate::services::managed::{self, ManagedMembership};
+use crate::services::managed;
 
 /// How often each peer is pinged, to check that it is reachable and to sample its clock.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Member {
-    pub(crate) membership: Membership,
-    pub(crate) managed: Option<Arc<ManagedMembership>>,
     /// The state digests that pings exchange.
     pub(crate) divergence: Arc<Divergence>,
+    pub(crate) config: Arc<NodeConfig>,
     pub(crate) clock: Arc<SharedClock>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) peers: Peers,
@@ -57,7 +56,7 @@ impl Member {
         let Tasks { critical, stop, .. } = &self.tasks;
         critical.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
         critical.spawn("leader priority", cluster.clone().follow_priorities(stop.clone()));
-        if let Some(options) = self.managed.clone() {
+        if let Some(options) = self.config.managed.clone() {
             self.tasks.spawn_service("voters", move || managed::reconcile(options.clone(), cluster.clone()));
         }
     }
@@ -72,16 +71,20 @@ impl Member {
     pub(crate) fn start_address_search(&self) {
         let lifecycle = self.status.lifecycle.clone();
         let is_settled = move || lifecycle.has_caught_up();
-        self.tasks.spawn(addresses::discover_peers(self.membership.clone(), self.peers.clone(), is_settled));
+        self.tasks.spawn(addresses::discover_peers(
+            self.config.options.membership.clone(),
+            self.peers.clone(),
+            is_settled,
+        ));
     }
 
     /// Returns peer discovery, if the membership is managed.
     pub(crate) fn discovery(&self) -> Option<Discovery<'_>> {
         Some(Discovery {
-            managed: self.managed.as_deref()?,
+            managed: self.config.managed.as_deref()?,
             peers: &self.peers,
-            membership: &self.membership,
-            address: &self.status.announced.peer,
+            membership: &self.config.options.membership,
+            address: &self.config.options.announce.peer,
             node: &*self.status,
         })
     }

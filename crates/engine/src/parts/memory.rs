@@ -6,13 +6,13 @@
 
 mod monitor;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_commands::{MemoryCeiling, MemoryReport, State};
 use tokio::sync::watch;
 
-use super::{Lifecycle, ReplicationCell, Tasks};
+use super::{Lifecycle, NodeConfig, ReplicationCell, Tasks};
 use crate::apply::memory_gate::MemoryGate;
 use crate::apply::shared::SharedState;
 use crate::host::budget::Budget;
@@ -31,14 +31,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Memory {
-    /// The setting `process-memory-max`.
-    pub(crate) process_memory_max: u64,
-    pub(crate) is_simulated: bool,
     pub(crate) gate: Arc<MemoryGate>,
     /// The most data that this node can hold, while it is near its memory limit.
     pub(crate) data_bytes_max: watch::Sender<Option<usize>>,
-    /// Reads the allocator's allocated bytes, for `INFO memory`.
-    pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    pub(crate) config: Arc<NodeConfig>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) peers: Peers,
@@ -47,10 +43,9 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    /// `is_archived`: whether the archiver may use its share.
-    pub(crate) fn start_monitor(self: &Arc<Self>, tasks: &Tasks, is_archived: bool) {
-        if !self.is_simulated {
-            tasks.critical.spawn("memory", monitor::run(self.clone(), is_archived, tasks.stop.clone()));
+    pub(crate) fn start_monitor(self: &Arc<Self>, tasks: &Tasks) {
+        if !self.config.is_simulated() {
+            tasks.critical.spawn("memory", monitor::run(self.clone(), tasks.stop.clone()));
         }
     }
 
@@ -143,8 +138,12 @@ impl Memory {
 
     /// The memory limit of this node. A simulated node has only its setting.
     fn limit(&self) -> Option<u64> {
-        let setting = self.process_memory_max;
-        if self.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) }
+        let setting = self.config.options.process_memory_max;
+        if self.config.is_simulated() {
+            Some(setting).filter(|bytes| *bytes > 0)
+        } else {
+            memory::limit(setting)
+        }
     }
 }
 

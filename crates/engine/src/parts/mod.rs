@@ -12,15 +12,24 @@
 //! | [`Clients`] | what the cluster must know of this node's clients | lifecycle, replication, telemetry |
 //! | [`Supervisor`] | every way in which the node ends | clients, storage, telemetry |
 //! | [`Member`] | discovery, pings and removal | status, telemetry, supervisor |
+//! | [`LogAccess`] | the log and snapshots, for backups, the archive and undo | lifecycle, replication, storage |
+//! | [`Bootstrap`] | during the start: the identity and the first membership | lifecycle, storage, memory |
+//! | [`CatchUp`] | during the start: the first read index | lifecycle, replication, memory, supervisor |
 //!
-//! No part can name the node: `node/inner.rs` wires them.
+//! All read their settings from [`NodeConfig`]. No part can name the node: `node/inner.rs` wires them.
 
+pub mod backup;
+mod bootstrap;
+mod catch_up;
 mod clients;
+pub mod cluster_log;
+pub(crate) mod config;
 mod error;
 mod lifecycle;
 mod membership;
 mod memory;
 mod replication;
+pub mod retained;
 pub(crate) mod services;
 mod status;
 mod storage;
@@ -28,13 +37,17 @@ mod supervisor;
 mod tasks;
 mod telemetry;
 
+pub(crate) use self::bootstrap::Bootstrap;
+pub(crate) use self::catch_up::CatchUp;
 pub(crate) use self::clients::Clients;
+pub use self::config::NodeConfig;
 pub use self::error::Error;
 pub(crate) use self::lifecycle::{Departure, Lifecycle, REMOVED, Transition};
 pub use self::lifecycle::{Phase, Stage};
 pub(crate) use self::membership::Member;
 pub(crate) use self::memory::Memory;
-pub(crate) use self::replication::{Replication, ReplicationCell, sleep_until};
+pub(crate) use self::replication::{Replication, ReplicationCell};
+pub(crate) use self::retained::LogAccess;
 pub(crate) use self::status::Status;
 pub(crate) use self::storage::Storage;
 pub(crate) use self::supervisor::Supervisor;

@@ -1,21 +1,25 @@
 //! Raft, and the write path and the read path on top of it.
 
 mod durability;
+mod reads;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_commands::Ticket;
 use quorate_keyspace::Millis;
-use quorate_raft::{LeaseRead, NodeId, PeerIdentity, Raft};
+use quorate_machine::state::internal;
+use quorate_mutations::Mutation;
+use quorate_raft::{NodeId, PeerIdentity, Raft};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 pub(super) use self::durability::IN_DOUBT;
-use super::{Storage, Tasks};
+use super::{NodeConfig, Storage, Tasks};
 use crate::apply::shared::{SharedState, Standing};
 use crate::cluster::Cluster;
 use crate::membership::rules;
@@ -28,7 +32,7 @@ use crate::replication::progress::Progress;
 use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::requests::batcher::Batcher;
 use crate::requests::disk_admission;
-use crate::requests::group::{Failure, Slot};
+use crate::requests::group::Slot;
 use crate::session::ServerContext;
 
 /// How long Raft may take to shut down before the log is closed under it.
@@ -53,6 +57,7 @@ pub(crate) struct Replication {
     pub(crate) progress: Progress,
     /// The last leader that was reported to a client, or 0.
     pub(crate) last_leader: AtomicU64,
+    pub(crate) config: Arc<NodeConfig>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) peers: Peers,
@@ -61,13 +66,11 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub(crate) fn start_write_path(
-        &self,
-        proposals: mpsc::Receiver<Proposal>,
-        seeds: impl FnMut() -> u64 + Send + 'static,
-    ) {
+    pub(crate) fn start_write_path(&self, proposals: mpsc::Receiver<Proposal>) {
+        let seeds = self.config.seeds.clone();
         let Replication { peers, batcher, raft, leader, shared, tasks, .. } = self;
-        let leading = leader.clone().run(raft.clone(), shared.clone(), seeds, proposals, tasks.stop.clone());
+        let leading =
+            leader.clone().run(raft.clone(), shared.clone(), move || seeds(), proposals, tasks.stop.clone());
         tasks.critical.spawn("leader", leading);
         let forwarder = Forwarder {
             peers: peers.clone(),
@@ -87,7 +90,9 @@ impl Replication {
     }
 
     pub(crate) fn start_ledger(&self) {
-        let Some(ledger) = self.storage.if_open(|open| open.ledger.clone()) else { return };
+        // An injected disk has no ledger.
+        let ledger = self.storage.if_open(|open| open.ledger.clone()).filter(|_| self.config.disk.is_none());
+        let Some(ledger) = ledger else { return };
         self.tasks.critical.spawn("ledger", ledger::run(ledger, self.raft.clone(), self.tasks.stop.clone()));
     }
 
@@ -145,29 +150,23 @@ impl Replication {
         tokio::time::timeout(STATE_LOCK_TIMEOUT, checked).await.unwrap_or(false)
     }
 
-    /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
-    /// about to expire.
-    pub(crate) async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {
-        let (lease, lease_reads) = (self.source.lease_read(), &self.source.lease_reads);
-        if let Some(LeaseRead { index, is_committed, expires_soon }) = lease {
-            if expires_soon {
-                self.read_index.renew_lease();
-            }
-            if is_committed {
-                self.shared.wait_applied(index).await;
-            }
-            if self.shared.applied() >= index
-                || reads
-                    .is_some_and(|reads| lease_reads.are_unaffected(&self.raft, &self.shared, index, reads))
+    /// See [`Backend::claim`](crate::session::Backend::claim).
+    pub(crate) async fn claim_delivery(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
+        let acks = self.batcher.acks();
+        while !acks.is_fresh(ticket) {
+            // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
+            // the element go to another client.
+            let requested_at = Instant::now();
+            let renewal = internal::renew_delivery(ticket);
+            let is_renewed = self.batcher.write_internal(renewal).await.is_ok();
+            if !is_renewed
+                || !self.shared.read(|replicated| replicated.state.hand_overs.get(ticket).is_some())
             {
-                lease_reads.local.fetch_add(1, Ordering::Relaxed);
-                return Ok(self.shared.clock());
+                return Err(acks.give_up(ticket));
             }
+            acks.renewed(ticket, requested_at);
         }
-        lease_reads.fallback.fetch_add(1, Ordering::Relaxed);
-        // A follower does not wait for its received entries: they may never commit, and applying them may take longer
-        // than obtaining a read index. It keeps a valid lease, because a new one may start at an entry that it lacks.
-        self.read_index.wait(lease.is_none()).await.map_err(|failure| self.with_cause(failure))
+        Ok(())
     }
 
     /// Returns the last entry that this node has both applied and fsynced.
@@ -181,6 +180,27 @@ impl Replication {
         self.raft.expedite_fsyncs();
         self.shared.wait_applied(index).await;
         self.raft.wait_durable(index).await;
+    }
+
+    /// See [`Backend::durable`](crate::session::Backend::durable).
+    pub(crate) async fn wait_applied_durable(
+        &self,
+        here: bool,
+        others: usize,
+        until: Option<Instant>,
+    ) -> (bool, usize) {
+        let index = self.shared.applied();
+        let written = async {
+            if here {
+                tokio::select! {
+                    () = self.wait_durable(index) => {}
+                    () = sleep_until(until) => {}
+                }
+            }
+        };
+        let counts_memory = Mutation::WaitaofCountsReceipts.is_on();
+        let ((), others) = tokio::join!(written, self.others_durable(index, others, counts_memory, until));
+        (self.durable() >= index, others)
     }
 
     /// Waits until `wanted` other nodes have fsynced the entry, which this node has applied. Returns how many have.
@@ -247,7 +267,7 @@ impl Replication {
 }
 
 /// Sleeps until the deadline, or forever without one.
-pub(crate) async fn sleep_until(until: Option<Instant>) {
+async fn sleep_until(until: Option<Instant>) {
     match until {
         Some(until) => tokio::time::sleep_until(until).await,
         None => std::future::pending().await,

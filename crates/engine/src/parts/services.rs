@@ -29,7 +29,7 @@ impl DeclaredTarget {
         if files.is_empty() {
             return;
         }
-        let (lifecycle, blocking) = (self.lifecycle.clone(), tasks.blocking());
+        let (lifecycle, blocking) = (self.lifecycle.clone(), tasks.blocking);
         let ticker = self.replication.peers.transport().ticker();
         let reconciler = move || Reconciler::new(files.clone(), self.clone(), blocking);
         let mut first = reconciler();

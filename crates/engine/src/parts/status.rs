@@ -3,9 +3,11 @@
 //! It combines the node's phase, disk and membership with the state of replication ([`crate::replication::health`]).
 //! The server log and the clients' errors name the same cause. A check sends no message and writes no log entry.
 
+mod facts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_mutations::Mutation;
@@ -13,13 +15,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::replication::IN_DOUBT;
-use super::{Departure, Lifecycle, Phase, REMOVED, Replication, ReplicationCell, Stage, Storage, Tasks};
+use super::{
+    Departure, Lifecycle, NodeConfig, Phase, REMOVED, Replication, ReplicationCell, Stage, Storage, Tasks,
+};
 use crate::apply::shared::SharedState;
 use crate::cluster::LocalNode;
+use crate::cluster::formation::Membership;
 use crate::membership::admin::{Addresses, NodeReport};
 use crate::membership::rules;
 use crate::replication::health::{Bottleneck, NotReady};
-use crate::replication::peers::Peers;
+use crate::replication::peers::{PeerReport, Peers};
 use crate::replication::read_index::BEHIND;
 use crate::requests::batcher::{NO_LEADER, OVERLOADED, TIMED_OUT};
 use crate::requests::group::Failure;
@@ -37,10 +42,9 @@ const LEARNER_CHECKS_REPEAT: u32 = 3600;
 
 /// What a node says of itself.
 pub(crate) struct Status {
-    pub(crate) announced: Addresses,
-    pub(crate) feature_level: u32,
-    /// The process id, or 0 in a simulation.
-    pub(crate) pid: u32,
+    /// Reads the allocated bytes of an application's allocator, for `INFO memory`.
+    pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    pub(crate) config: Arc<NodeConfig>,
     pub(crate) storage: Arc<Storage>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) shared: Arc<SharedState>,
@@ -50,10 +54,28 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// Logs each change of readiness and of its cause. Also warns of learners among the `expected_voters`, which are
-    /// node numbers.
-    pub(crate) fn start_log(self: &Arc<Self>, tasks: &Tasks, expected_voters: BTreeSet<u32>) {
+    /// Logs each change of readiness and of its cause. Also warns of learners that are listed in `peers`.
+    pub(crate) fn start_log(self: &Arc<Self>, tasks: &Tasks) {
+        let expected_voters = match &self.config.options.membership {
+            Membership::Static { peers, .. } if self.config.managed.is_none() => {
+                peers.keys().copied().collect()
+            }
+            Membership::Static { .. } | Membership::Join { .. } => BTreeSet::new(),
+        };
         tasks.tracker.spawn(log_changes(self.clone(), expected_voters, tasks.stop.clone()));
+    }
+
+    /// Returns the report for a peer, which has more than the public one.
+    pub(crate) fn peer_report(&self) -> PeerReport {
+        let running = self.replication.get();
+        PeerReport {
+            node: self.report(),
+            leader_priority: self.config.settings.leader_priority,
+            is_paused: self.is_apply_paused(),
+            disk: self.peers.disks.own(),
+            unreachable_voters: running.map_or(0, |running| running.cluster.unreachable_voters()),
+            snapshot_ticket: running.and_then(|running| running.raft.snapshot_ticket()),
+        }
     }
 
     /// The node's readiness, apart from draining.
@@ -148,8 +170,8 @@ impl LocalNode for Status {
             ready: health.is_ok(),
             trouble: Vec::from_iter(problems.into_iter().flatten()).join("; "),
             draining: self.lifecycle.departure() != Departure::Staying,
-            feature_level: self.feature_level,
-            pid: self.pid,
+            feature_level: self.config.options.feature_level,
+            pid: if self.config.is_simulated() { 0 } else { std::process::id() },
         }
     }
 
@@ -166,11 +188,11 @@ impl LocalNode for Status {
     }
 
     fn announced(&self) -> &Addresses {
-        &self.announced
+        &self.config.options.announce
     }
 
     fn feature_level(&self) -> u32 {
-        self.feature_level
+        self.config.options.feature_level
     }
 }
 

@@ -59,8 +59,7 @@ impl Storage {
     pub(crate) async fn check_files(&self) -> bool {
         let files = self.if_open(|open| (open.log.clone(), open.snapshots.clone()));
         let Some((log, snapshots)) = files else { return false };
-        let missing =
-            self.tasks.blocking().run(move || quorate_storage::missing_file(&log, &snapshots)).await;
+        let missing = self.tasks.blocking.run(move || quorate_storage::missing_file(&log, &snapshots)).await;
         // A node that has stopped may be quarantining its files.
         if self.tasks.stop.is_cancelled() {
             return false;
@@ -98,7 +97,7 @@ impl Storage {
     /// Deletes the data that this node has kept from before its removal, if any.
     pub(super) async fn free_retired_data(self: Arc<Self>) {
         let Some(disk) = self.disk.get().cloned() else { return };
-        if let Err(error) = self.tasks.blocking().run(move || DataDir::free_retired(disk.as_ref())).await {
+        if let Err(error) = self.tasks.blocking.run(move || DataDir::free_retired(disk.as_ref())).await {
             tracing::warn!(%error, "cannot delete the data from before this node's removal");
         }
     }

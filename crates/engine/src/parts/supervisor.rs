@@ -3,9 +3,15 @@
 //! Except after a shutdown, the process keeps running, to report the cause.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::{Clients, Error, Lifecycle, Replication, ReplicationCell, Storage, Tasks, Telemetry, Transition};
+use tokio::time::Instant;
+
+use super::{
+    Clients, Error, Lifecycle, Phase, Replication, ReplicationCell, Storage, Tasks, Telemetry, Transition,
+};
 use crate::clients::notifications::Notification;
+use crate::membership::admin::Call;
 use crate::replication::peers::Peers;
 
 pub(crate) struct Supervisor {
@@ -30,10 +36,7 @@ impl Supervisor {
         // Most tasks exit because Raft has stopped, so prefer Raft's error.
         let error = match self.replication.get().and_then(|replication| replication.raft.metrics().error) {
             Some(error) => Error::Raft(Arc::new(quorate_raft::Error::Stopped(error))),
-            None => Error::System {
-                what: "a critical task exited unexpectedly",
-                source: Arc::new(std::io::Error::other(ended)),
-            },
+            None => Error::system("a critical task exited unexpectedly", std::io::Error::other(ended)),
         };
         self.fail(error).await;
     }
@@ -45,6 +48,38 @@ impl Supervisor {
             // The channel closes if Raft stops without reporting an error.
             let _ = metrics.wait_for(|metrics| metrics.error.is_some()).await;
         });
+    }
+
+    /// Transfers leadership, and refuses new connections even if no other node could take over.
+    pub(crate) async fn drain(&self) {
+        if let Some(replication) = self.replication.get() {
+            // Without a successor, the other nodes elect a leader, which only takes longer.
+            let drain = Call::Drain { node: replication.identity.node.0, on: true };
+            let _ = replication.cluster.call(drain).await;
+        }
+        self.lifecycle.set_draining(true);
+    }
+
+    /// Drains the node, waits up to `drain_max` for open requests, and shuts down.
+    pub(crate) async fn stop(&self, drain_max: Duration) {
+        if matches!(*self.lifecycle.phase(), Phase::Failed(_) | Phase::Removed { .. }) {
+            // Its Raft has stopped, so it has no leadership to transfer and no requests to finish.
+            return self.shut_down().await;
+        }
+        self.lifecycle.set_draining(true);
+        self.drain().await;
+        if let Some(replication) = self.replication.get() {
+            // A starting node has only its own requests, which may be waiting for a quorum.
+            let is_starting = matches!(*self.lifecycle.phase(), Phase::Starting(_));
+            let deadline = Instant::now() + if is_starting { Duration::ZERO } else { drain_max };
+            // Disconnect blocked clients, so that no more elements are popped for them.
+            let blocked = &self.clients.blocked;
+            blocked.dismiss();
+            while !(blocked.is_empty() && replication.batcher.is_drained()) && Instant::now() < deadline {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        }
+        self.shut_down().await;
     }
 
     /// Stops the node without waiting for open requests, and closes its files.
@@ -75,7 +110,7 @@ impl Supervisor {
     pub(super) async fn stop_as_removed(&self, index: u64) {
         let Clients { context, blocked, .. } = &*self.clients;
         self.lifecycle.advance(Transition::Removed { index });
-        // No message and no element will arrive any more, and only a disconnect can tell their clients so.
+        // No message and no element will arrive any more, and only a disconnect shows their clients that.
         context.notifications.enqueue(vec![Notification::Gap], || context.tunables().output_limits);
         blocked.close();
         self.close_batcher();

@@ -9,7 +9,7 @@ use tokio::runtime::{Handle, Runtime};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Error;
+use super::{Error, NodeConfig};
 
 /// Raft's tasks form a chain. A second thread caused 25 % more context switches per write, 50 % more per read, and
 /// lower throughput. Long commands are applied elsewhere ([`crate::apply::long_commands`]).
@@ -28,23 +28,23 @@ pub(crate) struct Tasks {
     pub(crate) tracker: TaskTracker,
     /// The tasks whose exit stops the node.
     pub(crate) critical: CriticalTasks,
-    /// In a simulation, nothing may depend on the real host or process.
-    pub(crate) is_simulated: bool,
+    /// Where blocking work runs.
+    pub(crate) blocking: Blocking,
     /// `None` if the node runs on its caller's runtime.
     _runtime: Option<Arc<RaftRuntime>>,
 }
 
 impl Tasks {
-    pub(crate) fn new(executor: Executor) -> Result<Tasks, Error> {
-        let runtime = match executor {
+    pub(crate) fn new(config: &NodeConfig) -> Result<Tasks, Error> {
+        let runtime = match config.executor {
             Executor::Thread => Some(Arc::new(RaftRuntime::new()?)),
             Executor::Inline | Executor::Later(_) => None,
         };
         let handle = runtime.as_deref().map_or_else(Handle::current, RaftRuntime::handle);
         let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
         let critical = CriticalTasks::default().until(&stop, &tracker);
-        let is_simulated = matches!(executor, Executor::Later(_));
-        Ok(Tasks { handle, stop, tracker, critical, is_simulated, _runtime: runtime })
+        let blocking = if config.is_simulated() { Blocking::Inline } else { Blocking::Threads };
+        Ok(Tasks { handle, stop, tracker, critical, blocking, _runtime: runtime })
     }
 
     /// Spawns work that may end, and drops it when the node stops.
@@ -63,11 +63,6 @@ impl Tasks {
         F: Future<Output = ()> + Send + 'static,
     {
         self.spawn_critical(name, restart_on_panic(name, start, || ()));
-    }
-
-    /// Returns where blocking work runs.
-    pub(crate) fn blocking(&self) -> Blocking {
-        if self.is_simulated { Blocking::Inline } else { Blocking::Threads }
     }
 
     fn until_stop<F: Future>(&self, work: F) -> impl Future<Output = ()> + use<F> {
@@ -89,10 +84,7 @@ impl RaftRuntime {
             .thread_name("quorate-raft")
             .enable_all()
             .build()
-            .map_err(|source| Error::System {
-                what: "cannot start the Raft threads",
-                source: Arc::new(source),
-            })?;
+            .map_err(|source| Error::system("cannot start the Raft threads", source))?;
         Ok(RaftRuntime(Some(runtime)))
     }
 

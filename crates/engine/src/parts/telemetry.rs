@@ -24,14 +24,12 @@ use self::lost_writes::LostWrites;
 use self::peers::PeerTable;
 use self::reports::Sections;
 use self::shutdowns::Shutdowns;
-use super::{Replication, ReplicationCell, Status, Storage, Tasks};
+use super::{NodeConfig, Replication, ReplicationCell, Status, Storage, Tasks};
 use crate::cluster::LocalNode;
 use crate::host::clock::SharedClock;
 use crate::host::process;
 use crate::metrics::{DiskMetrics, EventKind, Histogram, Latencies, MemoryMetrics, NodeMetrics};
 use crate::replication::peers::Peers;
-use crate::services::declared::DeclaredFiles;
-use crate::services::managed::ManagedMembership;
 use crate::session::ServerContext;
 
 /// How often the disk and the latencies are sampled.
@@ -43,11 +41,7 @@ const SLOW_FSYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Telemetry {
     pub(crate) records: Records,
-    /// The election timeout.
-    pub(crate) election: Duration,
-    pub(crate) is_simulated: bool,
-    pub(crate) managed: Option<Arc<ManagedMembership>>,
-    pub(crate) declared: DeclaredFiles,
+    pub(crate) config: Arc<NodeConfig>,
     pub(crate) clock: Arc<SharedClock>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) peers: Peers,
@@ -83,9 +77,10 @@ impl Records {
 }
 
 impl Telemetry {
-    /// `disk` is the real data directory; an injected disk is not probed.
-    pub(crate) fn start(self: &Arc<Self>, tasks: &Tasks, disk: Option<Arc<dyn Disk>>) {
-        let this = self.clone();
+    pub(crate) fn start(self: &Arc<Self>, tasks: &Tasks) {
+        // An injected disk is not probed.
+        let (this, disk) =
+            (self.clone(), self.storage.disk.get().filter(|_| self.config.disk.is_none()).cloned());
         tasks.spawn(async move {
             tokio::join!(history::watch(&this), slide_window(&this), probe_disk(&this, disk))
         });
@@ -100,13 +95,13 @@ impl Telemetry {
         let measured = &self.context.memory.measured;
         let (used_bytes, limit_bytes) =
             (measured.used_bytes.load(Relaxed), measured.limit_bytes.load(Relaxed));
-        let resident = if self.is_simulated { 0 } else { process::resident_bytes() };
+        let resident = if self.config.is_simulated() { 0 } else { process::resident_bytes() };
         let parts = self.context.memory_parts(self.context.memory.sample(resident));
         let (ceiling_bytes, maxmemory_bytes) = self.context.data_limits();
         let mut metrics = NodeMetrics {
             time_ms: self.time_ms(),
             report: self.status.report(),
-            election_ms: millis(self.election),
+            election_ms: millis(self.config.options.election),
             clocks_ahead_ms: self.status.clocks_ahead(),
             recent: latency.since(&earlier),
             latency,
@@ -149,7 +144,7 @@ impl Telemetry {
         metrics.voter = voters.contains(&me);
         metrics.voters = voters.len() as u64;
         metrics.voters_reachable = voters.iter().filter(is_reachable).count() as u64;
-        if let Some(managed) = &self.managed {
+        if let Some(managed) = &self.config.managed {
             (metrics.voters_wanted, metrics.voters_obstacle) =
                 (managed.wanted_voters().into(), managed.obstacle());
         }

@@ -228,7 +228,7 @@ impl ClusterClock {
         }
     }
 
-    /// Answers a new leader's query. From then on this node publishes no time for an earlier term.
+    /// Replies to a new leader's query. From then on this node publishes no time for an earlier term.
     pub(crate) fn report_to(&self, successor: LeaderId) -> Option<ClockReport> {
         let mut state = self.state.lock();
         state.successor = successor.max(state.successor);
@@ -268,10 +268,10 @@ impl ClusterClock {
         let requested = others
             .filter(|node| !is_sure || knows_better(*node) || self.must_query(*node, takeover))
             .map(|node| {
-                let answer = query(node);
-                async move { (node.0, answer.await) }
+                let reply = query(node);
+                async move { (node.0, reply.await) }
             });
-        let mut answers: FuturesUnordered<_> = requested.collect();
+        let mut replies: FuturesUnordered<_> = requested.collect();
         // A voter may be dead, so a quorum is enough. Only `legacy` needs one particular reply.
         let mut missing = rules::others_in_quorum(&members.borrow());
         let mut has_report = takeover.expiry_by_log;
@@ -279,18 +279,18 @@ impl ClusterClock {
         // predecessor cannot report its own.
         let mut awaits_predecessor = takeover.is_transfer && takeover.expiry_by_log;
         let mut deferred = None;
-        while let Some((node, word)) = answers.next().await {
-            if let Some(word) = word {
-                let is_predecessor = takeover.last == LeaderId { term: word.led, node };
+        while let Some((node, report)) = replies.next().await {
+            if let Some(report) = report {
+                let is_predecessor = takeover.last == LeaderId { term: report.led, node };
                 has_report |= is_predecessor;
                 missing = missing.saturating_sub(1);
                 if !awaits_predecessor {
-                    self.observe(word.time);
+                    self.observe(report.time);
                 } else if is_predecessor {
-                    deferred = Some(word.time);
+                    deferred = Some(report.time);
                     break;
                 } else {
-                    deferred = deferred.max(Some(word.time));
+                    deferred = deferred.max(Some(report.time));
                 }
             }
             awaits_predecessor &= node != takeover.last.node;

@@ -144,7 +144,7 @@ impl Forwarder {
             () = link.cancelled() => return None,
             connected = self.peers.transport().forward(leader) => connected,
         };
-        let (sender, mut answers) = match connected {
+        let (sender, mut replies) = match connected {
             Ok(stream) => stream,
             Err(error) => {
                 tracing::debug!(%leader, %error, "cannot reach the leader");
@@ -154,8 +154,8 @@ impl Forwarder {
         let (batcher, ended) = (self.batcher.clone(), link.clone());
         tokio::spawn(async move {
             let listening = async {
-                while let Some((_, answer)) = answers.next().await {
-                    if answer != BATCH_ACCEPTED {
+                while let Some((_, reply)) = replies.next().await {
+                    if reply != BATCH_ACCEPTED {
                         break;
                     }
                 }

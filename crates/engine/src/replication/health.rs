@@ -1,6 +1,6 @@
 //! Health evaluation: decides from recent observations whether this node can serve a read and a write now.
 //!
-//! Each check asks how long one step of a request has been overdue, never how many entries are outstanding. So the
+//! Each check measures how long one step of a request has been overdue, never how many entries are outstanding. So the
 //! same timeout fits an idle cluster, a busy one and one with large entries.
 //!
 //! | step | overdue when, for longer than the timeout |

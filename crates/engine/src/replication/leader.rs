@@ -278,14 +278,14 @@ impl Leader {
         let is_transfer = raft.last_vote_of(NodeId(last.node)) == Some(leader);
         let takeover = Takeover { applied: shared.clock(), last, is_transfer, expiry_by_log };
         self.time.follow(shared.proposers().timestamped, takeover.applied);
-        let ask = |node| self.peers.time(node, term, TIME_QUERY_TIMEOUT);
-        self.time.take_over(leader, takeover, raft.members_watch(), ask).await;
+        let query = |node| self.peers.time(node, term, TIME_QUERY_TIMEOUT);
+        self.time.take_over(leader, takeover, raft.members_watch(), query).await;
         Some(())
     }
 }
 
 /// Returns whether the leader of `term` has yet to apply a loss report. A timestamp from the unvouched election or a later
-/// one proves that the report was made, because no leader proposes anything before it. A snapshot does not tell whose
+/// one proves that the report was made, because no leader proposes anything before it. A snapshot does not show whose
 /// timestamp it holds, so a leader that has applied none since its snapshot may repeat the report.
 fn owes_loss_report(raft: &Raft, shared: &SharedState, term: u64) -> bool {
     raft.unvouched_election(term).is_some_and(|election| shared.proposers().timestamped < election)

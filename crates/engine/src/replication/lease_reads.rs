@@ -5,7 +5,7 @@
 //! `crates/raft/src/protocol/lease.rs` has the full argument.
 //!
 //! The first read that meets an entry derives its [footprint](quorate_machine::state::footprint) and caches it, so a node without
-//! lease reads does no work for them. If the footprints cannot tell, the first such read makes a
+//! lease reads does no work for them. If the footprints are inconclusive, the first such read makes a
 //! [dry run](quorate_machine::state::dry_run), and caches that too.
 
 use std::collections::VecDeque;

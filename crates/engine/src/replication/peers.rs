@@ -22,7 +22,7 @@
 //! Admin    87 client ops   requests for remote clients       i64 each
 //! Admin    88 invite       JSON Invitation                   JSON null
 //! Admin    89 section      JSON: a report's name             JSON: that report (`parts::telemetry`)
-//! Admin    90 log query    JSON Query (`node::cluster_log`)  u8 0 and the data, or u8 1 and a JSON Refusal
+//! Admin    90 log query    JSON Query (`parts::cluster_log`) u8 0 and the data, or u8 1 and a JSON Refusal
 //! Admin    95 introduce    JSON Introduction                 JSON Introduction
 //! ```
 //!
@@ -73,7 +73,7 @@ pub(crate) const INTRODUCE: u8 = USER_KIND_MIN + 31;
 pub(crate) const BATCH_ACCEPTED: &[u8] = &[0];
 pub(crate) const BATCH_RESEND: &[u8] = &[1];
 
-/// A node that has not answered a ping for this long counts as dead in membership decisions.
+/// A node that has not replied to a ping for this long counts as dead in membership decisions.
 pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The memory pressure in a ping at which an older node rejects commands that add data.
 const REJECTS_DATA: u8 = 2;
@@ -87,7 +87,7 @@ pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long another node may take to list its clients or operate on them.
 const CLIENTS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The answer to a ping.
+/// The reply to a ping.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Pong {
     /// The node's wall clock.
@@ -159,7 +159,7 @@ pub(crate) struct Discovered {
     pub(crate) cluster: Option<String>,
     /// Whether that cluster's first membership is in the log.
     pub(crate) formed: bool,
-    /// Whether it is still starting, and cannot tell yet whether it belongs to a formed cluster.
+    /// Whether it is still starting, and does not know yet whether it belongs to a formed cluster.
     pub(crate) undecided: bool,
     /// Where it listens.
     pub(crate) addresses: Addresses,
@@ -202,7 +202,7 @@ pub(crate) struct Joined {
     pub(crate) lineage: Option<Lineage>,
 }
 
-/// A member tells a node without an identity that the cluster expects a member at that node's address.
+/// A member notifies a node without an identity that the cluster expects a member at that node's address.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Invitation {
@@ -221,7 +221,7 @@ pub(crate) struct PeerReport {
     pub(crate) leader_priority: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<DiskReport>,
-    /// How many voters do not answer its pings.
+    /// How many voters do not reply to its pings.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) unreachable_voters: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -309,7 +309,7 @@ impl Peers {
         *self.restore.lock()
     }
 
-    /// Returns whether a node has answered a ping within `LIVENESS_TIMEOUT`.
+    /// Returns whether a node has replied to a ping within `LIVENESS_TIMEOUT`.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
         self.replied_within(node, LIVENESS_TIMEOUT)
     }
@@ -343,10 +343,10 @@ impl Peers {
 
     /// Whether a node runs and keeps up with the log, so that `WAIT` can count on it.
     pub(crate) fn is_replicating(&self, node: NodeId) -> bool {
-        // Before the first ping has been answered, the node's own connections have to do.
-        let heard = self.last_pong.lock().get(&node).copied();
+        // Before the first reply to a ping, the node's own connections have to do.
+        let last_pong = self.last_pong.lock().get(&node).copied();
         let runs =
-            heard.map_or_else(|| self.transport.is_connected(node), |at| at.elapsed() < LIVENESS_TIMEOUT);
+            last_pong.map_or_else(|| self.transport.is_connected(node), |at| at.elapsed() < LIVENESS_TIMEOUT);
         runs && !self.is_dead(node) && self.paces.lock().get(&node).is_none_or(|pace| !pace.lags)
     }
 
@@ -378,7 +378,7 @@ impl Peers {
         }
     }
 
-    /// Returns whether a node has answered a ping within `span`.
+    /// Returns whether a node has replied to a ping within `span`.
     pub(crate) fn replied_within(&self, node: NodeId, span: Duration) -> bool {
         self.last_pong.lock().get(&node).is_some_and(|at| at.elapsed() < span)
     }

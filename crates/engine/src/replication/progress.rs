@@ -1,7 +1,7 @@
 //! Tracks how far other nodes have fsynced the log, for `WAIT` and `WAITAOF`.
 //!
 //! Invariants: at most one long-polling RPC per node is in flight, however many clients wait, and none while no client
-//! waits. It asks for the lowest awaited index, so no client waits for another's. A node's known index never decreases.
+//! waits. It queries the lowest awaited index, so no client waits for another's. A node's known index never decreases.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -76,7 +76,7 @@ impl Progress {
             return;
         }
         let mut durable = follower.durable.subscribe();
-        let _waiting = follower.register(index, |follower| spawn(Box::pin(follower.poll(query))));
+        let _guard = follower.register(index, |follower| spawn(Box::pin(follower.poll(query))));
         // The sender lives in the follower, which `_waiting` holds.
         let _ = durable.wait_for(|durable| *durable >= index).await;
     }
@@ -150,9 +150,9 @@ mod tests {
         async fn reached(self: &Arc<FakePeer>, progress: &Progress, index: u64) {
             let peer = Arc::clone(self);
             let query = move |index| {
-                let (answer, answered) = tokio::sync::oneshot::channel();
-                peer.queries.send((index, answer)).expect("the test lives on");
-                answered.map(Result::unwrap_or_default)
+                let (responder, response) = tokio::sync::oneshot::channel();
+                peer.queries.send((index, responder)).expect("the test lives on");
+                response.map(Result::unwrap_or_default)
             };
             let spawn = |task| {
                 self.tasks.fetch_add(1, SeqCst);
@@ -172,16 +172,16 @@ mod tests {
             tokio::spawn(async move { node.reached(&progress, index).await })
         };
         let seven = waits(7);
-        let (index, answer) = received.recv().await.expect("a query");
+        let (index, responder) = received.recv().await.expect("a query");
         let others: Vec<_> = [9, 7, 8].map(waits).into_iter().collect();
         tokio::task::yield_now().await;
         assert_eq!((index, received.try_recv().is_err()), (7, true), "one at a time");
-        answer.send(Some(8)).expect("it listens");
+        responder.send(Some(8)).expect("it listens");
         seven.await.expect("it ends");
-        let (index, answer) = received.recv().await.expect("a query");
+        let (index, responder) = received.recv().await.expect("a query");
         assert_eq!((index, progress.durable(NODE)), (9, 8));
         // A failed query, a response without progress, and finally one with progress.
-        answer.send(None).expect("it listens");
+        responder.send(None).expect("it listens");
         received.recv().await.expect("a query").1.send(Some(3)).expect("it listens");
         assert_eq!(progress.durable(NODE), 8, "what is known does not go back");
         received.recv().await.expect("a query").1.send(Some(12)).expect("it listens");
@@ -193,10 +193,10 @@ mod tests {
         // Polling stops while no client waits.
         assert_eq!(node.tasks.load(SeqCst), 1);
         let gone = waits(20);
-        let (_, answer) = received.recv().await.expect("a query");
+        let (_, responder) = received.recv().await.expect("a query");
         gone.abort();
         assert!(gone.await.is_err());
-        answer.send(Some(12)).expect("it listens");
+        responder.send(Some(12)).expect("it listens");
         tokio::time::sleep(RETRY_BACKOFF * 2).await;
         assert!(received.try_recv().is_err(), "no query is sent for a client that has left");
         progress.retain(|_| false);

@@ -5,13 +5,13 @@
 //! in flight at a time. Reads that arrive meanwhile share the next one, which starts after they arrived. If a lagging
 //! node is slow to apply an index, a separate task waits for it, so that the next request can start.
 //!
-//! The response also carries the leader's cluster time, so that a read can tell whether the log has yet to expire a
+//! The response also carries the leader's cluster time, so that a read can check whether the log has yet to expire a
 //! key. Below feature level 3, that time itself decides expiry: a key seen as expired on one node is then expired on
 //! all.
 //!
 //! # Leases
 //!
-//! In read mode `lease`, the request also asks for a lease, which is renewed while clients read. While it lasts, reads
+//! In read mode `lease`, the request also applies for a lease, which is renewed while clients read. While it lasts, reads
 //! skip the request. `quorate_raft` provides two guarantees, given that monotonic clock rates differ by at most 1/8:
 //! - No other leader is elected during the lease. The quorum that confirmed the leader has promised not to vote for a
 //!   time that is longer than the lease.
@@ -101,7 +101,7 @@ pub(crate) struct ReadIndexQueue {
 #[derive(Default)]
 struct Queue {
     waiting: Vec<PendingRead>,
-    /// Whether the next request asks for a lease, even if no read is waiting.
+    /// Whether the next request applies for a lease, even if no read is waiting.
     wants_lease: bool,
     /// The task has ended.
     closed: bool,
@@ -220,7 +220,7 @@ impl ReadIndexQueue {
         }
     }
 
-    /// Takes the waiting reads for a new request, and whether it should ask for a lease.
+    /// Takes the waiting reads for a new request, and whether it should apply for a lease.
     fn take_waiting(&self) -> (Vec<PendingRead>, bool) {
         let mut queue = self.queue.lock();
         (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.wants_lease))
@@ -302,7 +302,7 @@ impl ReadIndexSource {
             let may_promise = wants_lease && !self.lease_unanswered.load(Ordering::Relaxed);
             let promise = if may_promise { self.raft.promise() } else { None };
             let ack = promise.or_else(|| self.raft.leadership_ack());
-            let answer = match promise {
+            let granted = match promise {
                 Some(promise) => {
                     self.lease_unanswered.store(true, Ordering::Relaxed);
                     self.peers.lease(leader, promise, ATTEMPT_TIMEOUT).await.ok()?
@@ -310,7 +310,7 @@ impl ReadIndexSource {
                 None => (self.peers.read_index(leader, ack, ATTEMPT_TIMEOUT).await.ok()?, None),
             };
             self.lease_unanswered.store(false, Ordering::Relaxed);
-            self.raft.may_read_at(ack, answer.0.index).then_some(answer)?
+            self.raft.may_read_at(ack, granted.0.index).then_some(granted)?
         };
         if let Some(lease) = lease {
             self.raft.hold_lease(lease, requested);
@@ -349,9 +349,9 @@ impl ReadIndexSource {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Node;
     use crate::cluster::tests::single_node;
     use crate::host::clock::{SystemClock, WallClock};
-    use crate::{Components, Node};
 
     /// The system clock plus the milliseconds for which the host was suspended.
     #[derive(Clone, Default)]
@@ -365,7 +365,7 @@ mod tests {
 
     /// A cluster of one.
     async fn start(clock: Suspended) -> (Node, ReadIndexSource) {
-        let node = single_node(Components { clock: Box::new(clock), ..Components::real() }).await;
+        let node = single_node(clock).await;
         let source = node.inner.replication.get().expect("it serves").source.clone();
         (node, source)
     }

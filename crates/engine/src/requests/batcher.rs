@@ -560,7 +560,7 @@ impl Batcher {
 
     /// Shuts down: queued groups are rejected, and those in flight have an unknown outcome.
     pub(crate) fn close(&self) {
-        // Waiting clients must be answered even after a failed assertion.
+        // Waiting clients must get a reply even after a failed assertion.
         self.inner.clear_poison();
         let mut inner = self.lock();
         inner.is_closed = true;

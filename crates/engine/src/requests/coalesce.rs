@@ -5,7 +5,7 @@
 
 /// Runs `then` once all ready connections have been served, or when the caller is dropped.
 pub(crate) async fn after_all_ready(then: impl FnOnce()) {
-    let _then = scopeguard::guard((), |()| then());
+    let _guard = scopeguard::guard((), |()| then());
     // A task that yields resumes after the thread has polled for I/O, and after all tasks that this woke.
     tokio::task::yield_now().await;
 }

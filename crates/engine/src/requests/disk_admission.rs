@@ -98,7 +98,7 @@ impl Purpose {
     }
 }
 
-/// A group that asks for space in the log.
+/// A group that needs space in the log.
 #[derive(Clone, Copy)]
 pub(crate) struct Claim<'a> {
     pub(crate) slots: &'a [Slot],

@@ -25,7 +25,7 @@ pub struct Transaction {
     pub watched: Vec<Watched>,
     /// The data commands, in order.
     pub commands: Vec<Queued>,
-    /// The length of the reply array: `commands` plus those that the session answers itself.
+    /// The length of the reply array: `commands` plus those that the session handles itself.
     pub elements: usize,
     /// How the reply is written.
     pub style: Style,

@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_content_needs_a_majority_of_the_voters_that_may_have_the_file() {
+    fn a_file_version_needs_a_majority_of_the_voters_that_may_have_the_file() {
         let file = Declaration::parse(FileKind::DefaultPassword, b"new").expect("a password");
         let report = |kind: char| {
             let with =

@@ -139,7 +139,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Sends a client-related request to the node that has this client, or to all other nodes. Returns the sum of their
     /// replies; a missing reply counts as 0.
-    fn ask_elsewhere(&self, _client: Option<u64>, _question: Bytes) -> impl Future<Output = i64> + Send {
+    fn query_other_nodes(&self, _client: Option<u64>, _request: Bytes) -> impl Future<Output = i64> + Send {
         std::future::ready(0)
     }
 

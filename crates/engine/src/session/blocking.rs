@@ -126,8 +126,7 @@ impl<B: Backend> Session<B> {
                 style,
                 seat: BlockedClientHandle { deadline, client, wake },
             };
-            let answered = match self.backend.write(RequestGroup::of(self.client.handle(), vec![slot])).await
-            {
+            let output = match self.backend.write(RequestGroup::of(self.client.handle(), vec![slot])).await {
                 Ok(reply) if !reply.is_empty() => reply,
                 Ok(_) => {
                     has_waited = true;
@@ -151,7 +150,7 @@ impl<B: Backend> Session<B> {
                 Err(failure) => return self.fail_request(command, style, failure).into(),
             };
             match self.deliveries.claim(&self.backend, &self.client).await {
-                Ok(()) => break answered,
+                Ok(()) => break output,
                 // The client has been blocked for seconds, and may have disconnected meanwhile.
                 Err(until) => (deadline, has_waited) = (Some(until), true),
             }
@@ -340,7 +339,7 @@ impl<B: Backend> Session<B> {
                 call.context.notifications.tracking.remember(client.id, tracked, keys_max, limits);
             }
             reply.set_protocol(style.protocol);
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
             reading.read_uncounted(*db, None, command, Args::new(&args), reply);
         });
         let written = &reply.as_bytes()[start..];
@@ -359,7 +358,7 @@ impl<B: Backend> Session<B> {
     pub(super) async fn client_unblock(&mut self, args: Args<'_>) -> Result<Flow, Error> {
         let (id, how) = parse_unblock(args)?;
         let ended = if self.backend.context().clients.remote_node_of(id).is_some() {
-            Ok(self.backend.ask_elsewhere(Some(id), remote_clients::encode(args.from(0))).await)
+            Ok(self.backend.query_other_nodes(Some(id), remote_clients::encode(args.from(0))).await)
         } else {
             unblock(&*self.backend, id, how).await
         };

@@ -157,7 +157,7 @@ impl<B: Backend> Session<B> {
         let mut killed = if is_here {
             0
         } else {
-            self.backend.ask_elsewhere(filter.id, remote_clients::encode(args.from(0))).await
+            self.backend.query_other_nodes(filter.id, remote_clients::encode(args.from(0))).await
         };
         let mut flow = Flow::Continue;
         for client in filter.matching(self.backend.context()) {

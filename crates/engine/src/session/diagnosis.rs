@@ -92,9 +92,9 @@ impl<B: Backend> Session<B> {
         let named = |stats: &&CommandStats| {
             let name = stats.command.full_name();
             names.is_empty()
-                || names.iter().any(|asked| {
+                || names.iter().any(|wanted| {
                     let container = stats.command.parent.unwrap_or_default().as_bytes();
-                    name.as_bytes().eq_ignore_ascii_case(asked) || container.eq_ignore_ascii_case(asked)
+                    name.as_bytes().eq_ignore_ascii_case(wanted) || container.eq_ignore_ascii_case(wanted)
                 })
         };
         let found: Vec<_> = stats

@@ -29,7 +29,7 @@ use super::call_meter::timing_waits;
 use super::call_stats::CallContext;
 use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
-use super::subscribe::is_answered_by_push;
+use super::subscribe::replies_by_push;
 use super::unavailable::Failed;
 use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
 use crate::apply::long_commands::run_blocking;
@@ -56,7 +56,7 @@ pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
 
 /// The outcome of processing one request.
 pub(super) enum Step {
-    /// It is answered or pending.
+    /// It has a reply, or is pending.
     Taken,
     /// The output must be written first. Retry the request afterwards.
     Retry(Request),
@@ -143,7 +143,7 @@ impl<B: Backend> Session<B> {
         self.flush().await
     }
 
-    /// Processes one request: adds it to the pending ones, or answers it.
+    /// Processes one request: adds it to the pending ones, or replies to it.
     ///
     /// Rare futures are boxed, so that they do not enlarge every connection's task.
     async fn step(&mut self, request: Request) -> Step {
@@ -269,7 +269,7 @@ impl<B: Backend> Session<B> {
     /// Returns the request's command, or rejects the request.
     fn resolve_command(&mut self, request: &Request) -> Result<&'static Command, Step> {
         let args: ArgList<'_> = request.args().collect();
-        self.admit(Args::new(&args)).map_err(|rejection| self.answer_rejection(Args::new(&args), rejection))
+        self.admit(Args::new(&args)).map_err(|rejection| self.reply_to_rejection(Args::new(&args), rejection))
     }
 
     /// Returns whether the pending requests must complete before this command.
@@ -335,7 +335,7 @@ impl<B: Backend> Session<B> {
             Ok(flow) => (flow, false),
             Err(failed) => {
                 self.output.reply.truncate(start);
-                (self.answer_failure(command, silent, failed), true)
+                (self.reply_to_failure(command, silent, failed), true)
             }
         };
         // A command that changes the reply mode is itself subject to the new mode.
@@ -346,7 +346,7 @@ impl<B: Backend> Session<B> {
             self.output.reply.truncate(start);
         }
         self.queue_reply(start);
-        if is_answered_by_push(kind) {
+        if replies_by_push(kind) {
             // `CLIENT REPLY` suppresses replies, including errors, but not pushes.
             if silent && timing_waits(Box::pin(self.log_subscriptions()), &mut waited).await == Flow::Close {
                 return Flow::Close;
@@ -401,7 +401,7 @@ impl<B: Backend> Session<B> {
                 } else {
                     self.read_slice(now, started)
                 };
-                self.pending.remove_answered(done);
+                self.pending.remove_completed(done);
                 if self.pending.is_empty() {
                     return Flow::Continue;
                 }
@@ -439,7 +439,7 @@ impl<B: Backend> Session<B> {
             // Created under the lock, so that the wait for it is not execution time.
             let call = CallContext::new(backend.context(), Some(client.handle()));
             let started = call.last_end();
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
             while let Some(slot) = pending.get_mut(done) {
                 reading.run_slot(slot, reply);
                 done += 1;
@@ -463,7 +463,7 @@ impl<B: Backend> Session<B> {
     async fn flush_group(&mut self) -> Flow {
         let mut arrival = None;
         if self.predicts_no_ops() {
-            match self.answer_no_ops().await {
+            match self.reply_to_no_ops().await {
                 Ok(_) if self.pending.is_empty() => return Flow::Continue,
                 Ok(arrived) => arrival = Some(arrived),
                 Err(failure) => return self.fail_pending(failure),

@@ -188,13 +188,13 @@ impl<B: Backend> Session<B> {
             }
             migration.found = true;
             let targets = context.targets().ok_or(Error::text(NO_CONNECTIONS))?;
-            let _charge = context.clients.memory.charge_common(requests.len());
-            let answers = targets.send(&migration.target, requests, sent.len()).await;
-            let confirmed = migration.handle_replies(sent, answers.replies);
+            let _guard = context.clients.memory.charge_common(requests.len());
+            let result = targets.send(&migration.target, requests, sent.len()).await;
+            let confirmed = migration.handle_replies(sent, result.replies);
             if !migration.copy && !confirmed.is_empty() {
                 self.delete_confirmed(&mut migration, confirmed).await?;
             }
-            if let Some(lost) = answers.lost {
+            if let Some(lost) = result.lost {
                 migration.record_error(Error::text(match lost {
                     Lost::Connecting => "IOERR error or timeout connecting to the client",
                     Lost::Writing => "IOERR error or timeout writing to target instance",
@@ -267,8 +267,8 @@ impl<B: Backend> Session<B> {
         });
         // The group has no client, so the statistics count only the `MIGRATE`.
         let group = RequestGroup::from(slots.collect::<Vec<_>>());
-        let answers = self.backend.write(group).await?;
-        let mut rest = &answers[..];
+        let output = self.backend.write(group).await?;
+        let mut rest = &output[..];
         for SentKey { mut wanted, .. } in sent {
             let (reply, others) = replies::split_first(rest).unwrap_or_default();
             rest = others;

@@ -31,7 +31,7 @@ impl<B: Backend> Session<B> {
         if self.monitor.is_none() {
             // Announce the monitor before replying, so that it misses nothing. `parts::clients::relay` repeats this.
             let number = self.backend.context().clients.number();
-            self.backend.ask_elsewhere(None, remote_clients::encode_monitor_announcement(number)).await;
+            self.backend.query_other_nodes(None, remote_clients::encode_monitor_announcement(number)).await;
             let notifications = Arc::clone(&self.backend.context().notifications);
             notifications.monitors.add(self.client.handle());
             self.client.set_monitoring(true);

@@ -96,9 +96,9 @@ impl<B: Backend> Session<B> {
         is_hit
     }
 
-    /// Confirms the local state, and answers the pending requests up to the first that changes something. Returns
+    /// Confirms the local state, and replies to the pending requests up to the first that changes something. Returns
     /// when they arrived.
-    pub(super) async fn answer_no_ops(&mut self) -> Result<tokio::time::Instant, Failure> {
+    pub(super) async fn reply_to_no_ops(&mut self) -> Result<tokio::time::Instant, Failure> {
         let (started, arrival) = (Instant::now(), self.client.presence.arrival(tokio::time::Instant::now()));
         // A write is linearizable in every read mode.
         let mode = if self.read_mode == ReadMode::Lease { ReadMode::Lease } else { ReadMode::Index };
@@ -107,17 +107,17 @@ impl<B: Backend> Session<B> {
             false => self.backend.confirm_reads(mode, self.pending.slots()).await?,
         };
         let done = self.run_no_ops(Some(now));
-        let (answered, stale) = self.pending.slots().split_at(done);
-        self.backend.context().requests.record(&count_classes(answered), started.elapsed());
+        let (completed, stale) = self.pending.slots().split_at(done);
+        self.backend.context().requests.record(&count_classes(completed), started.elapsed());
         let is_stale = !stale.is_empty();
         if let Some(backoff) = self.pending.backoff() {
             backoff.record_confirmation(is_stale);
         }
-        self.pending.remove_answered(done);
+        self.pending.remove_completed(done);
         Ok(arrival)
     }
 
-    /// Returns how many of the first pending requests change nothing. With the time of a confirmation, also answers them.
+    /// Returns how many of the first pending requests change nothing. Given the time of a confirmation, also replies.
     fn run_no_ops(&mut self, confirmed: Option<Millis>) -> usize {
         let Session { backend, pending, output, seed, client, .. } = self;
         let reply = &mut output.reply;

@@ -22,11 +22,11 @@ pub(super) struct Output {
 /// `CLIENT REPLY`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ReplyMode {
-    /// Everything is answered.
+    /// Every request has its reply.
     On,
-    /// The next request is not answered.
+    /// The next request gets no reply.
     Skip,
-    /// Nothing is answered.
+    /// No request gets a reply.
     Off,
 }
 

@@ -147,9 +147,9 @@ impl Pending {
         self.deferred_at.take()
     }
 
-    /// Removes the first slots, which have been answered. They count until [`Pending::clear`].
+    /// Removes the first slots, which have their replies. They count until [`Pending::clear`].
     #[inline]
-    pub(super) fn remove_answered(&mut self, count: usize) {
+    pub(super) fn remove_completed(&mut self, count: usize) {
         self.slots.drain(..count);
     }
 

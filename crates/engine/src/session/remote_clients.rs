@@ -13,7 +13,7 @@
 //! ```
 //!
 //! An unknown client or request yields 0; only a malformed message is an error. Requests are sent by
-//! `Backend::ask_elsewhere` and `parts::clients::relay`.
+//! `Backend::query_other_nodes` and `parts::clients::relay`.
 
 use bytes::{Bytes, BytesMut};
 use quorate_commands::Args;
@@ -34,12 +34,12 @@ pub(crate) async fn handle_requests<B: Backend>(
     body: &[u8],
 ) -> Result<Bytes, MalformedRequests> {
     let (mut body, mut decoder) = (BytesMut::from(body), Decoder::new(Limits::default()));
-    let mut answers = BytesMut::new();
+    let mut replies = BytesMut::new();
     while !body.is_empty() {
         let request = decoder.decode(&mut body).ok().flatten().ok_or(MalformedRequests)?;
-        answers.extend_from_slice(&handle_request(backend, &request).await.to_le_bytes());
+        replies.extend_from_slice(&handle_request(backend, &request).await.to_le_bytes());
     }
-    Ok(answers.freeze())
+    Ok(replies.freeze())
 }
 
 async fn handle_request<B: Backend>(backend: &B, request: &Request) -> i64 {

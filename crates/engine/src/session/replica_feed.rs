@@ -217,7 +217,7 @@ impl<B: Backend> Feed<B> {
         loop {
             // An entry that changes nothing sends nothing, so pings are timed separately.
             tokio::select! {
-                _arrived = timeout(PING_INTERVAL, self.stream.changes.arrived()) => {}
+                _ = timeout(PING_INTERVAL, self.stream.changes.arrived()) => {}
                 // Exit at once, because a new connection of the replica may be waiting for the stream.
                 () = self.client.killed() => return Disconnected,
             }
@@ -482,7 +482,7 @@ impl<B: Backend> Feed<B> {
     async fn send(&mut self, mut bytes: Bytes) -> Result<(), Disconnected> {
         // A large value stays in memory until its last piece is queued.
         let memory = &self.backend.context().clients.memory;
-        let _charge = (bytes.len() > WINDOW_BYTES).then(|| memory.charge_common(bytes.len()));
+        let _guard = (bytes.len() > WINDOW_BYTES).then(|| memory.charge_common(bytes.len()));
         while !bytes.is_empty() {
             while self.client.unread_bytes() >= WINDOW_BYTES && !self.is_gone() {
                 if matches!(self.capture, Capture::Brief) {

@@ -41,7 +41,7 @@ mod tests {
     use crate::clients::call_stats::error_text;
 
     #[test]
-    fn every_kind_of_reply_is_walked_over() {
+    fn every_kind_of_reply_can_be_skipped() {
         for reply in [
             "+OK\r\n",
             "-ERR no\r\n",

@@ -83,7 +83,7 @@ impl<B: Backend> Session<B> {
             }
             let backend = Arc::clone(&running.0);
             // Clients that copy the file need not wait for the snapshot.
-            let _running = (!has_file).then_some(running);
+            let _guard = (!has_file).then_some(running);
             snapshot(&*backend).await;
         });
         // Scripts match the first words.

@@ -108,8 +108,8 @@ impl Drop for RecountGuard {
     }
 }
 
-/// Returns whether a command is answered by pushes.
-pub(super) fn is_answered_by_push(command: SessionCommand) -> bool {
+/// Returns whether a command replies with pushes.
+pub(super) fn replies_by_push(command: SessionCommand) -> bool {
     matches!(command, SessionCommand::Subscribe(_) | SessionCommand::Unsubscribe(_))
 }
 
@@ -147,7 +147,7 @@ impl<B: Backend> Session<B> {
     pub(super) fn can_join_unlogged(&self, request: &Request) -> bool {
         let args: Vec<&[u8]> = request.args().collect();
         let is_subscription =
-            |command: &Command| matches!(command.route, Route::Session(kind) if is_answered_by_push(kind));
+            |command: &Command| matches!(command.route, Route::Session(kind) if replies_by_push(kind));
         let len = self.subscriptions.len() + args.len();
         !self.login.is_restricted()
             && self.backend.admission() == Admission::Open
@@ -216,10 +216,10 @@ impl Subscriptions {
             Some(subscriber) => subscriber,
             None => Subscriber::new(client, notifications),
         };
-        let (names, answer) = apply_change(&mut own, kind, adds, args, protocol);
+        let (names, confirmation) = apply_change(&mut own, kind, adds, args, protocol);
         let error = names.iter().any(|name| name.len() > SUBSCRIPTION_BYTES_MAX && adds).then_some(TOO_LONG);
         let error = error.or((own.len() > SUBSCRIPTIONS_MAX).then_some(TOO_MANY)).map(Error::text);
-        let change = Change { kind, adds, names, confirmation: answer };
+        let change = Change { kind, adds, names, confirmation };
         match error {
             Some(_) => own.undo(change),
             None => own.unlogged.push(change),
@@ -248,8 +248,8 @@ impl Subscriptions {
             .collect();
         let client = client.handle();
         let enter = move |subscribers: &mut Subscribers, limits: &OutputLimits| {
-            for Change { kind, adds, names, confirmation: answer } in changes {
-                subscribers.change(&client, kind, adds, names, answer, limits);
+            for Change { kind, adds, names, confirmation } in changes {
+                subscribers.change(&client, kind, adds, names, confirmation, limits);
             }
         };
         let result = if counts.is_empty() {
@@ -342,7 +342,7 @@ fn apply_change(
         names.extend(own.names[kind.index()].iter().cloned());
     }
     let none = names.is_empty();
-    let mut answer = |own: &Subscriber, name: Option<&[u8]>| {
+    let mut confirm = |own: &Subscriber, name: Option<&[u8]>| {
         let [channels, patterns, shards] = own.names.each_ref().map(BTreeSet::len);
         let count = if kind == SubscriptionKind::Shard { shards } else { channels + patterns };
         reply.push(3);
@@ -353,13 +353,13 @@ fn apply_change(
     for name in names {
         let set = &mut own.names[kind.index()];
         let has_changed = if adds { set.insert(name.clone()) } else { set.remove(&name) };
-        answer(own, Some(&name));
+        confirm(own, Some(&name));
         if has_changed {
             changed.push(name);
         }
     }
     if none {
-        answer(own, None);
+        confirm(own, None);
     }
     (changed, reply.take())
 }

@@ -121,7 +121,7 @@ impl<B: Backend> Session<B> {
                 Route::Session(kind) => {
                     if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
                         let number = parse_i64(request.arg(1));
-                        // Decided here: the transaction itself may raise `databases` before `SELECT` is answered.
+                        // Decided here: the transaction itself may raise `databases` before `SELECT` gets its reply.
                         if number.is_some_and(|number| self.is_above_databases(number)) {
                             parts.push(Part::Denied(command, Error::DbOutOfRange));
                             continue;
@@ -226,7 +226,7 @@ impl<B: Backend> Session<B> {
         let call = CallContext::new(backend.context(), Some(client.handle()));
         let shown = backend.time();
         backend.with_state(|state| {
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
             group.iter_mut().for_each(|slot| reading.run_slot(slot, &mut reply));
         });
         Ok(reply.take())

@@ -1,7 +1,7 @@
 //! What a request gets from a node that cannot serve it: a wait, an error, or the end of its connection.
 //!
 //! Client libraries know only the failures of Redis. So an error must leave the client in a state that it could have with
-//! Redis. Otherwise the node closes the connection, which every library answers by setting up its state again.
+//! Redis. Otherwise the node closes the connection, after which every library sets up its state again.
 //!
 //! | the node | [early](Command::is_early) commands | others that [`sets_up_connection`] | all others |
 //! |---|---|---|---|
@@ -151,8 +151,8 @@ impl<B: Backend> Session<B> {
             || sets_up_connection(command) && !self.login.is_trusted() && !Mutation::SetupRejected.is_on()
     }
 
-    /// Answers a request that was not admitted.
-    pub(super) fn answer_rejection(&mut self, args: Args<'_>, rejection: Rejection) -> Step {
+    /// Replies to a request that was not admitted.
+    pub(super) fn reply_to_rejection(&mut self, args: Args<'_>, rejection: Rejection) -> Step {
         let silent = self.output.take_silent();
         match rejection {
             Rejection::Error(error) => self.reject(args, &error, silent),
@@ -168,8 +168,8 @@ impl<B: Backend> Session<B> {
         Step::Taken
     }
 
-    /// Answers a session command that has failed. The caller discards the reply of a silent one.
-    pub(super) fn answer_failure(&mut self, command: &Command, is_silent: bool, failed: Failed) -> Flow {
+    /// Replies to a session command that has failed. The caller discards the reply of a silent one.
+    pub(super) fn reply_to_failure(&mut self, command: &Command, is_silent: bool, failed: Failed) -> Flow {
         let (text, must_close) = match failed {
             Failed::Error(error) => (error.to_string(), false),
             Failed::Unavailable(Failure::Refused(text)) => (text, self.would_mislead(command, is_silent)),
@@ -183,12 +183,12 @@ impl<B: Backend> Session<B> {
         Flow::Continue
     }
 
-    /// Answers a request that has run alone, and that the node could not serve.
+    /// Replies to a request that has run alone, and that the node could not serve.
     pub(super) fn fail_request(&mut self, command: &'static Command, style: Style, failure: Failure) -> Flow {
         self.fail_group(vec![FallbackReply::Error(command, style.silent)], failure)
     }
 
-    /// Answers the pending requests, which the node could not serve.
+    /// Replies to the pending requests, which the node could not serve.
     pub(super) fn fail_pending(&mut self, failure: Failure) -> Flow {
         self.fail_group(self.fallback_replies(), failure)
     }
@@ -197,15 +197,15 @@ impl<B: Backend> Session<B> {
         let Failure::Refused(text) = failure else { return Flow::Close };
         let first_silent =
             fallbacks.iter().position(|fallback| matches!(fallback, FallbackReply::Error(_, true)));
-        let mut answered = fallbacks;
-        let unanswered = answered.split_off(first_silent.unwrap_or(answered.len()));
-        self.reject_pending(answered, &text);
-        if unanswered.is_empty() {
+        let mut reported = fallbacks;
+        let unreported = reported.split_off(first_silent.unwrap_or(reported.len()));
+        self.reject_pending(reported, &text);
+        if unreported.is_empty() {
             return Flow::Continue;
         }
-        // A later reply, such as that to `CLIENT REPLY ON`, would tell the client that the silent request has run.
+        // A later reply, such as that to `CLIENT REPLY ON`, would show the client that the silent request has run.
         let end = self.output.reply.len();
-        self.reject_pending(unanswered, &text);
+        self.reject_pending(unreported, &text);
         if Mutation::SilentRejected.is_on() {
             return Flow::Continue;
         }

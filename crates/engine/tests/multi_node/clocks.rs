@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::admin::Call;
 use quorate_engine::clock::{SystemClock, WallClock};
-use quorate_engine::{Components, Node, NodeOptions};
+use quorate_engine::{Node, NodeConfig, NodeOptions};
 use quorate_keyspace::Millis;
 
-use crate::site::Site;
+use crate::site::{Site, all_serving, kill_all};
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
@@ -29,8 +29,7 @@ async fn start(site: &Site, number: u32, election: Duration, ahead_ms: i64) -> N
 
 async fn start_with(site: &Site, number: u32, election: Duration, clock: SkewedClock) -> Node {
     let options = NodeOptions { election, ..site.options(number) };
-    let components = Components { clock: Box::new(clock), ..Components::real() };
-    Node::start(options, components).await.expect("a node")
+    Node::start(NodeConfig { clock: Arc::new(clock), ..options.into() }).await.expect("a node")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,18 +40,14 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
     for number in 1..=3 {
         nodes.push(start(&site, number, late, 0).await);
     }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+    all_serving(&nodes).await;
     let set = nodes[0].client().set_for("key", "value", Duration::from_secs(3600)).await;
     set.expect("it is set");
     // The last leader is the first to campaign after a restart.
     while nodes[0].status().await.leader != Some(1) {
         let _ = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
     }
-    for node in nodes.drain(..) {
-        node.kill().await;
-    }
+    kill_all(nodes.drain(..)).await;
 
     // It queries the others' clocks before they are up, and wins the election before it has had time to query them
     // again.
@@ -67,9 +62,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
         node.serving().await.expect("it serves");
         assert_eq!(node.client().get("key").await, Ok(Some("value".into())));
     }
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 /// The last timestamp is in every log, but does not say how long ago it was written.
@@ -80,16 +73,12 @@ async fn keys_expire_during_a_full_outage() {
     for number in 1..=3 {
         nodes.push(start(&site, number, election, 0).await);
     }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+    all_serving(&nodes).await;
     nodes[0].client().set_for("key", "value", Duration::from_secs(3600)).await.expect("it is set");
     while nodes[0].status().await.leader != Some(1) {
         let _ = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
     }
-    for node in nodes.drain(..) {
-        node.kill().await;
-    }
+    kill_all(nodes.drain(..)).await;
     // A day later, and without the last leader.
     for number in [2, 3] {
         nodes.push(start(&site, number, election, DAY_MS).await);
@@ -98,9 +87,7 @@ async fn keys_expire_during_a_full_outage() {
         node.serving().await.expect("it serves");
         assert_eq!(node.client().get("key").await, Ok(None));
     }
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 /// A cluster with these wall clocks.
@@ -110,9 +97,7 @@ async fn cluster(name: &str, clocks: [SkewedClock; 3]) -> Vec<Node> {
     for (number, clock) in (1..).zip(clocks) {
         nodes.push(start_with(&site, number, Duration::from_millis(500), clock).await);
     }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+    all_serving(&nodes).await;
     nodes
 }
 
@@ -141,9 +126,7 @@ async fn a_lock_lasts_its_time_however_often_the_leadership_moves() {
     };
     let lived = time_to_expire(&nodes, Duration::from_secs(3), transfer).await;
     assert!(lived >= Duration::from_millis(2800), "a lock of 3 s ended after {lived:?}");
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,9 +145,7 @@ async fn time_advances_with_one_node_down_and_the_clock_of_another_a_day_behind(
         let ahead = |node: u64| status.nodes[&node].clock_ahead_ms.expect("it is known");
         assert!(ahead(1).abs() < DAY_MS / 2 && ahead(2) < -DAY_MS / 2, "{} and {}", ahead(1), ahead(2));
     }
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,13 +167,11 @@ async fn keys_expire_in_time_after_all_clocks_were_ahead() {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), seen).await.expect("clocks are looked at");
+        tokio::time::timeout(Duration::from_secs(60), seen).await.expect("clocks are sampled");
     }
     // If cluster time were still a day ahead, it would stall until the clocks caught up.
     time_to_expire(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 /// The leader slews its time by up to a sixteenth. Its successor must continue from there.
@@ -217,7 +196,5 @@ async fn followers_keep_up_with_the_time_of_a_leader_that_writes_nothing() {
         }
     };
     tokio::time::timeout(Duration::from_secs(50), without_entries).await.expect("time moves on all nodes");
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }

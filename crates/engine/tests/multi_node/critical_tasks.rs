@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate_engine::{Components, Node, Phase};
+use quorate_engine::session::Backend;
+use quorate_engine::{Node, Phase};
 
-use crate::site::Site;
+use crate::site::{Site, cluster, kill_all};
 
 /// A sample of the tasks, so that a lost name is noticed.
 const KNOWN: [&str; 7] = [
@@ -53,7 +54,7 @@ async fn leader(nodes: &Nodes) -> u32 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving() {
     let site = Site::new("critical-tasks");
-    let start = async |number| Node::start(site.options(number), Components::real()).await.expect("a node");
+    let start = async |number| Node::start(site.options(number).into()).await.expect("a node");
     let mut nodes = Nodes::new();
     for number in 1..=3 {
         nodes.insert(number, start(number).await);
@@ -92,4 +93,17 @@ async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving()
     for node in nodes.values() {
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debug_panic_accepts_the_task_names_of_earlier_releases() {
+    let mut nodes = Vec::new();
+    for name in ["task-names-1", "task-names-2"] {
+        nodes.extend(within("they serve", cluster(name, |options| options)).await);
+    }
+    for (node, task) in nodes.iter().zip(["barriers", "contact", "silent waiters", "uses", "waiting clients"])
+    {
+        assert!(node.end_task(task), "{task}");
+    }
+    kill_all(nodes).await;
 }

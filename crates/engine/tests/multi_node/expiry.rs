@@ -2,28 +2,14 @@
 
 use std::time::Duration;
 
+use quorate_engine::NodeOptions;
 use quorate_engine::session::ReadMode;
-use quorate_engine::{Node, NodeOptions};
 
-use crate::site::{Site, in_memory};
-
-/// Nodes that read in this mode, and serve.
-pub(crate) async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
-    let site = Site::new(name);
-    let mut nodes = Vec::new();
-    for number in 1..=3 {
-        let options = NodeOptions { read_mode, ..site.options(number) };
-        nodes.push(in_memory(options, number).await.0);
-    }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
-    nodes
-}
+use crate::site::{cluster, kill_all};
 
 /// Runs each read on another node than the write, right after the key `k` has expired.
 async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
-    let nodes = cluster(name, read_mode).await;
+    let nodes = cluster(name, |options| NodeOptions { read_mode, ..options }).await;
     let reads = [
         ("GET k", "Null"),
         ("EXISTS k", "Integer(0)"),
@@ -50,9 +36,7 @@ async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
             assert_eq!(format!("{reply:?}"), *expected, "{line}, round {round}");
         }
     }
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -34,9 +34,9 @@ async fn a_node_whose_disk_is_too_full_for_a_vote_can_be_stopped() {
     disk.set_capacity(Some(disk.used_bytes()));
     let value = vec![7; 64 << 10];
     while full.report().trouble != "the disk is full" {
-        leader.client().set("key", &value).await.expect("the others have room");
+        leader.client().set("key", &value).await.expect("the others have free space");
     }
-    // The other one asks for a vote, which cannot be written: as on a copy-on-write file system, overwrites fail too.
+    // The other one requests a vote, which cannot be written: as on a copy-on-write file system, overwrites fail too.
     for skip in 0..5000 {
         disk.fail(Operation::Write, skip, ErrorKind::StorageFull);
     }
@@ -46,6 +46,6 @@ async fn a_node_whose_disk_is_too_full_for_a_vote_can_be_stopped() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let stopped = tokio::time::timeout(Duration::from_secs(30), full.stop()).await;
-    assert!(stopped.is_ok(), "it waits for room");
+    assert!(stopped.is_ok(), "it waits for free space");
     other.kill().await;
 }

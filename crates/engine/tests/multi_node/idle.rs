@@ -7,7 +7,7 @@ use quorate_engine::session::{Backend, ReadMode};
 use quorate_engine::{Membership, Node, NodeOptions};
 use quorate_resp::Value;
 
-use crate::site::{Site, in_memory};
+use crate::site::{Site, cluster, in_memory, kill_all};
 
 const STALENESS_MAX: Duration = Duration::from_secs(3);
 
@@ -16,18 +16,10 @@ fn last_entry(nodes: &[Node]) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_quorum() {
-    let site = Site::new("idle");
-    let mut nodes = Vec::new();
-    for number in 1..=3 {
-        let (read_mode, election) = (ReadMode::Local, Duration::from_secs(2));
-        let options =
-            NodeOptions { read_mode, election, staleness_max: STALENESS_MAX, ..site.options(number) };
-        nodes.push(in_memory(options, number).await.0);
-    }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+async fn local_reads_are_served_long_after_the_last_entry_but_not_without_a_quorum() {
+    let (read_mode, election, staleness_max) = (ReadMode::Local, Duration::from_secs(2), STALENESS_MAX);
+    let mut nodes =
+        cluster("idle", |options| NodeOptions { read_mode, election, staleness_max, ..options }).await;
     nodes[0].client().set("key", "value").await.expect("it is set");
 
     // Startup, or an election on a busy machine, adds entries. Start over if so.
@@ -35,26 +27,24 @@ async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_qu
         let mut still = (last_entry(&nodes), Instant::now());
         loop {
             let is_long = still.1.elapsed() > STALENESS_MAX * 3 / 2;
-            let mut answered = 0;
+            let mut served = 0;
             for node in &nodes {
-                answered += usize::from(node.client().get("key").await == Ok(Some("value".into())));
+                served += usize::from(node.client().get("key").await == Ok(Some("value".into())));
             }
             if last_entry(&nodes) != still.0 {
                 still = (last_entry(&nodes), Instant::now());
-            } else if is_long && answered == nodes.len() {
+            } else if is_long && served == nodes.len() {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(50), idle).await.expect("all answer while the log stands still");
+    tokio::time::timeout(Duration::from_secs(50), idle).await.expect("all serve while the log is idle");
 
     // The leader still believes that it leads.
     let leader = nodes.iter().position(|node| node.report().leader == node.id().map(|id| id.0));
     let leader = nodes.remove(leader.expect("one leads"));
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
     let refused = async {
         loop {
             match leader.client().get("key").await {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_engine::Node;
 use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::{Node, NodeOptions};
 
-use crate::expiry::cluster;
+use crate::site::{cluster, kill_all};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -40,7 +40,7 @@ async fn read_ahead_of_a_pending_entry(follower: &Node) {
 
 /// `other` followed by a key is a write to that key, and `own` appends to `k`.
 async fn stays_local_and_sees_its_key(name: &str, policy: &str, other: &[&str], own: &[&str]) {
-    let nodes = cluster(name, ReadMode::Lease).await;
+    let nodes = cluster(name, |options| NodeOptions { read_mode: ReadMode::Lease, ..options }).await;
     nodes[0].client().execute(&["CONFIG", "SET", "maxmemory-policy", policy]).await.expect("it is set");
     nodes[0].client().execute(&["SET", "k", "x"]).await.expect("it is set");
     let leads = |node: &&Node| node.facts().leader == Some(node.facts().node);
@@ -59,9 +59,7 @@ async fn stays_local_and_sees_its_key(name: &str, policy: &str, other: &[&str], 
         _ = join_all(["a", "b", "c", "d"].map(|key| keep_writing(leader, [other, &[key]].concat()))) => unreachable!("writers do not end"),
         result = tokio::time::timeout(TIMEOUT, reads) => result.expect("a read is local while an entry is pending"),
     }
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

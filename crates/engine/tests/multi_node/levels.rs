@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_engine::admin::Call;
-use quorate_engine::{Components, Node, Phase, level};
+use quorate_engine::{Node, Phase, level};
 
-use crate::site::{Site, in_memory};
+use crate::site::{Site, all_serving, in_memory, stop_all};
 
 /// How many entries are written while the level must not change, slowly enough for the leader to check its members
 /// several times. An idle cluster writes only one per minute.
@@ -19,11 +19,7 @@ async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
     // Slower than in production: tests share a small machine.
     options.heartbeat = Duration::from_millis(100);
     options.election = Duration::from_millis(1500);
-    Node::start(options, Components::real()).await.expect("a node")
-}
-
-async fn pause() {
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    Node::start(options.into()).await.expect("a node")
 }
 
 async fn write_slowly(node: &Node) {
@@ -60,9 +56,7 @@ async fn a_new_cluster_has_its_level_before_it_serves() {
         node.serving().await.expect("it serves");
         assert_eq!(levels(&[node]).await, [level::LEVEL]);
     }
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,9 +64,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     let site = Site::new("levels");
     let (one, two) = (start(&site, 1, level::LEVEL).await, start(&site, 2, level::LEVEL).await);
     let old = start(&site, 3, OLD_LEVEL).await;
-    for node in [&one, &two, &old] {
-        node.serving().await.expect("it serves");
-    }
+    all_serving([&one, &two, &old]).await;
     let from = one.report().applied;
     while [&one, &two, &old].iter().any(|node| node.report().applied < from + ENTRIES) {
         write_slowly(&one).await;
@@ -80,7 +72,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     assert_eq!(levels(&[&one, &two, &old]).await, [OLD_LEVEL; 3]);
     check_redis_version(&one, false).await;
 
-    // A member that does not answer holds it back as well.
+    // A member that is unreachable holds it back as well.
     old.stop().await;
     let from = one.report().applied;
     while one.report().applied < from + ENTRIES {
@@ -90,7 +82,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
 
     let new = start(&site, 3, level::LEVEL).await;
     while levels(&[&one, &two, &new]).await != [level::LEVEL; 3] {
-        pause().await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
     check_redis_version(&one, true).await;
     // From the snapshot and from the log, the level is the same.
@@ -105,11 +97,9 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     let older = start(&site, 3, OLD_LEVEL).await;
     let mut phase = older.phase();
     let failed =
-        phase.wait_for(|phase| matches!(phase, Phase::Failed(_))).await.expect("the node tells").clone();
+        phase.wait_for(|phase| matches!(phase, Phase::Failed(_))).await.expect("the node fails").clone();
     let Phase::Failed(error) = failed else { unreachable!("waited for") };
     let wanted = format!("the cluster has feature level {}", level::LEVEL);
     assert!(error.to_string().contains(&wanted), "{error}");
-    for node in [one, two, older] {
-        node.stop().await;
-    }
+    stop_all([one, two, older]).await;
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_engine::{Components, Membership, Node, NodeOptions};
+use quorate_engine::{Membership, Node, NodeConfig, NodeOptions};
 use quorate_storage::disk::sim::SimDisk;
 
 pub(crate) struct Site {
@@ -37,6 +37,34 @@ impl Site {
 /// Starts a node on a disk in memory.
 pub(crate) async fn in_memory(options: NodeOptions, seed: u32) -> (Node, SimDisk) {
     let disk = SimDisk::new(seed.into());
-    let components = Components { disk: Some(Arc::new(disk.clone())), ..Components::real() };
-    (Node::start(options, components).await.expect("a node"), disk)
+    let config = NodeConfig { disk: Some(Arc::new(disk.clone())), ..options.into() };
+    (Node::start(config).await.expect("a node"), disk)
+}
+
+/// Starts three nodes on disks in memory, and waits until they serve.
+pub(crate) async fn cluster(name: &str, configure: impl Fn(NodeOptions) -> NodeOptions) -> Vec<Node> {
+    let (site, mut nodes) = (Site::new(name), Vec::new());
+    for number in 1..=3 {
+        nodes.push(in_memory(configure(site.options(number)), number).await.0);
+    }
+    all_serving(&nodes).await;
+    nodes
+}
+
+pub(crate) async fn all_serving(nodes: impl IntoIterator<Item = &Node>) {
+    for node in nodes {
+        node.serving().await.expect("it serves");
+    }
+}
+
+pub(crate) async fn kill_all(nodes: impl IntoIterator<Item = Node>) {
+    for node in nodes {
+        node.kill().await;
+    }
+}
+
+pub(crate) async fn stop_all(nodes: impl IntoIterator<Item = Node>) {
+    for node in nodes {
+        node.stop().await;
+    }
 }

@@ -6,20 +6,14 @@ use std::time::Duration;
 use quorate_engine::NodeOptions;
 use quorate_engine::session::Backend;
 
-use crate::site::{Site, in_memory};
+use crate::site::{cluster, kill_all};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_whose_snapshots_are_due_together_take_them_one_after_the_other() {
-    let (site, mut nodes) = (Site::new("snapshot-turns"), Vec::new());
-    for number in 1..=3 {
-        let options = NodeOptions { snapshot_log_bytes: 1 << 20, ..site.options(number) };
-        nodes.push(in_memory(options, number).await.0);
-    }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+    let nodes =
+        cluster("snapshot-turns", |options| NodeOptions { snapshot_log_bytes: 1 << 20, ..options }).await;
     let client = nodes[0].client();
     // How many nodes have a snapshot, at each moment.
     let mut counts = BTreeSet::new();
@@ -39,7 +33,5 @@ async fn nodes_whose_snapshots_are_due_together_take_them_one_after_the_other() 
         }
     };
     tokio::time::timeout(TIMEOUT, observing).await.expect("the nodes take their snapshots at three times");
-    for node in nodes {
-        node.kill().await;
-    }
+    kill_all(nodes).await;
 }

@@ -6,41 +6,24 @@ use quorate_engine::NodeOptions;
 use quorate_engine::admin::Call;
 use tokio::time::Instant;
 
-use crate::site::{Site, in_memory};
+use crate::site::{cluster, stop_all};
 
 /// A transfer to a stopped node times out after four times this.
 const ELECTION: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_leader_does_not_wait_for_a_stopped_successor() {
-    let site = Site::new("stopping");
-    let mut nodes = Vec::new();
-    for number in 1..=3 {
-        let options = NodeOptions { election: ELECTION, ..site.options(number) };
-        nodes.push(in_memory(options, number).await.0);
-    }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+    let mut nodes = cluster("stopping", |options| NodeOptions { election: ELECTION, ..options }).await;
     let leader = nodes[0].report().leader;
     nodes.sort_by_key(|node| node.id().map(|id| id.0) == leader);
     let began = Instant::now();
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
     assert!(began.elapsed() < 4 * ELECTION, "{:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_demoted_leader_transfers_leadership_first_whichever_node_gets_the_request() {
-    let site = Site::new("demoted");
-    let mut nodes = Vec::new();
-    for number in 1..=3 {
-        nodes.push(in_memory(site.options(number), number).await.0);
-    }
-    for node in &nodes {
-        node.serving().await.expect("it serves");
-    }
+    let nodes = cluster("demoted", |options| options).await;
     for is_sent_to_leader in [false, true] {
         let leader = nodes[0].report().leader.expect("a node that serves knows its leader");
         let is_receiver =
@@ -52,7 +35,5 @@ async fn a_demoted_leader_transfers_leadership_first_whichever_node_gets_the_req
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    for node in nodes {
-        node.stop().await;
-    }
+    stop_all(nodes).await;
 }

@@ -418,7 +418,7 @@ mod tests {
         let (bug, mut panics) = mpsc::unbounded_channel();
         let observer = Observer::register(&node, &ServeOptions::default(), vec![Arc::new(Bug(bug))], None);
         tokio::select! {
-            () = observer.run(node.clone().into(), quorate_engine::Components::real().net) => panic!("the observer has ended"),
+            () = observer.run(node.clone().into(), Arc::new(quorate_engine::TcpNet)) => panic!("the observer has ended"),
             panicked = tokio::time::timeout(6 * DIAGNOSIS_INTERVAL, panics.recv()) => assert_eq!(panicked, Ok(Some(()))),
         }
         node.stop().await;

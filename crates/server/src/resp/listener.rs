@@ -92,7 +92,6 @@ impl Listener {
             protected_mode: options.protected_mode,
             connection_limit: options.connection_limit,
         };
-        shared.backend.context().limit_clients(shared.connection_limit.max());
         let running = TaskTracker::new();
         let loops = tasks.until(&shutdown, &running);
         for socket in plain.into_sockets() {

@@ -8,8 +8,8 @@
 //! | archiver | `ArchivedNode` | the archive |
 //! | doctor | `ExaminedNode` | name lookups |
 //!
-//! Invariant: a service reaches the outside world only through its [`Environment`]. Its clocks are tokio's and cluster
-//! time.
+//! Invariant: a service reaches the outside world only through its [`Environment`] and the [`NodeConfig`]. Its clocks are
+//! tokio's and cluster time.
 
 pub(crate) mod declared_files;
 mod voters_file;
@@ -19,8 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_archive::Archive;
-use quorate_engine::{Allocator, Components, Extensions, Node, NodeOptions};
-use quorate_recovery::RestoreSource;
+use quorate_engine::{Node, NodeConfig};
 use quorate_tls::Reload;
 
 pub use self::voters_file::Restart;
@@ -96,20 +95,14 @@ impl Files {
     }
 }
 
-/// Everything outside a node that it and its services use.
+/// What the services use of the outside world, apart from the node's own clock, network and disk.
 pub struct Environment {
-    /// The node's clock, network and disk.
-    pub components: Components,
     /// The files that services follow.
     pub files: Files,
     /// The archive of continuous backups.
     pub archive: Option<Archive>,
-    /// The source of the state with which the cluster starts if all of its nodes are blank.
-    pub restore: Option<RestoreSource>,
     /// The certificates that the doctor checks.
     pub certificates: Vec<Arc<dyn Reload>>,
-    /// The process's allocator.
-    pub allocator: Option<Allocator>,
 }
 
 /// A node and its running services.
@@ -127,22 +120,19 @@ pub struct Services {
 /// The node or the archiver's thread cannot be started.
 pub async fn start(
     options: &ServeOptions,
-    mut node_options: NodeOptions,
+    mut config: NodeConfig,
     environment: Environment,
 ) -> Result<Services, quorate_engine::Error> {
-    let Environment { components, files, archive, restore, certificates, allocator } = environment;
-    let mut extensions = Extensions::default();
-    extensions.holds = options.holds();
-    extensions.settings = quorate_settings::engine_settings_of!(options);
-    extensions.allocator = allocator;
-    extensions.restore = restore;
-    extensions.declared = files.declared.shared();
+    let Environment { files, archive, certificates } = environment;
+    config.holds = options.holds();
+    config.settings = quorate_settings::engine_settings_of!(options);
+    config.declared = files.declared.shared();
     if let Some(file) = &files.voters {
-        node_options.membership = file.membership(options).unwrap_or(node_options.membership);
-        extensions.managed = Some(file.node_extension(options));
+        config.options.membership = file.membership(options).unwrap_or(config.options.membership);
+        config.managed = Some(file.node_extension(options));
     }
-    let net = components.net.clone();
-    let node = Node::start_with(node_options, components, extensions).await?;
+    let net = config.net.clone();
+    let node = Node::start(config).await?;
 
     let started = archive.map(|archive| Archiver::start(&node, archive, options)).transpose();
     let no_thread =

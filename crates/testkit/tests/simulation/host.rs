@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_engine::{Extensions, Node, Phase};
+use quorate_engine::{Node, NodeConfig, Phase};
 use quorate_server::services::Services;
 use quorate_storage::Identity;
 use quorate_storage::disk::sim::SimDisk;
@@ -140,15 +140,15 @@ impl Host {
             let HostOptions { number, leader_priority, records_entries, .. } = config;
             async move {
                 let (node, services) = loop {
-                    let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
+                    let mut config =
+                        world::config(options.clone(), &disk, clock.clone(), &seeds, pace, net.clone());
+                    config.settings.leader_priority = leader_priority;
+                    record_applied(&mut config, number, &record, records_entries);
                     let started = if let Some(site) = &site {
-                        let started = site.start(number, options.clone(), components, leader_priority).await;
+                        let started = site.start(number, config).await;
                         started.map(|services| (services.node().clone(), Some(Arc::new(services))))
                     } else {
-                        let mut extensions = Extensions::default();
-                        extensions.settings.leader_priority = leader_priority;
-                        let started = Node::start_with(options.clone(), components, extensions).await;
-                        started.map(|node| (node, None)).map_err(|error| error.to_string())
+                        Node::start(config).await.map(|node| (node, None)).map_err(|error| error.to_string())
                     };
                     match started {
                         Ok(started) => break started,
@@ -166,17 +166,6 @@ impl Host {
                         }
                     }
                 };
-                let observed = record.clone();
-                node.observe_batches(move |index, origin, sequence| {
-                    let batch = AppliedBatch { index, origin, number: sequence };
-                    observed.lock().applied.push((number, Applied::Batch(batch)));
-                });
-                if records_entries {
-                    let observed = record.clone();
-                    node.observe_entries(move |id, voters| {
-                        observed.lock().applied.push((number, Applied::Entry(id, voters)));
-                    });
-                }
                 *slot.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));
@@ -233,5 +222,19 @@ impl Host {
         let node = self.node.lock().clone()?;
         let phase = node.phase().borrow().clone();
         (!matches!(phase, Phase::Starting(_) | Phase::Serving)).then_some(phase)
+    }
+}
+
+/// Makes a node record the batches that it applies, and optionally all entries.
+fn record_applied(config: &mut NodeConfig, number: u32, record: &SharedRecord, records_entries: bool) {
+    let (batches, entries) = (record.clone(), record.clone());
+    config.batch_observer = Some(Arc::new(move |index, origin, sequence| {
+        let batch = AppliedBatch { index, origin, number: sequence };
+        batches.lock().applied.push((number, Applied::Batch(batch)));
+    }));
+    if records_entries {
+        config.entry_observer = Some(Arc::new(move |id, voters| {
+            entries.lock().applied.push((number, Applied::Entry(id, voters)));
+        }));
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_engine::clock::WallClock;
-use quorate_engine::{Components, Membership, NodeOptions};
+use quorate_engine::{Membership, NodeConfig, NodeOptions};
 use quorate_keyspace::Millis;
 use quorate_raft::Net;
 use quorate_raft::transport::{Connection, Listener};
@@ -60,22 +60,23 @@ pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
     options
 }
 
-/// Returns the components for one start of a node.
-pub(crate) fn components(
+/// Returns the configuration for one start of a node.
+pub(crate) fn config(
+    options: NodeOptions,
     disk: &SimDisk,
     clock: SkewedClock,
     seeds: &Arc<Seeds>,
     pace: &'static DiskLatency,
     net: SimNet,
-) -> Components {
+) -> NodeConfig {
     let seeds = seeds.clone();
-    Components {
-        clock: Box::new(clock),
+    NodeConfig {
+        clock: Arc::new(clock),
         net: Arc::new(net),
         disk: Some(Arc::new(disk.clone())),
         executor: Executor::Later(pace),
         seeds: Arc::new(move || seeds.draw()),
-        tls: None,
+        ..options.into()
     }
 }
 

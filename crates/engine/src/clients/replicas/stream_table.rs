@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_goes_from_one_connection_of_a_replica_to_the_next() {
+    async fn a_replication_stream_survives_a_reconnect() {
         let replicas = Arc::<RedisReplicas>::default();
         let (table, registry) = (StreamTable::default(), Arc::<ClientRegistry>::default());
         let client = registry.register(ClientOrigin::default()).handle();
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_waits_for_its_replica_but_not_for_ever() {
+    fn a_detached_replication_stream_expires() {
         let replicas = Arc::<RedisReplicas>::default();
         let table = StreamTable::default();
         let first = stream(&replicas);

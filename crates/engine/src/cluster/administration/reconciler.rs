@@ -111,7 +111,7 @@ impl Cluster {
         // Remove leftovers first: a node that fails after each admission leaves an id behind every time.
         let mut remains = rules::obsolete_ids(&self.raft.members());
         for (old, new) in rules::possible_copies(&self.raft.members()) {
-            if !self.peers.is_alive(new) && self.answers_now(old).await {
+            if !self.peers.is_alive(new) && self.is_reachable_now(old).await {
                 tracing::warn!(%new, %old, "removing a member that was admitted with the settings of a running node");
                 remains.insert(new);
             }

@@ -49,7 +49,7 @@ impl Cluster {
         successor.map(|(.., successor)| successor).ok_or_else(nobody)
     }
 
-    /// Returns how many voters do not answer this node's pings.
+    /// Returns how many voters do not reply to this node's pings.
     pub(crate) fn unreachable_voters(&self) -> usize {
         let voters = rules::voters(&self.raft.members());
         voters.into_iter().filter(|id| *id != self.me && !self.peers.is_alive(*id)).count()

@@ -1,4 +1,5 @@
-//! Relays invalidations and `MONITOR` lines to clients of other nodes, with one call in flight per node.
+//! Requests about the clients of other nodes. Invalidations and `MONITOR` lines are relayed with one call in flight per
+//! node.
 //!
 //! If an invalidation cannot be delivered, the tracking client is disconnected, so it never keeps a stale value because
 //! another node was unreachable. The queues are in `clients::notifications::outbox`, and the receiving side is
@@ -7,7 +8,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_raft::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +26,33 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How often other nodes are notified that this node has monitors.
 const MONITOR_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Replication {
+    /// See [`Backend::query_other_nodes`](crate::session::Backend::query_other_nodes).
+    pub(crate) async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> i64 {
+        let number = client.and_then(|id| self.context.clients.remote_node_of(id));
+        let is_target = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
+        let others = self.reachable_peers().into_iter().filter(is_target);
+        let replies = others.map(|node| self.peers.client_ops(node, request.clone()));
+        join_all(replies).await.into_iter().flatten().flatten().sum()
+    }
+
+    /// Returns the `CLIENT LIST` lines of the other nodes. Nodes that time out or run an older version are omitted.
+    pub(crate) async fn remote_client_lines(&self, kind: Bytes) -> String {
+        let lists = self.reachable_peers().into_iter().map(|node| self.peers.clients(node, kind.clone()));
+        join_all(lists).await.into_iter().flatten().collect()
+    }
+
+    /// Queries the other nodes' TLS ports. The membership holds one client address per node, which is the plaintext one
+    /// on a node that has both.
+    pub(crate) async fn remote_tls_ports(&self) -> Vec<(u64, u16)> {
+        let query = async |node: NodeId| {
+            let replies = self.peers.client_ops(node, remote_clients::encode(&[b"TLSPORT"])).await?;
+            Some((node.0, u16::try_from(*replies.first()?).ok()?))
+        };
+        join_all(self.reachable_peers().into_iter().map(query)).await.into_iter().flatten().collect()
+    }
+}
 
 pub(super) async fn run(replication: Arc<Replication>, stop: CancellationToken) {
     tokio::select! {
@@ -39,7 +70,7 @@ async fn relay_messages(replication: &Replication) {
         in_flight
             .extend(messages.into_iter().map(|(number, messages)| deliver(replication, number, messages)));
         tokio::select! {
-            _arrived = timeout(MONITOR_ANNOUNCE_INTERVAL, relay.arrived()) => {}
+            _ = timeout(MONITOR_ANNOUNCE_INTERVAL, relay.arrived()) => {}
             Some(()) = in_flight.next() => {}
         }
     }
@@ -55,7 +86,7 @@ async fn announce_monitors(replication: &Replication) {
                 .into_iter()
                 .map(|node| replication.peers.client_ops(node, watches.clone()));
             // A node that misses this is notified in the next round.
-            let _ = futures_util::future::join_all(calls).await;
+            let _ = join_all(calls).await;
         }
     }
 }
@@ -64,8 +95,8 @@ async fn announce_monitors(replication: &Replication) {
 async fn deliver(replication: &Replication, number: u32, messages: Vec<Outgoing>) {
     let mut next = Some(messages);
     while let Some(messages) = next {
-        let answers = send(replication, number, &messages).await;
-        handle_undelivered(messages, answers.as_deref(), &replication.context.tunables().output_limits);
+        let replies = send(replication, number, &messages).await;
+        handle_undelivered(messages, replies.as_deref(), &replication.context.tunables().output_limits);
         next = replication.context.clients.relay.next(number);
     }
 }
@@ -75,9 +106,9 @@ async fn send(replication: &Replication, number: u32, messages: &[Outgoing]) -> 
     loop {
         let node = replication.reachable_peers().into_iter().rfind(|node| rules::number_of(*node) == number);
         if let Some(node) = node
-            && let Some(answers) = replication.peers.client_ops(node, body.clone()).await
+            && let Some(replies) = replication.peers.client_ops(node, body.clone()).await
         {
-            return Some(answers);
+            return Some(replies);
         }
         if Instant::now() >= deadline {
             return None;
@@ -87,11 +118,11 @@ async fn send(replication: &Replication, number: u32, messages: &[Outgoing]) -> 
 }
 
 /// Handles undelivered invalidations: reports a broken redirect, or disconnects the client if the outcome is unknown.
-fn handle_undelivered(messages: Vec<Outgoing>, answers: Option<&[i64]>, limits: &OutputLimits) {
-    let answers = answers.filter(|answers| answers.len() == messages.len());
+fn handle_undelivered(messages: Vec<Outgoing>, replies: Option<&[i64]>, limits: &OutputLimits) {
+    let replies = replies.filter(|replies| replies.len() == messages.len());
     for (i, message) in messages.into_iter().enumerate() {
         let Outgoing::Invalidation { tracker, to, .. } = message else { continue };
-        match answers.map(|answers| answers[i]) {
+        match replies.map(|replies| replies[i]) {
             Some(0) => redirect_broke(&tracker, to, limits),
             Some(_) => {}
             None => tracker.kill(),
@@ -109,7 +140,7 @@ mod tests {
         let limits = ServerContext::new(quorate_commands::Settings::default()).tunables().output_limits;
         let registry = Arc::new(ClientRegistry::default());
         // The other node's reply, whether the client is disconnected, and whether its redirect is marked broken.
-        for (answers, is_ended, is_broken) in [
+        for (replies, is_ended, is_broken) in [
             (Some(&[1][..]), false, false),
             (Some(&[0]), false, true),
             (None, true, false),
@@ -117,12 +148,12 @@ mod tests {
         ] {
             let tracker = registry.register(ClientOrigin::default());
             let message = Outgoing::Invalidation { tracker: tracker.handle(), to: 7, keys: None };
-            handle_undelivered(vec![message], answers, &limits);
+            handle_undelivered(vec![message], replies, &limits);
             let shown = tracker.line(&Default::default()).to_string();
             assert_eq!(
                 (tracker.is_killed(), shown.contains("flags=R")),
                 (is_ended, is_broken),
-                "{answers:?}"
+                "{replies:?}"
             );
         }
     }

@@ -117,7 +117,9 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
                 None => {}
             }
         }
-        if let Some(index) = results.removals.removed_at(&replication, member.managed.as_deref(), &members) {
+        if let Some(index) =
+            results.removals.removed_at(&replication, member.config.managed.as_deref(), &members)
+        {
             return member.stop_as_removed(index).await;
         }
         if raft.is_space_short() && !std::mem::replace(&mut has_freed_space, true) {
@@ -137,7 +139,7 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
     }
 }
 
-/// Lets the readiness check tell a slow disk of this node from a problem of the cluster.
+/// Lets the readiness check distinguish a slow disk of this node from a problem of the cluster.
 fn note_disk_lag(member: &Member, replication: &Replication) {
     let records = &member.telemetry.records;
     let lag = records.peers.lock().highest_applied().saturating_sub(member.shared.applied());
@@ -151,7 +153,7 @@ async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: 
         Err(error) => {
             results.errors.lock().insert(node, error.to_string());
             if matches!(error, CallError::Rejected { .. }) {
-                former_cluster::invite(&member.peers, node, &member.status.announced.peer).await;
+                former_cluster::invite(&member.peers, node, &member.config.options.announce.peer).await;
             }
             return;
         }
@@ -250,8 +252,9 @@ mod tests {
     #[test]
     fn an_unreachable_peer_is_logged_once() {
         let (mut reachability, node, start) = (Reachability::default(), NodeId(2), Instant::now());
-        let mut update =
-            |heard, seconds| reachability.update(node, heard, start + Duration::from_secs(seconds));
+        let mut update = |is_reachable, seconds| {
+            reachability.update(node, is_reachable, start + Duration::from_secs(seconds))
+        };
         let changes: Vec<_> = [
             (false, 0),
             (false, 1),
@@ -263,9 +266,9 @@ mod tests {
             (false, 3700),
         ]
         .into_iter()
-        .map(|(heard, at)| update(heard, at))
+        .map(|(is_reachable, at)| update(is_reachable, at))
         .collect();
-        let (silent, back) = (Some(Change::Unreachable), Some(Change::Reachable));
-        assert_eq!(changes, [None, None, None, silent, None, back, None, silent]);
+        let (down, back) = (Some(Change::Unreachable), Some(Change::Reachable));
+        assert_eq!(changes, [None, None, None, down, None, back, None, down]);
     }
 }

@@ -1,7 +1,6 @@
 //! The evidence that ends a node's membership: reports of its removal, and a peer that its log has never admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -77,7 +76,7 @@ impl RemovalReports {
 impl Member {
     pub(super) async fn stop_as_removed(&self, index: u64) {
         // With managed membership, the server restarts the node and logs that.
-        if self.managed.is_none() {
+        if self.config.managed.is_none() {
             tracing::error!(index, "{REMOVED}");
         }
         self.supervisor.stop_as_removed(index).await;
@@ -102,8 +101,7 @@ impl Member {
             }
             let why = format!("the data directory is an older copy: its log lacks the admission of node {peer}");
             tracing::error!(%why, "the log was rolled back; quarantining the data and rejoining as a new member");
-            let source = Arc::new(std::io::Error::other(why.clone()));
-            let error = Error::System { what: "restart this node to rejoin its cluster", source };
+            let error = Error::system("restart this node to rejoin its cluster", std::io::Error::other(why.clone()));
             supervisor.stop_and_quarantine(error, &why).await;
         });
     }

@@ -27,8 +27,8 @@ const LASTING_SAMPLES: usize = 3;
 const QUIET_WRITES_MAX: f64 = 1000.0;
 
 /// Measures and compacts until the node stops.
-pub(super) async fn run(part: Arc<Memory>, is_archived: bool, stop: CancellationToken) {
-    let mut monitor = Monitor { is_archived, ..Monitor::default() };
+pub(super) async fn run(part: Arc<Memory>, stop: CancellationToken) {
+    let mut monitor = Monitor::default();
     while !stop.is_cancelled() {
         let measured = part.clone();
         let round = tokio::task::spawn_blocking(move || (monitor.round(&measured), monitor));
@@ -43,7 +43,6 @@ pub(super) async fn run(part: Arc<Memory>, is_archived: bool, stop: Cancellation
 
 #[derive(Debug, Default)]
 struct Monitor {
-    is_archived: bool,
     pressure: Pressure,
     /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
     overheads: VecDeque<usize>,
@@ -78,7 +77,7 @@ impl Monitor {
 
     /// Publishes the measurements and the memory pressure. Returns the tightest limit.
     fn measure(&mut self, part: &Memory) -> u64 {
-        let (context, setting) = (&part.context, part.process_memory_max);
+        let (context, setting) = (&part.context, part.config.options.process_memory_max);
         let (memory, measured) = (&context.memory, &context.memory.measured);
         let was_loading = part.shared.is_loading();
         let mut usage = memory::tightest_usage(setting);
@@ -94,7 +93,7 @@ impl Monitor {
         let parts = context.memory_parts(memory.sample(resident));
         measured.used_bytes.store(usage.used, Relaxed);
         measured.others_bytes.store(usage.used.saturating_sub(resident) as usize, Relaxed);
-        measured.is_archived.store(self.is_archived, Relaxed);
+        measured.is_archived.store(part.config.holds.is_archived, Relaxed);
         context.measure_claimed_bytes(resident);
         if was_loading || part.shared.is_loading() {
             self.settled_samples = 0;

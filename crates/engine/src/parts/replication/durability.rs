@@ -25,14 +25,26 @@ impl Replication {
         self.raft.is_in_doubt() && !self.probe.has_quorum()
     }
 
+    /// See [`Node::accept_loss`](crate::Node::accept_loss).
+    pub(crate) fn accept_loss(&self) -> bool {
+        let is_accepted = self.is_waiting_in_doubt() && self.raft.accept_loss();
+        if is_accepted {
+            tracing::warn!(
+                "an operator has accepted the loss of writes; a majority of voters may elect a leader"
+            );
+        }
+        is_accepted
+    }
+
     /// Returns whether the applied entry at `index` is known to be on a majority of disks.
     pub(crate) fn is_on_disks(&self, index: u64) -> bool {
         self.raft.durable_commit().map_or(0, |id| id.index) >= index
     }
 
-    /// Waits until the applied entry at `index` is on a majority of disks. Returns `false` after `timeout`, or if Raft
+    /// Waits until the applied entry at `index` is on a majority of disks. Returns `false` after `hold-max`, or if Raft
     /// has stopped.
-    pub(crate) async fn wait_on_disks(&self, index: u64, timeout: Duration) -> bool {
+    pub(crate) async fn wait_on_disks(&self, index: u64) -> bool {
+        let timeout = self.config.options.limits.hold;
         // Boxed, because the future of every write contains this one and seldom waits.
         let wait = || Box::pin(tokio::time::timeout(timeout, self.raft.wait_durable_commit(index)));
         let is_on_disks = self.is_on_disks(index) || wait().await.unwrap_or(false);

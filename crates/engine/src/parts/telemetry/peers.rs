@@ -1,6 +1,6 @@
 //! Each peer's round trip, last contact and lag, from the pings of `parts::membership`.
 //!
-//! A peer answers a ping from memory, so its disk does not affect the round trip.
+//! A peer replies to a ping from memory, so its disk does not affect the round trip.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -116,7 +116,7 @@ impl Telemetry {
     async fn build(&self, Request { section, argument }: Request) -> Result<Bytes, ReportError> {
         Ok(match section.as_str() {
             METRICS => json(&self.metrics()),
-            declared::SECTION => json(&self.declared.fingerprints()),
+            declared::SECTION => json(&self.config.declared.fingerprints()),
             shutdowns::SECTION => {
                 self.records.shutdowns.record(&argument);
                 json(&())

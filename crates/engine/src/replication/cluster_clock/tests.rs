@@ -126,7 +126,7 @@ impl Cluster {
             is_transfer: has_handed_over,
             expiry_by_log: self.expiry_by_log,
         };
-        let ask = async |node: NodeId| {
+        let query = async |node: NodeId| {
             let host = self.of(node.0);
             if !host.is_up {
                 tokio::time::sleep(QUERY_TIMEOUT).await;
@@ -134,7 +134,7 @@ impl Cluster {
             }
             host.time.report_to(self.leader)
         };
-        self.of(node).time.take_over(self.leader, found, self.members.subscribe(), ask).await;
+        self.of(node).time.take_over(self.leader, found, self.members.subscribe(), query).await;
         self.leaderless += began.elapsed();
         if last.node != 0 && last.node != node && self.of(last.node).is_up {
             let late = self.of(last.node).time.read_time(last.term, || self.applied);
@@ -270,7 +270,7 @@ async fn a_lock_of_a_second_lasts_a_second() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_planned_transfer_makes_no_leap() {
+async fn time_does_not_jump_at_a_leadership_transfer() {
     let mut cluster = Cluster::new([0; 3], Millis(0));
     cluster.ping();
     cluster.led_by(1).await;
@@ -340,7 +340,7 @@ async fn read_times_stay_valid_when_the_level_is_raised() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_clocks_the_wrong_one_moves_nothing() {
+async fn one_wrong_clock_of_two_does_not_move_cluster_time() {
     let mut cluster = Cluster::new([0, -DAY, 0], Millis(0));
     cluster.ping();
     cluster.led_by(1).await;
@@ -356,7 +356,7 @@ async fn of_two_clocks_the_wrong_one_moves_nothing() {
 
 /// While cluster time slews, the next leader continues from its current value.
 #[tokio::test(start_paused = true)]
-async fn a_transfer_during_a_long_correction_makes_no_leap() {
+async fn time_does_not_jump_at_a_transfer_during_a_long_correction() {
     let mut cluster = Cluster::new([0; 3], Millis(0));
     cluster.ping();
     cluster.led_by(1).await;
@@ -392,7 +392,7 @@ async fn after_a_full_stop_cluster_time_resumes_from_the_real_time() {
         ("the leader's clock is ahead", [DAY, 0, 0], -1_000, 0),
         ("another's is", [0, DAY, 0], -1_000, 0),
         ("the leader's is behind, and hours have passed", [-DAY, 0, 0], -DAY / 4, 0),
-        ("the first that is heard of is a little behind", [0, -800, 0], -DAY / 4, 0),
+        ("the first that replies is a little behind", [0, -800, 0], -DAY / 4, 0),
         ("the time was ahead", [0, 0, 0], DAY, DAY),
     ];
     for (case, wrong_by, applied, ahead) in cases {
@@ -432,7 +432,7 @@ async fn a_delayed_clock_request_does_not_make_time_jump_ahead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_their_timestamps() {
+async fn waiting_for_a_quorum_does_not_advance_cluster_time_twice() {
     let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
     advance(Duration::from_secs(3600)).await;
     // Another node has led for a moment, and its timestamp is applied only when this one leads.
@@ -481,7 +481,7 @@ async fn the_reported_time_is_that_of_correct_wall_clocks() {
         let time = &cluster.of(2).time;
         // A timestamp that arrives late.
         time.observe(Millis(EPOCH - 20));
-        let ahead = time.now().expect("it has heard of it").0 - EPOCH;
+        let ahead = time.now().expect("it has the time").0 - EPOCH;
         assert_eq!(ahead, expected, "the clocks are wrong by {wrong_by}");
         advance(Duration::from_millis(30)).await;
         assert_eq!(time.now().expect("it goes on").0 - EPOCH, expected + 30);

@@ -3,7 +3,7 @@
 //! Each copy leaves out the groups that have been abandoned by then, and is valid only for a short time. The first valid
 //! copy in the log takes effect. So a write cannot wait out a partition, on this node or in the network.
 //!
-//! Invariant: a group that one copy leaves out is missing from all later ones. The number of items therefore tells
+//! Invariant: a group that one copy leaves out is missing from all later ones. The number of items therefore shows
 //! which groups a copy holds.
 
 use std::mem;
@@ -79,7 +79,7 @@ impl InFlightBatch {
         VALIDITY_MIN + last_round.max(now - self.sealed) + transfer
     }
 
-    /// Tells the clients that the outcome is unknown, if they have waited for `hold`. The batch stays in flight, because
+    /// Notifies the clients that the outcome is unknown, if they have waited for `hold`. The batch stays in flight, because
     /// sequence numbers have no gaps.
     pub(super) fn expire(&mut self, now: Instant, hold: Duration, late: &LateWrites) {
         if now - self.sealed >= hold.saturating_add(self.busy) && !Mutation::LateWrite.is_on() {

@@ -114,7 +114,7 @@ impl LateWrites {
         }
     }
 
-    /// Tells the client that the group has not run, and never will.
+    /// Notifies the client that the group has not run, and never will.
     pub(super) fn reject(&self, pending: PendingGroup, why: &'static str) {
         self.count(&pending);
         let _ = pending.reply.send(Err(Failure::Refused(why.into())));

@@ -91,7 +91,7 @@ fn apply(batcher: &Batcher, sequence: u64) -> usize {
     count
 }
 
-async fn all_answered(tasks: impl IntoIterator<Item = Task>) {
+async fn all_replied(tasks: impl IntoIterator<Item = Task>) {
     for task in tasks {
         task.await.unwrap().unwrap();
     }
@@ -106,7 +106,7 @@ async fn eight_writers_do_not_wait_for_each_other_when_rounds_are_slow() {
         let task = write(&batcher, 8).await;
         tokio::time::advance(Duration::from_millis(3)).await;
         assert_eq!(apply(&batcher, sequence), 1);
-        all_answered([task]).await;
+        all_replied([task]).await;
     }
     let mut tasks = Vec::new();
     for _ in 0..8 {
@@ -116,7 +116,7 @@ async fn eight_writers_do_not_wait_for_each_other_when_rounds_are_slow() {
     for sequence in rounds + 1..=rounds + 8 {
         assert_eq!(apply(&batcher, sequence), 1);
     }
-    all_answered(tasks).await;
+    all_replied(tasks).await;
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn the_next_batch_fills_while_one_is_in_flight() {
     assert_eq!(first.await.unwrap().unwrap(), "+OK\r\n");
     assert_eq!((leader.sequences(), leader.requests(1)), (vec![1, 2], 3));
     assert_eq!(apply(&batcher, 2), 3);
-    all_answered(others).await;
+    all_replied(others).await;
     assert!(batcher.idle());
 }
 
@@ -154,7 +154,7 @@ async fn a_shutdown_waits_for_writes_but_not_for_reports() {
     apply(&batcher, 1);
     assert!(!batcher.is_drained());
     apply(&batcher, 2);
-    all_answered([task]).await;
+    all_replied([task]).await;
     assert!(batcher.is_drained());
 }
 
@@ -171,7 +171,7 @@ async fn connections_that_are_ready_together_share_a_batch() {
     tokio::task::yield_now().await;
     assert_eq!((leader.sequences(), leader.requests(0)), (vec![1], 5));
     batcher.applied(1, 5).into_iter().for_each(|group| drop(group.reply.send(Ok(Bytes::new()))));
-    all_answered(tasks).await;
+    all_replied(tasks).await;
 }
 
 #[tokio::test]
@@ -198,7 +198,7 @@ async fn a_batch_as_large_as_those_in_flight_is_sent_at_once() {
     assert_eq!((leader.sequences(), leader.requests(2)), (vec![1, 2, 3], 11));
     apply(&batcher, 2);
     apply(&batcher, 3);
-    all_answered(tasks).await;
+    all_replied(tasks).await;
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn a_small_batch_waits_for_the_one_in_flight() {
     assert_eq!((leader.sequences(), leader.requests(1)), (vec![1, 2], CONCURRENT_GROUPS_MIN));
     apply(&batcher, 1);
     apply(&batcher, 2);
-    all_answered(tasks).await;
+    all_replied(tasks).await;
 }
 
 #[tokio::test]
@@ -233,7 +233,7 @@ async fn full_batches_are_sent_concurrently_up_to_the_limit() {
     assert_eq!((leader.sequences(), leader.requests(2)), (vec![1, 2, 3], 2));
     apply(&batcher, 2);
     apply(&batcher, 3);
-    all_answered(tasks).await;
+    all_replied(tasks).await;
 }
 
 #[tokio::test]
@@ -256,7 +256,7 @@ async fn a_batch_has_no_more_requests_than_versions() {
     batcher.connect(Some(Box::new(leader.clone())));
     assert_eq!((leader.requests(0), leader.requests(1)), (REQUESTS_MAX - 1, 1));
     assert_eq!((apply(&batcher, 1), apply(&batcher, 2)), (3, 1));
-    all_answered(groups).await;
+    all_replied(groups).await;
 }
 
 #[tokio::test]
@@ -277,7 +277,7 @@ async fn batches_in_flight_are_resent_to_a_new_leader_in_order() {
     }
     // A duplicate has no groups.
     assert_eq!(apply(&batcher, 2), 0);
-    all_answered(tasks.into_iter().chain([waiting])).await;
+    all_replied(tasks.into_iter().chain([waiting])).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -417,5 +417,5 @@ async fn groups_wait_while_the_bytes_in_flight_are_at_their_limit() {
     assert_eq!(leader.sequences(), [1, 2, 3], "a batch above the limit passes");
     apply(&batcher, 2);
     apply(&batcher, 3);
-    all_answered(tasks).await;
+    all_replied(tasks).await;
 }

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::cluster::tests::free_addresses;
 use crate::replication::peers::{FORM, Form};
-use crate::{Components, Extensions, Node, NodeOptions, Phase};
+use crate::{Node, NodeConfig, NodeOptions, Phase};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -38,8 +38,7 @@ impl Site {
         let membership = Membership::Static { number, peers: self.peers.clone() };
         let mut options = NodeOptions::new(self.data(number), membership, &self.peers[&number]);
         options.segment_bytes = 1 << 20;
-        let extensions = Extensions { restore, ..Extensions::default() };
-        Node::start_with(options, Components::real(), extensions).await.expect("a node")
+        Node::start(NodeConfig { restore, ..options.into() }).await.expect("a node")
     }
 }
 
@@ -61,7 +60,7 @@ async fn check_restored(nodes: [Node; 3]) -> Lineage {
             .expect("in time");
         assert_eq!(node.inner.shared.read_async(|replicated| replicated.state.users.len()).await, 2);
         assert_eq!(node.lineage(), Some(lineage));
-        assert!(!node.inner.options.data_dir.join("restore").exists());
+        assert!(!node.inner.config.options.data_dir.join("restore").exists());
     }
     for node in nodes {
         node.kill().await;

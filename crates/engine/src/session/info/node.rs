@@ -17,7 +17,7 @@ pub(super) fn server(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "redis_git_dirty", 0);
     line(text, "redis_build_id", 0);
     line(text, "redis_mode", facts.context.redis_mode());
-    // Clients use this field to tell Redis from Valkey. `quorate_version` identifies Quorate.
+    // Clients use this field to distinguish Redis from Valkey. `quorate_version` identifies Quorate.
     line(text, "server_name", "redis");
     line(text, "quorate_version", env!("CARGO_PKG_VERSION"));
     line(text, "os", process::operating_system());

@@ -34,7 +34,7 @@ async fn a_database_that_the_replica_may_lack_ends_its_stream() {
     solo.configure(&[("databases", "64")]);
     let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
     let requests = [vec!["SELECT", "20"], vec!["SET", "a", "1"]];
-    let _flow = session.execute(&mut requests.map(Request::from_args).into()).await;
+    let _ = session.execute(&mut requests.map(Request::from_args).into()).await;
 
     let followers = &solo.context().replicas;
     let stream = Stream::new(followers.subscribe(), solo.with_state(|state| state.scripts.clone()));
@@ -63,7 +63,7 @@ async fn a_stalled_full_sync_can_be_aborted() {
     let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
     // Incompressible, and larger than the window.
     let value: String = (0..WINDOW_BYTES / 10).map(|_| random_id()).collect();
-    let _flow = session.execute(&mut [Request::from_args(["SET", "a", &value])].into()).await;
+    let _ = session.execute(&mut [Request::from_args(["SET", "a", &value])].into()).await;
     assert!(!solo.context().abort_full_syncs());
 
     let client = solo.context().clients.register(ClientOrigin::default());
@@ -89,7 +89,7 @@ async fn a_round_after_an_interrupted_one_selects_its_database_again() {
     let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
     let value = "v".repeat(2 * CHUNK_BYTES);
     let requests = [vec!["SELECT", "5"], vec!["SET", "a", &value], vec!["SET", "b", &value]];
-    let _flow = session.execute(&mut requests.map(Request::from_args).into()).await;
+    let _ = session.execute(&mut requests.map(Request::from_args).into()).await;
 
     let followers = &solo.context().replicas;
     let keys = vec![(*b"a").into(), (*b"b").into()];

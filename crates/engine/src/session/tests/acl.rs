@@ -77,7 +77,7 @@ async fn a_change_holds_for_the_next_request_of_every_connection() {
 }
 
 #[tokio::test]
-async fn the_default_user_can_be_closed() {
+async fn the_default_user_can_be_locked() {
     let solo: Arc<InMemoryBackend> = Arc::default();
     let mut admin = user(&solo, "admin", "allkeys allchannels +@all").await;
     check(&mut admin, &[("ACL SETUSER default off", "+OK|")]).await;
@@ -124,7 +124,7 @@ async fn scripts_are_checked_call_by_call() {
     let mut raw = async |args: &[&str]| {
         let request = quorate_resp::Request::from_args(args.iter().copied());
         let mut requests = std::collections::VecDeque::from([request]);
-        let _flow = talk.session.execute(&mut requests).await;
+        let _ = talk.session.execute(&mut requests).await;
         String::from_utf8_lossy(&talk.session.take_output().concat()).replace("\r\n", "|")
     };
     for eval in ["EVAL", "EVAL_RO"] {

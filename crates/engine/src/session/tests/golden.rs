@@ -73,9 +73,9 @@ fn scripts_of_the_connection_group() {
         let solo: Arc<InMemoryBackend> = Arc::default();
         let mut client = Client { runtime, session: TestClient::to(&solo).session };
         client.must(&["hello", "3"]);
-        let answered = replay(&script, &mut client).expect("a valid script");
+        let actual = replay(&script, &mut client).expect("a valid script");
         let (mut request, mut differences) = ("", Vec::new());
-        for (number, (expected, got)) in script.lines().zip(answered.lines()).enumerate() {
+        for (number, (expected, got)) in script.lines().zip(actual.lines()).enumerate() {
             if expected.starts_with('>') {
                 request = expected;
             }
@@ -85,7 +85,7 @@ fn scripts_of_the_connection_group() {
             }
         }
         assert!(differences.is_empty(), "{}:\n{}", path.display(), differences.join("\n"));
-        assert_eq!(answered.lines().count(), script.lines().count(), "{}", path.display());
+        assert_eq!(actual.lines().count(), script.lines().count(), "{}", path.display());
         scripts += 1;
     }
     assert!(scripts > 0);

@@ -208,7 +208,7 @@ async fn the_rdb_file_is_complete_once_lastsave_has_changed() {
 }
 
 #[tokio::test]
-async fn a_copy_is_taken_as_redis_cli_does() {
+async fn an_rdb_file_can_be_downloaded_as_by_redis_cli() {
     for (before, request, expected) in [
         // The file ends with a mark if the client supports that; otherwise it has a length.
         ("REPLCONF capa eof\nREPLCONF rdb-only 1", "SYNC", "$EOF:"),
@@ -268,7 +268,7 @@ async fn the_slow_log_follows_its_settings() {
 }
 
 #[tokio::test]
-async fn debug_is_closed_unless_it_is_opened() {
+async fn debug_is_disabled_unless_its_setting_enables_it() {
     let mut talk = TestClient::new();
     assert!(
         talk.run("DEBUG OBJECT a")
@@ -385,7 +385,7 @@ async fn latency_monitoring_and_tracking_follow_their_settings() {
 }
 
 #[tokio::test]
-async fn memory_and_latency_answer_as_with_nothing_to_report() {
+async fn memory_and_latency_commands_reply_without_findings() {
     let mut talk = TestClient::new();
     let cases = [
         ("MEMORY PURGE", "+OK|"),

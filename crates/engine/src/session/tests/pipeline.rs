@@ -105,7 +105,7 @@ async fn large_output_is_taken_before_more_is_produced() {
 }
 
 #[tokio::test]
-async fn commands_behind_much_output_keep_their_place() {
+async fn commands_after_large_output_stay_in_order() {
     let mut talk = TestClient::new();
     let value = "x".repeat(700_000);
     talk.run(&format!("SET big {value}")).await;

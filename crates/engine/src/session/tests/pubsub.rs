@@ -19,7 +19,7 @@ pub(super) fn sent(mark: char, parts: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn subscriptions_are_answered_and_counted() {
+async fn subscriptions_are_confirmed_and_counted() {
     let solo: Arc<InMemoryBackend> = Arc::default();
     let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
     let ack = |word: &str, name: &str, count: &str| sent('*', &[word, name, count]);
@@ -65,9 +65,9 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
     let mut talk = TestClient::to(&solo);
     let ack = |word: &str, name: &str, count: &str| sent('*', &[word, name, count]);
     let lines: Vec<String> = (0..500).map(|i| format!("SUBSCRIBE c{i}")).collect();
-    let answers: String =
+    let confirmations: String =
         (0..500).map(|i| ack("subscribe", &format!("c{i}"), &format!(":{}", i + 1))).collect();
-    assert_eq!(talk.run(&lines.join("\n")).await, answers);
+    assert_eq!(talk.run(&lines.join("\n")).await, confirmations);
     assert_eq!(solo.rounds(), (0, 1));
     assert_eq!(TestClient::to(&solo).run("PUBLISH c499 x").await, ":1|");
     assert_eq!(talk.pushes(), sent('*', &["message", "c499", "x"]));
@@ -115,7 +115,7 @@ async fn a_resp2_subscriber_may_run_only_subscription_commands() {
 }
 
 #[tokio::test]
-async fn messages_come_behind_the_replies_and_as_pushes() {
+async fn messages_follow_the_replies_as_pushes() {
     let mut talk = TestClient::new();
     talk.run("HELLO 3").await;
     let all = talk.run("SUBSCRIBE a\nPUBLISH a x\nGET k\nPUBLISH a y").await;

@@ -40,7 +40,7 @@ enum Outcome {
     Served,
     Rejected,
     Closed,
-    /// It was rejected, and nothing tells the client.
+    /// It was rejected, and the client is not notified.
     Lost,
 }
 

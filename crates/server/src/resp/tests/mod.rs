@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::session::InMemoryBackend;
+use quorate_engine::session::{Backend, InMemoryBackend};
 use quorate_tls::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -50,6 +50,7 @@ impl TestServer {
     fn with(listener: Listener) -> TestServer {
         let (backend, shutdown) = (Arc::<InMemoryBackend>::default(), CancellationToken::new());
         let address = listener.plain.address();
+        backend.context().limit_clients(listener.options.connection_limit.max());
         let task = tokio::spawn(listener.serve(Arc::clone(&backend), Default::default(), shutdown.clone()));
         TestServer { backend, address, shutdown, task }
     }

@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use quorate_archive::Archive;
-use quorate_engine::{Components, NodeOptions};
+use quorate_engine::NodeConfig;
 use quorate_server::ServeOptions;
 use quorate_server::services::{Environment, FileSystem, Files, Services};
 use quorate_storage::Identity;
@@ -105,36 +105,28 @@ impl Site {
     }
 
     /// Starts node `number` with its services.
-    pub(crate) async fn start(
-        &self,
-        number: u32,
-        node_options: NodeOptions,
-        components: Components,
-        leader_priority: u64,
-    ) -> Result<Services, String> {
-        let options = ServeOptions { leader_priority, ..serve_options(number) };
-        self.start_with(options, self.files[&number].clone(), node_options, components).await
+    pub(crate) async fn start(&self, number: u32, config: NodeConfig) -> Result<Services, String> {
+        let options =
+            ServeOptions { leader_priority: config.settings.leader_priority, ..serve_options(number) };
+        self.start_with(options, self.files[&number].clone(), config).await
     }
 
     async fn start_with(
         &self,
         options: ServeOptions,
         files: Arc<dyn FileSystem>,
-        node_options: NodeOptions,
-        components: Components,
+        mut config: NodeConfig,
     ) -> Result<Services, String> {
-        let options = ServeOptions { snapshot_log_bytes: node_options.snapshot_log_bytes, ..options };
-        let identity = components.disk.as_ref().and_then(|disk| Identity::load(disk.as_ref()).ok().flatten());
+        let options = ServeOptions { snapshot_log_bytes: config.options.snapshot_log_bytes, ..options };
+        let identity = config.disk.as_ref().and_then(|disk| Identity::load(disk.as_ref()).ok().flatten());
         let has_data = identity.is_some_and(|identity| identity.cluster_id.is_some());
         let environment = Environment {
-            components,
             files: Files::open(&options, &files, has_data).map_err(|error| error.to_string())?,
             archive: Some(Archive::simulated(self.store.clone())),
-            restore: Some(archive::restore_source(self)),
             certificates: Vec::new(),
-            allocator: None,
         };
-        quorate_server::services::start(&options, node_options, environment)
+        config.restore = Some(archive::restore_source(self));
+        quorate_server::services::start(&options, config, environment)
             .await
             .map_err(|error| error.to_string())
     }

@@ -85,17 +85,18 @@ impl Run {
         let clock = SkewedClock { error_ms: Arc::new(AtomicI64::new(clock_error_ms)), drift_per_million: 0 };
         let started = slot.clone();
         self.sim.add(host, 0, move || {
-            let components = world::components(&disk, clock.clone(), &site.seeds, pace, SimNet::default());
             let number = options.node.expect("it has a number");
             let mut node_options = world::options(number, number, Quotas::default());
             if host == DRILL_HOST {
                 node_options.announce.peer = format!("{DRILL_NAME}:{PEER_PORT}");
             }
+            let config =
+                world::config(node_options, &disk, clock.clone(), &site.seeds, pace, SimNet::default());
             let (site, options, files, started) =
                 (site.clone(), options.clone(), files.clone(), started.clone());
             async move {
                 // A copy of a mistyped file prevents the start.
-                let services = site.start_with(options, files, node_options, components).await;
+                let services = site.start_with(options, files, config).await;
                 *started.lock() = services.ok().map(Arc::new);
                 std::future::pending().await
             }

@@ -131,7 +131,7 @@ async fn input_from_a_freeze_is_as_old_as_the_freeze() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_outwaits_a_long_command_unless_its_node_stalls_meanwhile() {
+async fn a_write_waits_for_a_long_command_unless_its_node_stalls() {
     for (stall, is_sent) in [(Duration::ZERO, true), (5 * SECOND, true), (15 * SECOND, false)] {
         let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
         batcher.connect(Some(Box::new(leader.clone())));

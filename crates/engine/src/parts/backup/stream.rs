@@ -11,9 +11,9 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 
-use super::reject;
-use crate::membership::admin::{Refusal, RefusalKind};
-use crate::node::Node;
+use crate::membership::admin::Refusal;
+use crate::membership::rules::unavailable;
+use crate::parts::LogAccess;
 
 /// How long the reader may take for one chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,24 +47,16 @@ impl BackupStream {
     }
 }
 
-impl Node {
-    /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
-    /// resumed. A node streams one backup at a time.
-    ///
-    /// A node whose data files are missing needs no leader: its memory may be the only copy. Without a leader, the
-    /// backup has only the writes that this node has applied.
-    ///
-    /// # Errors
-    /// There is no leader, another backup is being streamed, or the node is not running.
-    pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
+impl LogAccess {
+    pub(crate) async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
         let replication = match self.apply_acknowledged().await {
             Ok(replication) => {
                 replication.cluster.refresh_old_timestamp().await;
                 replication
             }
             Err(refusal) => {
-                let is_last_copy = self.inner.storage.check_files().await;
-                let replication = self.inner.replication.get().filter(|_| is_last_copy).ok_or(refusal)?;
+                let is_last_copy = self.storage.check_files().await;
+                let replication = self.replication.get().filter(|_| is_last_copy).ok_or(refusal)?;
                 tracing::warn!(
                     "streaming a backup without a leader; it may lack the latest acknowledged writes"
                 );
@@ -72,13 +64,10 @@ impl Node {
             }
         };
         let captured = replication.raft.capture_snapshot().await;
-        let captured = captured.map_err(|error| reject(RefusalKind::Unavailable, error.to_string()))?;
+        let captured = captured.map_err(|error| unavailable(error.to_string()))?;
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-        let context = self.inner.context.clone();
-        self.inner
-            .tasks
-            .handle
-            .spawn(async move { encode(captured, sender, &context.memory.abort_backups).await });
+        let context = replication.context.clone();
+        self.tasks.handle.spawn(async move { encode(captured, sender, &context.memory.abort_backups).await });
         Ok(BackupStream { chunks, is_complete: false })
     }
 }

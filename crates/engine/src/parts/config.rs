@@ -1,4 +1,4 @@
-//! The options of a node, and the components that tests and simulations replace.
+//! The configuration of a node: one value that is complete before the node starts, and never changes.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -7,20 +7,23 @@ use std::time::Duration;
 
 use quorate_commands::Settings;
 use quorate_raft::{Net, Secrets, TcpNet};
+use quorate_recovery::RestoreSource;
 use quorate_settings as settings;
 use quorate_storage::{Disk, Executor, Identity, LogEngineKind, RealDisk};
 use quorate_tls::Peers;
 
+use super::retained::Holds;
 use crate::apply::first_password::FirstPassword;
+use crate::apply::shared::{BatchObserver, EntryObserver, SharedState};
 pub use crate::cluster::formation::Membership;
+use crate::host::allocator::Allocator;
+use crate::host::binding::BindAddress;
 use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
-use crate::node::binding::BindAddress;
-use crate::node::retained::Holds;
 use crate::requests::batcher::Limits;
 use crate::services::declared::DeclaredFiles;
 use crate::services::managed::ManagedMembership;
-use crate::session::ReadMode;
+use crate::session::{Log, ReadMode, ServerContext, Targets};
 use quorate_machine::level;
 
 /// Returns whether a data directory belongs to a cluster, in which case its node can start without peers or join
@@ -36,7 +39,115 @@ pub fn belongs_to_cluster(data_dir: &Path) -> std::io::Result<bool> {
     Ok(identity.is_some_and(|identity| identity.cluster_id.is_some()))
 }
 
-/// The configuration of a node. Start from [`NodeOptions::new`] and change individual fields.
+/// Everything that a node starts with. Convert [`NodeOptions`] to get the production defaults, and change fields.
+pub struct NodeConfig {
+    /// The settings that the library has released as fields. That struct is exhaustive, so it gets no new one.
+    pub options: NodeOptions,
+    /// The other settings, generated from the settings table.
+    pub settings: settings::EngineSettings,
+    /// TLS for peer connections. With `None`, they use plaintext.
+    pub tls: Option<Arc<Peers>>,
+
+    // Services.
+    /// Makes the cluster follow a wanted number of voters.
+    pub managed: Option<Arc<ManagedMembership>>,
+    /// The entries and snapshots to keep for the archive and for undo.
+    pub holds: Holds,
+    /// The files that declare the cluster's password, users and settings.
+    pub declared: DeclaredFiles,
+    /// The source of the state with which a cluster starts if all of its nodes are blank.
+    pub restore: Option<RestoreSource>,
+
+    // The process around the node.
+    /// Its allocator.
+    pub allocator: Option<Allocator>,
+    /// Its log, for `CONFIG SET loglevel`.
+    pub log: Option<Arc<dyn Log>>,
+    /// Its connections to other servers, for `MIGRATE`.
+    pub migrate_targets: Option<Arc<dyn Targets>>,
+    /// The most client connections that it can hold, regardless of `maxclients`.
+    pub client_capacity: usize,
+
+    // Only tests and simulations change the rest.
+    /// The wall clock.
+    pub clock: Arc<dyn WallClock>,
+    /// The network.
+    pub net: Arc<dyn Net>,
+    /// The disk. `None` uses the data directory on the real file system.
+    pub disk: Option<Arc<dyn Disk>>,
+    /// Whether log writes and the freeing of large values run on background threads, or on the caller.
+    pub executor: Executor,
+    /// The source of seeds for log entries and new clusters.
+    pub seeds: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// Called for each batch that is applied here.
+    pub batch_observer: Option<BatchObserver>,
+    /// Called before each entry is applied here.
+    pub entry_observer: Option<EntryObserver>,
+}
+
+impl From<NodeOptions> for NodeConfig {
+    fn from(options: NodeOptions) -> NodeConfig {
+        NodeConfig {
+            options,
+            settings: settings::EngineSettings::default(),
+            tls: None,
+            managed: None,
+            holds: Holds::default(),
+            declared: DeclaredFiles::default(),
+            restore: None,
+            allocator: None,
+            log: None,
+            migrate_targets: None,
+            client_capacity: usize::MAX,
+            clock: Arc::new(SystemClock),
+            net: Arc::new(TcpNet),
+            disk: None,
+            executor: Executor::Thread,
+            seeds: Arc::new(random_seed),
+            batch_observer: None,
+            entry_observer: None,
+        }
+    }
+}
+
+impl NodeConfig {
+    /// In a simulation, nothing may depend on the real host or process.
+    pub(crate) fn is_simulated(&self) -> bool {
+        matches!(self.executor, Executor::Later(_))
+    }
+
+    /// Returns the node's replicated state, which is empty.
+    pub(crate) fn shared_state(&self) -> Arc<SharedState> {
+        let shared = SharedState::new();
+        if let Some(observer) = &self.batch_observer {
+            shared.batch_observer.get_or_init(|| observer.clone());
+        }
+        if let Some(observer) = &self.entry_observer {
+            shared.entry_observer.get_or_init(|| observer.clone());
+        }
+        shared
+    }
+
+    /// Returns the state that the node's sessions share.
+    pub(crate) fn server_context(&self) -> ServerContext {
+        let context = ServerContext::new(self.options.settings.clone());
+        let context = context.with_rdb_file(self.options.rdb_file.clone());
+        context.limit_clients(self.client_capacity);
+        if let Some(allocator) = self.allocator {
+            context.memory.allocator.get_or_init(|| allocator);
+            context.set_memory_release(allocator.release);
+        }
+        if let Some(log) = &self.log {
+            context.set_log(log.clone());
+        }
+        if let Some(targets) = &self.migrate_targets {
+            context.set_migrate_targets(targets.clone());
+        }
+        context
+    }
+}
+
+/// The settings of a node. Start from [`NodeOptions::new`] and change individual fields.
 ///
 /// ```
 /// use quorate::{Membership, NodeOptions, ReadMode};
@@ -73,7 +184,7 @@ pub struct NodeOptions {
     pub limits: Limits,
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// The election timeout: a leader that a majority has not heard from for this long is replaced. A node that
+    /// The election timeout: a leader that a majority cannot reach for this long is replaced. A node that
     /// finds no majority to agree starts an election after 1.5 to 2 times this duration.
     pub election: Duration,
     /// The storage engine of the Raft log.
@@ -152,62 +263,8 @@ impl NodeOptions {
     }
 }
 
-/// Optional features that the server adds to a node. [`NodeOptions`] is exhaustive, so it can get no new field.
-#[derive(Default)]
-#[non_exhaustive]
-pub struct Extensions {
-    /// Makes the cluster follow a wanted number of voters.
-    pub managed: Option<Arc<ManagedMembership>>,
-    /// The entries and snapshots to keep for the archive and for undo.
-    pub holds: Holds,
-    /// The files that declare the cluster's password, users and settings.
-    pub declared: DeclaredFiles,
-    /// The source of the state with which a cluster starts if all of its nodes are blank.
-    pub restore: Option<quorate_recovery::RestoreSource>,
-    /// The settings for which [`NodeOptions`] has no field.
-    pub settings: settings::EngineSettings,
-    /// The process's allocator.
-    pub allocator: Option<crate::host::allocator::Allocator>,
-}
-
-/// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.
-pub struct Components {
-    /// The wall clock.
-    #[doc(hidden)]
-    pub clock: Box<dyn WallClock>,
-    /// The network.
-    #[doc(hidden)]
-    pub net: Arc<dyn Net>,
-    /// The disk. `None` uses the data directory on the real file system.
-    #[doc(hidden)]
-    pub disk: Option<Arc<dyn Disk>>,
-    /// Whether log writes and the freeing of large values run on background threads or, in a simulation, on the
-    /// caller.
-    #[doc(hidden)]
-    pub executor: Executor,
-    /// The source of seeds for log entries and new clusters: unpredictable, or reproducible in a simulation.
-    #[doc(hidden)]
-    pub seeds: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// TLS for peer connections. With `None`, they use plaintext.
-    pub tls: Option<Arc<Peers>>,
-}
-
-impl Components {
-    /// Returns the production components: the system clock, TCP and the file system.
-    pub fn real() -> Components {
-        Components {
-            clock: Box::new(SystemClock),
-            net: Arc::new(TcpNet),
-            disk: None,
-            executor: Executor::Thread,
-            seeds: Arc::new(random_seed),
-            tls: None,
-        }
-    }
-}
-
 /// The standard library's hasher keys come from the operating system's randomness, and differ each time.
-fn random_seed() -> u64 {
+pub(crate) fn random_seed() -> u64 {
     use std::hash::{BuildHasher, Hasher, RandomState};
     RandomState::new().build_hasher().finish()
 }

@@ -1,11 +1,12 @@
 //! Backups of a running node: a snapshot that includes every acknowledged write, and its file.
 
 use bytes::Bytes;
-use quorate_recovery::backup::contents;
+use quorate_recovery::backup::{Contents, contents};
 use quorate_storage::{SnapshotId, SnapshotReader};
 
+use super::LogAccess;
 use crate::membership::admin::{Backup, Refusal, RefusalKind};
-use crate::node::Node;
+use crate::membership::rules::{reject, unavailable};
 
 mod stream;
 
@@ -36,52 +37,27 @@ impl BackupFile {
     }
 }
 
-fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
-    Refusal { kind, detail: detail.into() }
-}
-
-impl Node {
-    /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
-    /// [`Node::open_backup`] can open its file until two newer snapshots exist.
-    ///
-    /// # Errors
-    /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
-    pub async fn backup(&self) -> Result<Backup, Refusal> {
-        let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
+impl LogAccess {
+    pub(crate) async fn backup(&self) -> Result<Backup, Refusal> {
         let replication = self.apply_acknowledged().await?;
         let taken =
-            replication.cluster.take_snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
-        let snapshots = self
-            .inner
-            .storage
-            .if_open(|open| open.snapshots.clone())
-            .ok_or_else(|| unavailable("the node is stopping"))?;
+            replication.cluster.take_snapshot().await.map_err(|error| unavailable(error.to_string()))?;
+        let snapshots = self.storage.if_open(|open| open.snapshots.clone());
+        let snapshots = snapshots.ok_or_else(|| unavailable("the node is stopping"))?;
         let newest = snapshots.list().into_iter().next();
         let info =
             newest.filter(|info| info.manifest.last_log_id.is_some_and(|last| last.index >= taken.index));
         let info = info.ok_or_else(|| {
             reject(RefusalKind::Internal, "the snapshot was deleted before it could be read; try again")
         })?;
-        let contents = contents(&info, None);
-        Ok(Backup {
-            id: contents.id,
-            index: contents.index,
-            time_ms: contents.time_ms,
-            bytes: contents.bytes,
-        })
+        let Contents { id, index, time_ms, bytes, .. } = contents(&info, None);
+        Ok(Backup { id, index, time_ms, bytes })
     }
 
-    /// Opens a backup's file. It stays readable while it is open.
-    ///
-    /// # Errors
-    /// The backup does not exist, or no longer does.
-    pub fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
+    pub(crate) fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
         let missing = |error: quorate_storage::Error| reject(RefusalKind::NotFound, error.to_string());
-        let snapshots = self
-            .inner
-            .storage
-            .if_open(|open| open.snapshots.clone())
-            .ok_or_else(|| reject(RefusalKind::Unavailable, "the node is not running"))?;
+        let snapshots = self.storage.if_open(|open| open.snapshots.clone());
+        let snapshots = snapshots.ok_or_else(|| unavailable("the node is not running"))?;
         let id = SnapshotId::parse(id).map_err(missing)?;
         snapshots.open_snapshot(&id).map(BackupFile).map_err(missing)
     }

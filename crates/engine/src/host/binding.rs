@@ -11,8 +11,6 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use quorate_raft::{Net, transport::Listener};
 
-use crate::node::Error;
-
 /// One address of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BindAddress<'a> {
@@ -74,12 +72,6 @@ pub async fn listen_at<T>(
 /// Listens for peers.
 pub(crate) async fn for_peers(net: &Arc<dyn Net>, list: &str) -> Result<Vec<Box<dyn Listener>>, Unbound> {
     listen_at(list, |address, several| net.bind(address, several)).await
-}
-
-impl From<Unbound> for Error {
-    fn from(Unbound { address, source }: Unbound) -> Error {
-        Error::Bind { address, source: Arc::new(source) }
-    }
 }
 
 /// Binds the first usable address that a name resolves to.

@@ -19,10 +19,11 @@ use serde::{Deserialize, Serialize};
 
 pub use self::entries::{MalformedEntries, decode_entries, encode_entries};
 pub(crate) use self::relayed_files::RelayedFiles;
+use super::LogAccess;
+use super::backup::BackupFile;
 use crate::membership::admin::{Backup, Refusal, RefusalKind};
-use crate::node::Node;
-use crate::node::backup::BackupFile;
-use crate::replication::peers::{LOG_QUERY, decode_u64, json, parse};
+use crate::membership::rules::{reject, unavailable};
+use crate::replication::peers::{LOG_QUERY, Peers, decode_u64, json, parse};
 
 /// The size of one read of the log, unless its first entry is larger.
 const ENTRIES_BYTES_MAX: usize = 4 << 20;
@@ -100,7 +101,7 @@ pub struct SnapshotFile {
 
 enum Location {
     Local(Arc<BackupFile>),
-    Remote { node: Node, peer: NodeId, id: String },
+    Remote { peers: Peers, peer: NodeId, id: String },
 }
 
 impl SnapshotFile {
@@ -118,31 +119,24 @@ impl SnapshotFile {
         match &self.location {
             _ if offset >= self.bytes => Ok(Bytes::new()),
             Location::Local(file) => read_chunk(Arc::clone(file), offset).await,
-            Location::Remote { node, peer, id } => {
-                node.query_peer(*peer, &Query::Read { id: id.clone(), offset }).await
+            Location::Remote { peers, peer, id } => {
+                query_peer(peers, *peer, &Query::Read { id: id.clone(), offset }).await
             }
         }
     }
 }
 
-impl Node {
-    /// Returns what the nodes have between them, up to every write that was acknowledged before the call.
-    ///
-    /// # Errors
-    /// There is no quorum, or the node is not running.
-    pub async fn log_range(&self) -> Result<LogRange, Refusal> {
+impl LogAccess {
+    pub(crate) async fn log_range(&self) -> Result<LogRange, Refusal> {
         self.sync_applied().await?;
         let own = self.own_log_range()?;
-        let others = self.other_members().into_iter().map(|peer| self.query_peer(peer, &Query::Range));
+        let others =
+            self.other_members().into_iter().map(|peer| query_peer(&self.peers, peer, &Query::Range));
         let others = join_all(others).await.into_iter().filter_map(|range| parse(&range.ok()?).ok());
         Ok(own.extend(others.collect()))
     }
 
-    /// Returns [encoded](decode_entries) entries from the index `from` on, or none if that entry is not committed.
-    ///
-    /// # Errors
-    /// [`RefusalKind::NotFound`] if every node has purged the entry.
-    pub async fn log_entries(&self, from: u64) -> Result<Bytes, Refusal> {
+    pub(crate) async fn log_entries(self: &Arc<Self>, from: u64) -> Result<Bytes, Refusal> {
         if from >= self.retained()?.entries.end {
             self.sync_applied().await?;
         }
@@ -155,11 +149,7 @@ impl Node {
         }
     }
 
-    /// Opens a snapshot or a backup on whichever node has it.
-    ///
-    /// # Errors
-    /// [`RefusalKind::NotFound`] if no node has it.
-    pub async fn find_snapshot(&self, id: String) -> Result<SnapshotFile, Refusal> {
+    pub(crate) async fn find_snapshot(&self, id: String) -> Result<SnapshotFile, Refusal> {
         match self.open_backup(&id) {
             Ok(file) => Ok(SnapshotFile { bytes: file.bytes(), location: Location::Local(Arc::new(file)) }),
             Err(refusal) if refusal.kind == RefusalKind::NotFound => {
@@ -167,7 +157,7 @@ impl Node {
                     format!("no reachable node has the snapshot {id:?}; nodes delete older snapshots");
                 let (peer, bytes) = self.query_any_peer(&Query::Open { id: id.clone() }, missing).await?;
                 let bytes = decode_u64(&bytes).ok_or_else(|| malformed(peer))?;
-                Ok(SnapshotFile { bytes, location: Location::Remote { node: self.clone(), peer, id } })
+                Ok(SnapshotFile { bytes, location: Location::Remote { peers: self.peers.clone(), peer, id } })
             }
             Err(refusal) => Err(refusal),
         }
@@ -175,6 +165,7 @@ impl Node {
 
     fn own_log_range(&self) -> Result<LogRange, Refusal> {
         let retained = self.retained()?;
+        let now_ms = self.replication.get().map_or(0, |replication| replication.time_ms());
         let snapshots = retained.snapshots.into_iter().map(|snapshot| Backup {
             id: snapshot.id,
             index: snapshot.index,
@@ -185,22 +176,22 @@ impl Node {
             cluster: format!("{:032x}", retained.cluster),
             first: retained.entries.start,
             last: retained.entries.end.saturating_sub(1),
-            time_ms: self.cluster_time_ms().max(retained.time_ms).max(0) as u64,
+            time_ms: now_ms.max(retained.time_ms).max(0) as u64,
             snapshots: snapshots.collect(),
         })
     }
 
-    async fn own_log_entries(&self, from: u64) -> Result<Bytes, Refusal> {
-        let node = self.clone();
-        blocking(move || Ok(encode_entries(&node.read_log(from..u64::MAX, ENTRIES_BYTES_MAX)?).into())).await
+    async fn own_log_entries(self: &Arc<Self>, from: u64) -> Result<Bytes, Refusal> {
+        let this = self.clone();
+        blocking(move || Ok(encode_entries(&this.read_log(from..u64::MAX, ENTRIES_BYTES_MAX)?).into())).await
     }
 
     /// Returns the other members, responsive ones first.
     fn other_members(&self) -> Vec<NodeId> {
-        let Some(replication) = self.inner.replication.get() else { return Vec::new() };
+        let Some(replication) = self.replication.get() else { return Vec::new() };
         let mut members: Vec<_> = replication.raft.members().nodes.into_keys().collect();
         members.retain(|member| *member != replication.identity.node);
-        members.sort_by_key(|member| !self.inner.peers.is_alive(*member));
+        members.sort_by_key(|member| !self.peers.is_alive(*member));
         members
     }
 
@@ -208,10 +199,10 @@ impl Node {
     async fn query_any_peer(&self, query: &Query, missing: String) -> Result<(NodeId, Bytes), Refusal> {
         let mut failure = reject(RefusalKind::NotFound, missing);
         for peer in self.other_members() {
-            match self.query_peer(peer, query).await {
+            match query_peer(&self.peers, peer, query).await {
                 Ok(data) if !data.is_empty() => return Ok((peer, data)),
                 // A retry may succeed, so do not report the data as gone.
-                Err(refusal) if refusal.kind != RefusalKind::NotFound && self.inner.peers.is_alive(peer) => {
+                Err(refusal) if refusal.kind != RefusalKind::NotFound && self.peers.is_alive(peer) => {
                     failure = refusal;
                 }
                 Ok(_) | Err(_) => {}
@@ -220,45 +211,44 @@ impl Node {
         Err(failure)
     }
 
-    async fn query_peer(&self, peer: NodeId, query: &Query) -> Result<Bytes, Refusal> {
-        let peers = &self.inner.peers;
-        let may_read = !matches!(query, Query::Range) && peers.is_alive(peer);
-        let timeout = if may_read { READ_TIMEOUT } else { QUERY_TIMEOUT };
-        let response = peers.transport().call(peer, Channel::Admin, LOG_QUERY, json(query), timeout).await;
-        let response = response.map_err(|error| {
-            // An older version does not know the request.
-            let is_old = matches!(error, CallError::Remote(_));
-            let kind = if is_old { RefusalKind::NotFound } else { RefusalKind::Unavailable };
-            reject(kind, format!("cannot read from node {peer}: {error}"))
-        })?;
-        match response.split_first() {
-            Some((&DATA, _)) => Ok(response.slice(1..)),
-            Some((&REJECTED, refusal)) => Err(parse(refusal).unwrap_or_else(|_| malformed(peer))),
-            _ => Err(malformed(peer)),
+    /// Replies to a peer's query from this node's own files.
+    pub(crate) async fn serve(self: &Arc<Self>, from: Peer, body: &[u8]) -> Bytes {
+        match self.reply(from, body).await {
+            Ok(data) => [&[DATA][..], &data[..]].concat().into(),
+            Err(refusal) => [&[REJECTED][..], &json(&refusal)[..]].concat().into(),
+        }
+    }
+
+    async fn reply(self: &Arc<Self>, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
+        // The admin channel is also open to nodes that have yet to join.
+        let is_ours = from.identity.cluster == self.peers.transport().identity().cluster;
+        if !is_ours || !self.other_members().contains(&from.identity.node) {
+            return Err(unavailable("only members of the cluster can read its log"));
+        }
+        let query = parse(body).map_err(|_| reject(RefusalKind::NotFound, "unknown log query"))?;
+        match query {
+            Query::Range => Ok(json(&self.own_log_range()?)),
+            Query::Entries { from } => self.own_log_entries(from).await,
+            Query::Open { id } => Ok(Bytes::copy_from_slice(&self.open_relayed(id)?.bytes().to_le_bytes())),
+            Query::Read { id, offset } => read_chunk(self.open_relayed(id)?, offset).await,
         }
     }
 }
 
-/// Replies to a peer's query from this node's own files.
-pub(crate) async fn serve(node: &Node, files: &RelayedFiles, from: Peer, body: &[u8]) -> Bytes {
-    match reply(node, files, from, body).await {
-        Ok(data) => [&[DATA][..], &data[..]].concat().into(),
-        Err(refusal) => [&[REJECTED][..], &json(&refusal)[..]].concat().into(),
-    }
-}
-
-async fn reply(node: &Node, files: &RelayedFiles, from: Peer, body: &[u8]) -> Result<Bytes, Refusal> {
-    // The admin channel is also open to nodes that have yet to join.
-    let is_ours = from.identity.cluster == node.inner.peers.transport().identity().cluster;
-    if !is_ours || !node.other_members().contains(&from.identity.node) {
-        return Err(reject(RefusalKind::Unavailable, "only members of the cluster can read its log".into()));
-    }
-    let query = parse(body).map_err(|_| reject(RefusalKind::NotFound, "unknown log query".into()))?;
-    match query {
-        Query::Range => Ok(json(&node.own_log_range()?)),
-        Query::Entries { from } => node.own_log_entries(from).await,
-        Query::Open { id } => Ok(Bytes::copy_from_slice(&files.open(node, id)?.bytes().to_le_bytes())),
-        Query::Read { id, offset } => read_chunk(files.open(node, id)?, offset).await,
+async fn query_peer(peers: &Peers, peer: NodeId, query: &Query) -> Result<Bytes, Refusal> {
+    let may_read = !matches!(query, Query::Range) && peers.is_alive(peer);
+    let timeout = if may_read { READ_TIMEOUT } else { QUERY_TIMEOUT };
+    let response = peers.transport().call(peer, Channel::Admin, LOG_QUERY, json(query), timeout).await;
+    let response = response.map_err(|error| {
+        // An older version does not know the request.
+        let is_old = matches!(error, CallError::Remote(_));
+        let kind = if is_old { RefusalKind::NotFound } else { RefusalKind::Unavailable };
+        reject(kind, format!("cannot read from node {peer}: {error}"))
+    })?;
+    match response.split_first() {
+        Some((&DATA, _)) => Ok(response.slice(1..)),
+        Some((&REJECTED, refusal)) => Err(parse(refusal).unwrap_or_else(|_| malformed(peer))),
+        _ => Err(malformed(peer)),
     }
 }
 
@@ -268,12 +258,8 @@ async fn read_chunk(file: Arc<BackupFile>, offset: u64) -> Result<Bytes, Refusal
 }
 
 async fn blocking(read: impl FnOnce() -> Result<Bytes, Refusal> + Send + 'static) -> Result<Bytes, Refusal> {
-    let stopping = |_| Err(reject(RefusalKind::Unavailable, "the node is stopping".into()));
+    let stopping = |_| Err(unavailable("the node is stopping"));
     tokio::task::spawn_blocking(read).await.unwrap_or_else(stopping)
-}
-
-fn reject(kind: RefusalKind, detail: String) -> Refusal {
-    Refusal { kind, detail }
 }
 
 fn malformed(peer: NodeId) -> Refusal {

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::membership::admin::{Refusal, RefusalKind};
-use crate::node::Node;
-use crate::node::backup::BackupFile;
+use crate::membership::admin::Refusal;
+use crate::membership::rules::unavailable;
+use crate::parts::LogAccess;
+use crate::parts::backup::BackupFile;
 
 /// A file is closed if no peer has read it for a whole interval, because a deleted file takes disk space until then.
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
@@ -21,7 +22,7 @@ const OPEN_FILES_MAX: usize = 16;
 type Files = Mutex<BTreeMap<String, OpenFile>>;
 
 /// The open files, by snapshot id.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(crate) struct RelayedFiles(Arc<Files>);
 
 struct OpenFile {
@@ -29,20 +30,21 @@ struct OpenFile {
     is_in_use: bool,
 }
 
-impl RelayedFiles {
+impl LogAccess {
     /// Returns one of the node's snapshots, and opens it unless it is open.
-    pub(super) fn open(&self, node: &Node, id: String) -> Result<Arc<BackupFile>, Refusal> {
-        let mut files = self.0.lock();
+    pub(super) fn open_relayed(&self, id: String) -> Result<Arc<BackupFile>, Refusal> {
+        let mut files = self.relayed_files.0.lock();
         let is_full = files.len() >= OPEN_FILES_MAX;
         let open = match files.entry(id) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(_) if is_full => {
-                let detail = "too many snapshots are being downloaded; try again later".into();
-                return Err(Refusal { kind: RefusalKind::Unavailable, detail });
+                return Err(unavailable("too many snapshots are being downloaded; try again later"));
             }
             Entry::Vacant(vacant) => {
-                let file = Arc::new(node.open_backup(vacant.key())?);
-                node.inner.tasks.handle.spawn(close_when_idle(Arc::downgrade(&self.0), vacant.key().clone()));
+                let file = Arc::new(self.open_backup(vacant.key())?);
+                self.tasks
+                    .handle
+                    .spawn(close_when_idle(Arc::downgrade(&self.relayed_files.0), vacant.key().clone()));
                 vacant.insert(OpenFile { file, is_in_use: true })
             }
         };

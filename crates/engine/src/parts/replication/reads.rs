@@ -1,0 +1,88 @@
+//! The read modes `lease` and `local`, which can serve a read without a request to the leader.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_keyspace::Millis;
+use quorate_raft::LeaseRead;
+
+use super::Replication;
+use crate::replication::read_index::BEHIND;
+use crate::requests::group::{Failure, Slot};
+
+/// The reply to a local read that would exceed `staleness-max`.
+const TOO_STALE: &str =
+    "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
+
+impl Replication {
+    /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
+    /// about to expire.
+    pub(crate) async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {
+        let (lease, lease_reads) = (self.source.lease_read(), &self.source.lease_reads);
+        if let Some(LeaseRead { index, is_committed, expires_soon }) = lease {
+            if expires_soon {
+                self.read_index.renew_lease();
+            }
+            if is_committed {
+                self.shared.wait_applied(index).await;
+            }
+            if self.shared.applied() >= index
+                || reads
+                    .is_some_and(|reads| lease_reads.are_unaffected(&self.raft, &self.shared, index, reads))
+            {
+                lease_reads.local.fetch_add(1, Ordering::Relaxed);
+                return Ok(self.shared.clock());
+            }
+        }
+        lease_reads.fallback.fetch_add(1, Ordering::Relaxed);
+        // A follower does not wait for its received entries: they may never commit, and applying them may take longer
+        // than obtaining a read index. It keeps a valid lease, because a new one may start at an entry that it lacks.
+        self.read_index.wait(lease.is_none()).await.map_err(|failure| self.with_cause(failure))
+    }
+
+    /// Checks that the local state is within `staleness-max`, and returns its time.
+    pub(crate) async fn confirm_local_read(&self) -> Result<Millis, Failure> {
+        let leadership = *self.raft.leadership().borrow();
+        let bound = self.config.options.staleness_max;
+        let has_leader = leadership.leader_is_me
+            || leadership.leader.is_some_and(|leader| self.peers.replied_within(leader, bound));
+        let state_time = self.shared.clock();
+        // Right after startup, only wall clocks are available.
+        let now = self.leader.time.now().unwrap_or_else(|| self.source.wall.now());
+        if has_leader && (is_recent(state_time, now, bound) || self.probe.is_within(bound)) {
+            if self.shared.is_held_up() {
+                // Otherwise each such read would occupy a thread until the state is free.
+                self.shared.read_async(|_| ()).await;
+            }
+            Ok(state_time)
+        } else if has_leader && self.probe.is_confirmed_within(bound) {
+            Err(self.with_cause(Failure::Refused(BEHIND.into())))
+        } else {
+            Err(Failure::Refused(TOO_STALE.into()))
+        }
+    }
+}
+
+/// Returns whether the state's clock lags `now` by at most `bound`.
+///
+/// A partitioned leader still believes that it leads, and so do the nodes on its side. But it commits nothing, so the
+/// state's clock stalls there.
+fn is_recent(state_time: Millis, now: Millis, bound: Duration) -> bool {
+    i128::from(now.0) - i128::from(state_time.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_with_a_stalled_clock_is_too_stale_for_local_reads() {
+        let bound = Duration::from_secs(5);
+        assert!(is_recent(Millis(1_000), Millis(6_000), bound));
+        assert!(!is_recent(Millis(1_000), Millis(6_001), bound));
+        // A new leader's clock may be ahead of ours.
+        assert!(is_recent(Millis(6_450), Millis(6_000), bound));
+        assert!(!is_recent(Millis(0), Millis(i64::MAX), bound));
+        assert!(is_recent(Millis(i64::MAX), Millis(i64::MIN), Duration::MAX));
+    }
+}
