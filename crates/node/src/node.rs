@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
+use crate::internals::forward;
 use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotReady, Phase};
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
@@ -34,129 +35,95 @@ impl Node {
         NodeInternals::start(options, components).await.map(Node)
     }
 
-    /// Waits until the node serves clients.
-    ///
-    /// # Errors
-    /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
-    pub async fn serving(&self) -> Result<(), Error> {
-        self.0.serving().await
+    forward! {
+        /// Returns an in-process client of this node.
+        fn client(&self) -> Client;
+
+        /// Returns this node's ID, or `None` until it has formed or joined a cluster.
+        fn id(&self) -> Option<NodeId>;
+
+        /// Returns the address of the peer port, with the port number that was actually bound.
+        fn peer_addr(&self) -> SocketAddr;
+
+        /// Returns a receiver for the node's current [`Phase`] and its changes.
+        fn phase(&self) -> watch::Receiver<Phase>;
+
+        /// Whether this node can serve reads and writes now. `/readyz` reports this result.
+        ///
+        /// The readiness timeout is the smaller of `staleness_max` and `limits.hold`, but at least two seconds and four
+        /// election timeouts: five seconds by default. A node that stays ready serves a request within three such timeouts.
+        ///
+        /// # Errors
+        /// The reason why it cannot.
+        fn readiness(&self) -> Result<(), NotReady>;
+
+        /// Returns this node's status report.
+        fn report(&self) -> NodeReport;
+
+        /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
+        fn applied(&self) -> u64;
+
+        /// Opens a backup's file. It stays readable while it is open.
+        ///
+        /// # Errors
+        /// The backup does not exist, or no longer does.
+        fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal>;
+
+        /// Returns the setting `acknowledge`, whether this node is in doubt, and the cluster's latest loss report.
+        fn durability(&self) -> Durability;
+
+        /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
+        /// absent voter has are then lost. The decision lasts until this node stops or is no longer in doubt.
+        ///
+        /// Returns `false`, and does nothing, unless this node is in doubt and has no leader.
+        fn accept_loss(&self) -> bool;
+
+        /// Returns whether the node is draining for a graceful shutdown.
+        fn draining(&self) -> bool;
     }
 
-    /// Returns an in-process client of this node.
-    pub fn client(&self) -> Client {
-        self.0.client()
-    }
+    forward! {
+        /// Waits until the node serves clients.
+        ///
+        /// # Errors
+        /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
+        async fn serving(&self) -> Result<(), Error>;
 
-    /// Returns this node's ID, or `None` until it has formed or joined a cluster.
-    pub fn id(&self) -> Option<NodeId> {
-        self.0.id()
-    }
+        /// Returns the cluster status as seen by this node.
+        async fn status(&self) -> ClusterStatus;
 
-    /// Returns the address of the peer port, with the port number that was actually bound.
-    pub fn peer_addr(&self) -> SocketAddr {
-        self.0.peer_addr()
-    }
+        /// Executes an admin request, forwarding it to the leader or the target node if necessary.
+        ///
+        /// # Errors
+        /// See [`Refusal`].
+        async fn admin(&self, call: Call) -> Result<Done, Refusal>;
 
-    /// Returns a receiver for the node's current [`Phase`] and its changes.
-    pub fn phase(&self) -> watch::Receiver<Phase> {
-        self.0.phase()
-    }
+        /// Like [`admin`](Node::admin), but runs to completion even if the returned future is dropped.
+        ///
+        /// # Errors
+        /// See [`Refusal`].
+        async fn admin_detached(&self, call: Call) -> Result<Done, Refusal>;
 
-    /// Whether this node can serve reads and writes now. `/readyz` reports this result.
-    ///
-    /// The readiness timeout is the smaller of `staleness_max` and `limits.hold`, but at least two seconds and four
-    /// election timeouts: five seconds by default. A node that stays ready serves a request within three such timeouts.
-    ///
-    /// # Errors
-    /// The reason why it cannot.
-    pub fn readiness(&self) -> Result<(), NotReady> {
-        self.0.readiness()
-    }
+        /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
+        /// [`Node::open_backup`] can open its file until two newer snapshots exist.
+        ///
+        /// # Errors
+        /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
+        async fn backup(&self) -> Result<Backup, Refusal>;
 
-    /// Returns this node's status report.
-    pub fn report(&self) -> NodeReport {
-        self.0.report()
-    }
+        /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
+        /// resumed. A node streams one backup at a time.
+        ///
+        /// # Errors
+        /// There is no leader, another backup is being streamed, or the node is not running.
+        async fn stream_backup(&self) -> Result<BackupStream, Refusal>;
 
-    /// Returns the cluster status as seen by this node.
-    pub async fn status(&self) -> ClusterStatus {
-        self.0.status().await
-    }
+        /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
+        /// take over.
+        async fn drain(&self);
 
-    /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
-    pub fn applied(&self) -> u64 {
-        self.0.applied()
-    }
-
-    /// Executes an admin request, forwarding it to the leader or the target node if necessary.
-    ///
-    /// # Errors
-    /// See [`Refusal`].
-    pub async fn admin(&self, call: Call) -> Result<Done, Refusal> {
-        self.0.admin(call).await
-    }
-
-    /// Like [`admin`](Node::admin), but runs to completion even if the returned future is dropped.
-    ///
-    /// # Errors
-    /// See [`Refusal`].
-    pub async fn admin_detached(&self, call: Call) -> Result<Done, Refusal> {
-        self.0.admin_detached(call).await
-    }
-
-    /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
-    /// [`Node::open_backup`] can open its file until two newer snapshots exist.
-    ///
-    /// # Errors
-    /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
-    pub async fn backup(&self) -> Result<Backup, Refusal> {
-        self.0.backup().await
-    }
-
-    /// Opens a backup's file. It stays readable while it is open.
-    ///
-    /// # Errors
-    /// The backup does not exist, or no longer does.
-    pub fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
-        self.0.open_backup(id)
-    }
-
-    /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
-    /// resumed. A node streams one backup at a time.
-    ///
-    /// # Errors
-    /// There is no leader, another backup is being streamed, or the node is not running.
-    pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
-        self.0.stream_backup().await
-    }
-
-    /// Returns the setting `acknowledge`, whether this node is in doubt, and the cluster's latest loss report.
-    pub fn durability(&self) -> Durability {
-        self.0.durability()
-    }
-
-    /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
-    /// absent voter has are then lost. The decision lasts until this node stops or is no longer in doubt.
-    ///
-    /// Returns `false`, and does nothing, unless this node is in doubt and has no leader.
-    pub fn accept_loss(&self) -> bool {
-        self.0.accept_loss()
-    }
-
-    /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
-    /// take over.
-    pub async fn drain(&self) {
-        self.0.drain().await
-    }
-
-    /// Returns whether the node is draining for a graceful shutdown.
-    pub fn draining(&self) -> bool {
-        self.0.draining()
-    }
-
-    /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
-    /// requests, and closes the log.
-    pub async fn stop(&self) {
-        self.0.stop().await
+        /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
+        /// requests, and closes the log.
+        async fn stop(&self);
     }
 }

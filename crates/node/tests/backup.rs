@@ -15,7 +15,6 @@ fn fixture() -> PathBuf {
 fn empty_dir(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // Remove what an earlier run has left.
-    // Remove what an earlier run has left.
     let _ = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).expect("a directory for the test");
     dir

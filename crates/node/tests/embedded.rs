@@ -17,13 +17,19 @@ use quorate::{ClientError, Components, Error, Membership, Node, NodeBuilder, Nod
 fn single_node(name: &str) -> NodeOptions {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // Remove what an earlier run has left.
-    // Remove what an earlier run has left.
     let _ = std::fs::remove_dir_all(&dir);
     let address =
         TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port");
     let peers = BTreeMap::from([(1, address.to_string())]);
     let membership = Membership::Static { number: 1, peers };
     NodeOptions::new(dir.join("node"), membership, address.to_string())
+}
+
+/// Starts a node, and waits until it serves.
+async fn serving(options: NodeOptions) -> Node {
+    let node = Node::start(options, Components::real()).await.expect("a node");
+    node.serving().await.expect("it serves");
+    node
 }
 
 #[tokio::test]
@@ -72,8 +78,7 @@ async fn the_builder_rejects_what_the_server_rejects() {
 
 /// Returns how many reads one `GET` of a new client adds to the metrics of lease reads.
 async fn lease_reads_of_a_get(options: NodeOptions) -> u64 {
-    let node = Node::start(options, Components::real()).await.expect("a node");
-    node.serving().await.expect("it serves");
+    let node = serving(options).await;
     let lease_reads = || {
         let metrics = node.metrics();
         metrics.lease_reads_local + metrics.lease_reads_fallback
@@ -109,35 +114,33 @@ async fn a_node_with_quarantined_data_forms_no_cluster() {
     node.stop().await;
 
     std::fs::remove_dir_all(&aside).expect("it is there");
-    let node = Node::start(options, Components::real()).await.expect("a node");
-    node.serving().await.expect("it serves");
+    let node = serving(options).await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_waits_for_an_element_of_a_list() {
     let options = single_node("embedded");
-    let node = Node::start(options, Components::real()).await.expect("a node");
-    node.serving().await.expect("it serves");
+    let node = serving(options).await;
 
-    let (waiting, giving) = (node.client(), node.client());
-    let nothing = waiting.blpop(&["none"], Some(Duration::ZERO)).await;
+    let (consumer, producer) = (node.client(), node.client());
+    let nothing = consumer.blpop(&["none"], Some(Duration::ZERO)).await;
     assert_eq!(nothing, Ok(None));
-    let wait = tokio::spawn(async move { waiting.blpop(&["none", "queue"], None).await });
+    let wait = tokio::spawn(async move { consumer.blpop(&["none", "queue"], None).await });
     loop {
-        let info = giving.execute(&["INFO", "quorate"]).await.expect("a text");
+        let info = producer.execute(&["INFO", "quorate"]).await.expect("a text");
         if info.as_str().expect("a text").contains("quorate_waiters:1\r\n") {
             break;
         }
         tokio::task::yield_now().await;
     }
-    giving.execute(&["RPUSH", "queue", "a", "b"]).await.expect("it is pushed");
-    let given = wait.await.expect("it ends").expect("an element");
-    assert_eq!(given, Some(("queue".into(), "a".into())));
-    let at_once = giving.blpop(&["queue"], None).await.expect("an element");
+    producer.execute(&["RPUSH", "queue", "a", "b"]).await.expect("it is pushed");
+    let popped = wait.await.expect("it ends").expect("an element");
+    assert_eq!(popped, Some(("queue".into(), "a".into())));
+    let at_once = producer.blpop(&["queue"], None).await.expect("an element");
     assert_eq!(at_once, Some(("queue".into(), "b".into())));
-    giving.set("queue", "text").await.expect("it is set");
-    let refused = giving.blpop(&["queue"], None).await.expect_err("it is no list");
+    producer.set("queue", "text").await.expect("it is set");
+    let refused = producer.blpop(&["queue"], None).await.expect_err("it is no list");
     assert!(matches!(&refused, ClientError::Reply(text) if text.starts_with("WRONGTYPE")), "{refused}");
     node.stop().await;
 }
@@ -146,8 +149,7 @@ async fn a_client_waits_for_an_element_of_a_list() {
 async fn a_streamed_backup_has_the_state_at_its_start() {
     let options = single_node("streamed");
     let file = options.data_dir.with_file_name("backup");
-    let node = Node::start(options, Components::real()).await.expect("a node");
-    node.serving().await.expect("it serves");
+    let node = serving(options).await;
     node.client().set("before", &vec![7_u8; 2 << 20]).await.expect("a write");
     let mut stream = node.stream_backup().await.expect("a backup");
     node.client().set("after", &vec![7_u8]).await.expect("a write");

@@ -20,7 +20,7 @@ use super::reclaim::Reclaimer;
 use super::shared::SharedState;
 use crate::clients::blocked::BlockedClients;
 use crate::clients::context::ServerContext;
-use crate::clients::node_memory::Counted;
+use crate::clients::memory::Counted;
 use crate::clients::notifications::Notification;
 use crate::requests::batcher::Batcher;
 use quorate_machine::level::LEVEL;

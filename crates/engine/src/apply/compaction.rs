@@ -135,14 +135,13 @@ impl Compactor {
 mod tests {
     use super::*;
 
+    fn fragmented() -> ProcessMemory {
+        ProcessMemory { allocated_bytes: 800 << 20, active_bytes: 1000 << 20, ..ProcessMemory::default() }
+    }
+
     #[test]
     fn a_full_node_compacts_again_after_writes_have_fragmented_it() {
-        let stats = ProcessMemory {
-            allocated_bytes: 800 << 20,
-            active_bytes: 1000 << 20,
-            ..ProcessMemory::default()
-        };
-        let mut progress = Progress::default();
+        let (stats, mut progress) = (fragmented(), Progress::default());
         assert!(progress.is_worthwhile(stats, 1, Urgency::Soon));
         progress.finish(stats.fragmented_bytes(), 5000);
         assert!(!progress.is_worthwhile(stats, 5000, Urgency::Soon));
@@ -154,12 +153,7 @@ mod tests {
 
     #[test]
     fn compaction_is_repeated_once_fragmenting_writes_end() {
-        let stats = ProcessMemory {
-            allocated_bytes: 800 << 20,
-            active_bytes: 1000 << 20,
-            ..ProcessMemory::default()
-        };
-        let mut progress = Progress::default();
+        let (stats, mut progress) = (fragmented(), Progress::default());
         assert!(progress.is_worthwhile(stats, 1, Urgency::Busy));
         progress.finish(stats.fragmented_bytes(), 5000);
         assert!(!progress.is_worthwhile(stats, 6000, Urgency::Busy));

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_commands::StateSnapshot;
 use quorate_raft::NodeId;
 
-use crate::clients::node_memory::Counted;
+use crate::clients::memory::Counted;
 
 /// Checks that are remembered.
 const CHECKS_MAX: usize = 4;

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 
 use quorate_keyspace::Garbage;
 
-use crate::clients::node_memory::{Counted, Counter};
+use crate::clients::memory::{Counted, Gauge};
 
 #[derive(Clone)]
 pub(crate) struct Reclaimer {
@@ -34,7 +34,7 @@ impl Reclaimer {
     }
 
     /// Queues values to be freed. They count in `pending` until then.
-    pub(crate) fn free(&self, values: Vec<Garbage>, pending: &Counter) {
+    pub(crate) fn free(&self, values: Vec<Garbage>, pending: &Gauge) {
         if let Some(queue) = self.queue.as_ref().filter(|_| !values.is_empty()) {
             // Without its thread the values come back in the error and are dropped here.
             let _ = queue.send(pending.count(1, values));

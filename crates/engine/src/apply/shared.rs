@@ -56,6 +56,7 @@ pub(crate) type BatchObserver = Arc<dyn Fn(u64, (u64, u64), u64) + Send + Sync>;
 pub(crate) type EntryObserver = Arc<dyn Fn(LogId, Option<Vec<u64>>) + Send + Sync>;
 
 /// This node's copy of the replicated state, shared by the apply task and all readers.
+#[derive(Default)]
 pub(crate) struct SharedState {
     replicated: RwLock<Replicated>,
     pub(crate) applied: watch::Sender<u64>,
@@ -104,33 +105,7 @@ pub(crate) enum Standing {
 
 impl SharedState {
     pub(crate) fn new() -> Arc<SharedState> {
-        Arc::new(SharedState {
-            replicated: RwLock::new(Replicated::new()),
-            applied: watch::Sender::new(0),
-            members: Mutex::default(),
-            highest_ids: Mutex::default(),
-            durability: AppliedDurability::default(),
-            proposers: Mutex::default(),
-            clock: AtomicI64::new(0),
-            next_due: AtomicI64::new(NEVER_DUE.0),
-            level: AtomicU32::new(0),
-            keys: AtomicU64::new(0),
-            memory_bytes: AtomicU64::new(0),
-            due_moved: Notify::new(),
-            writes: AtomicU64::new(0),
-            expired: AtomicU64::new(0),
-            evicted: AtomicU64::new(0),
-            evicted_without_ttl: Mutex::default(),
-            out_of_memory: AtomicBool::new(false),
-            has_more_to_evict: AtomicBool::new(false),
-            is_loading: AtomicBool::new(false),
-            is_dropped: AtomicBool::new(false),
-            summary: Mutex::default(),
-            applying_since: Mutex::default(),
-            interpreter: Mutex::default(),
-            batch_observer: OnceLock::new(),
-            entry_observer: OnceLock::new(),
-        })
+        Arc::new(SharedState { next_due: AtomicI64::new(NEVER_DUE.0), ..SharedState::default() })
     }
 
     /// Reads the state, blocking while an entry is applied. For connection tasks. Keep it short, because apply waits.

@@ -7,9 +7,9 @@
 //! reply is built, and when an entry is applied.
 //! Called by: connection tasks, the apply task, the memory monitor.
 
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 
 use super::apply_pauses::ApplyPauses;
 use super::context::ServerContext;
+use super::memory::Gauge;
 use crate::host::allocator::{Allocator, ProcessMemory};
 use crate::host::budget::Budget;
 use crate::host::process;
@@ -47,17 +48,17 @@ pub(crate) struct NodeMemory {
     /// The memory ceiling after the last entry; 0 if there is none.
     pub(super) ceiling_bytes: AtomicUsize,
     /// Bytes of large replies that have not been written to their clients.
-    replies: Counter,
+    replies: Gauge,
     /// Sets of removed values that wait for the thread that frees them.
-    pub(crate) garbage: Counter,
+    pub(crate) garbage: Gauge,
     /// Captures of the state, which keep every value alive that has changed since.
-    pub(crate) captures: Counter,
+    pub(crate) captures: Gauge,
     /// Notified while apply waits for a streamed backup to give up its capture.
     pub(crate) abort_backups: Notify,
     /// The waits of apply for memory.
     pub(crate) pauses: ApplyPauses,
     /// Bytes that the archiver's uploads hold.
-    pub(crate) archiver: Counter,
+    pub(crate) archiver: Gauge,
     /// The memory limit of this process; 0 if it is unknown.
     limit_bytes: AtomicU64,
     /// The memory monitor's last measurements.
@@ -98,43 +99,6 @@ pub(crate) struct Measured {
     pub(crate) log_cache_bytes: AtomicU64,
 }
 
-/// A sum of amounts that are held.
-#[derive(Debug, Default)]
-pub(crate) struct Counter(Arc<AtomicUsize>);
-
-/// A value that counts in a [`Counter`] until it has been dropped.
-#[derive(Debug)]
-pub(crate) struct Counted<T> {
-    pub(crate) value: T,
-    _share: Share,
-}
-
-#[derive(Debug)]
-struct Share(Arc<AtomicUsize>, usize);
-
-impl Counter {
-    pub(crate) fn count<T>(&self, amount: usize, value: T) -> Counted<T> {
-        self.0.fetch_add(amount, Relaxed);
-        Counted { value, _share: Share(self.0.clone(), amount) }
-    }
-
-    pub(crate) fn get(&self) -> usize {
-        self.0.load(Relaxed)
-    }
-}
-
-impl Drop for Share {
-    fn drop(&mut self) {
-        self.0.fetch_sub(self.1, Relaxed);
-    }
-}
-
-impl AsRef<[u8]> for Counted<Bytes> {
-    fn as_ref(&self) -> &[u8] {
-        &self.value
-    }
-}
-
 impl Default for NodeMemory {
     fn default() -> NodeMemory {
         NodeMemory {
@@ -143,12 +107,12 @@ impl Default for NodeMemory {
             free_bytes: AtomicUsize::new(usize::MAX),
             data_bytes: AtomicUsize::new(0),
             scripts_bytes: AtomicUsize::new(0),
-            replies: Counter::default(),
-            garbage: Counter::default(),
-            captures: Counter::default(),
+            replies: Gauge::default(),
+            garbage: Gauge::default(),
+            captures: Gauge::default(),
             abort_backups: Notify::new(),
             pauses: ApplyPauses::default(),
-            archiver: Counter::default(),
+            archiver: Gauge::default(),
             limit_bytes: AtomicU64::new(0),
             measured: Measured::default(),
             last_purge: Mutex::default(),

@@ -74,7 +74,7 @@ impl Budget {
     }
 
     /// What connections without buffers may take even on a full node. It is less than the limit leaves above
-    /// [`Budget::pressure_bytes`], because they arrive before the data has made room.
+    /// [`Budget::pressure_bytes`], because they arrive before data has been evicted.
     pub(crate) fn connections_bytes(self) -> usize {
         self.limit_bytes / 16
     }

@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn incomplete_meminfo_gives_no_limit() {
         let found = machine_usage("MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:   150 kB\n", "")
-            .expect("figures");
+            .expect("a measurement");
         assert_eq!(found.percent(), 85);
         assert_eq!(machine_usage("MemTotal: 7 kB", ""), None);
     }

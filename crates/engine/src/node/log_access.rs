@@ -78,7 +78,8 @@ impl Node {
         self.inner.log_access.log_range().await
     }
 
-    /// Returns [encoded](crate::cluster_log::decode_entries) entries from the index `from` on, or none if that entry is not committed.
+    /// Returns [encoded](crate::cluster_log::decode_entries) entries from the index `from` on, or none if that entry is not
+    /// committed.
     ///
     /// # Errors
     /// `NotFound` if every node has purged the entry.
@@ -109,7 +110,7 @@ impl Node {
         }
     }
 
-    /// Releases the entries before `index`, which the archive has ([`Holds::is_archived`](crate::retained::Holds::is_archived)).
+    /// Releases the entries before `index`, which the archive has. See [`Holds`](crate::retained::Holds).
     pub fn set_unarchived(&self, index: u64) {
         if let Some(replication) = self.inner.replication.get() {
             replication.raft.set_unarchived(index);

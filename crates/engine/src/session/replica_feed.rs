@@ -27,7 +27,7 @@ use quorate_keyspace::{DbIndex, DrainOrder, Entry, Millis, Value};
 use quorate_resp::encode_request;
 use tokio::time::{Instant, timeout};
 
-use crate::clients::node_memory::Counted;
+use crate::clients::memory::Counted;
 use crate::clients::replicas::changes::Changed;
 use crate::clients::replicas::rdb_encoder::{CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource};
 use crate::clients::replicas::replica::{Replica, ReplicaState};

@@ -107,8 +107,8 @@ impl BlockedClients {
 
     /// Registers the client of a request that has blocked. A waiter without a client is abandoned.
     pub(crate) fn register(&self, ticket: Ticket, handle: Option<(BlockedClientHandle, Style)>) {
-        let Some((seat, style)) = handle else { return self.abandon(ticket) };
-        let BlockedClientHandle { client, wake: waker, .. } = seat;
+        let Some((handle, style)) = handle else { return self.abandon(ticket) };
+        let BlockedClientHandle { client, wake: waker, .. } = handle;
         // A closing session drops its receiver and then reads the ticket, so at least one side sees the other.
         client.ticket.store(ticket.0, Ordering::SeqCst);
         let blocked = BlockedClient { style, client, wake: waker };

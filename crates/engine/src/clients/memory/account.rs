@@ -44,7 +44,7 @@ pub struct ClientAccount {
     fixed: Option<Box<[Charge; 2]>>,
 }
 
-/// The figures of one client, for any task to read.
+/// The memory use of one client, for any task to read.
 #[derive(Debug)]
 pub(crate) struct ClientUsage {
     pub(crate) node: Arc<ClientMemory>,

@@ -29,7 +29,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const SETTING: &str = "maxmemory-clients";
 const SHARE: &str = "the clients' share of the memory limit";
 
-/// A client's figures at the start of a pass.
+/// A client's memory use at the start of a pass.
 struct Consumer {
     client: Arc<ConnectedClient>,
     /// `tot-mem` without `spare_bytes`.
@@ -104,7 +104,7 @@ impl ClientMemory {
 
     fn run_pass(&self, registry: &ClientRegistry, log: &mut EvictionLog) {
         let (setting, limit) = (self.setting_bytes.load(Relaxed), self.buffer_bytes_max());
-        // Memory that is allocated later may belong to a client whose figures this pass has already read.
+        // Memory that is allocated later may belong to a client whose usage this pass has already read.
         let bytes_at_start = self.buffers.get();
         let buffers = || self.buffers.get().min(bytes_at_start);
         // Memory in the total that is no reason to evict, mostly because it is about to be freed.

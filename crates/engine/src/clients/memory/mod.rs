@@ -71,10 +71,11 @@ struct EvictionLog {
     suppressed: u64,
 }
 
+/// A sum of amounts that are held.
 #[derive(Debug, Default)]
-struct Gauge(Arc<AtomicUsize>);
+pub(crate) struct Gauge(Arc<AtomicUsize>);
 
-/// An amount that counts in a part of the total until it is dropped.
+/// An amount that counts in a [`Gauge`] until it is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Charge {
     gauge: Arc<AtomicUsize>,
@@ -85,8 +86,10 @@ pub(crate) struct Charge {
 #[derive(Debug, Clone)]
 pub(crate) struct SharedPush(pub(super) Bytes);
 
-struct CountedChunk {
-    chunk: Bytes,
+/// A value that counts in a [`Gauge`] until it has been dropped.
+#[derive(Debug)]
+pub(crate) struct Counted<T> {
+    pub(crate) value: T,
     _charge: Charge,
 }
 
@@ -138,7 +141,7 @@ impl ClientMemory {
         self.setting_bytes.store(bytes, Relaxed);
     }
 
-    /// The fixed cost of all connections. Unlike buffers, it lasts, so the data makes room for it.
+    /// The fixed cost of all connections. Unlike buffers, it lasts, so it reduces the memory for data.
     pub(crate) fn connections_bytes(&self) -> usize {
         self.connections.get()
     }
@@ -186,8 +189,7 @@ impl ClientMemory {
     }
 
     fn count_chunk(&self, chunk: Bytes) -> Bytes {
-        let charge = self.buffers.charge(chunk.len() + CHUNK_OVERHEAD_BYTES);
-        Bytes::from_owner(CountedChunk { chunk, _charge: charge })
+        Bytes::from_owner(self.buffers.count(chunk.len() + CHUNK_OVERHEAD_BYTES, chunk))
     }
 
     fn share(&self) -> usize {
@@ -206,7 +208,11 @@ impl ClientMemory {
 }
 
 impl Gauge {
-    fn get(&self) -> usize {
+    pub(crate) fn count<T>(&self, amount: usize, value: T) -> Counted<T> {
+        Counted { value, _charge: self.charge(amount) }
+    }
+
+    pub(crate) fn get(&self) -> usize {
         self.0.load(Relaxed)
     }
 
@@ -238,8 +244,8 @@ impl Drop for Charge {
     }
 }
 
-impl AsRef<[u8]> for CountedChunk {
+impl AsRef<[u8]> for Counted<Bytes> {
     fn as_ref(&self) -> &[u8] {
-        &self.chunk
+        &self.value
     }
 }

@@ -111,7 +111,7 @@ impl Monitor {
         if self.overheads.len() == LASTING_SAMPLES {
             self.overheads.pop_front();
         }
-        // An upload starts whatever else is in memory, so the data leaves room for it.
+        // An upload starts whatever else is in memory, so its memory is reserved.
         let lasting = usage.used.saturating_sub(passing) as usize + memory.archiver_reserve_bytes();
         self.overheads.push_back(lasting.saturating_sub(stored));
         let overhead = self.overheads.iter().copied().min().unwrap_or(0);

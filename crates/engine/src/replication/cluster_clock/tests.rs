@@ -327,7 +327,7 @@ async fn read_times_stay_valid_when_the_level_is_raised() {
     for count in 1..=20 {
         cluster.step(count).await;
     }
-    assert!(cluster.published > cluster.applied, "barriers were ahead of the timestamps");
+    assert!(cluster.published > cluster.applied, "read times were ahead of the timestamps");
     cluster.of(1).time.end_legacy_reads();
     cluster.expiry_by_log = true;
     let time = cluster.of(1).time.read_time(1, || cluster.applied).expect("it leads");

@@ -30,21 +30,21 @@ fn restored(stream: &[u8]) -> Vec<(String, String)> {
 
 #[tokio::test]
 async fn a_database_that_the_replica_may_lack_ends_its_stream() {
-    let solo = Arc::<InMemoryBackend>::default();
-    solo.configure(&[("databases", "64")]);
-    let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
+    let node = Arc::<InMemoryBackend>::default();
+    node.configure(&[("databases", "64")]);
+    let mut session = Session::new(Arc::clone(&node), ClientOrigin::default());
     let requests = [vec!["SELECT", "20"], vec!["SET", "a", "1"]];
     let _ = session.execute(&mut requests.map(Request::from_args).into()).await;
 
-    let followers = &solo.context().replicas;
-    let stream = Stream::new(followers.subscribe(), solo.with_state(|state| state.scripts.clone()));
-    followers.record_changes(&[(
+    let replicas = &node.context().replicas;
+    let stream = Stream::new(replicas.subscribe(), node.with_state(|state| state.scripts.clone()));
+    replicas.record_changes(&[(
         DbIndex::new(20).expect("there are more"),
         Changes { all: true, keys: Vec::new() },
     )]);
-    let client = solo.context().clients.register(ClientOrigin::default());
+    let client = node.context().clients.register(ClientOrigin::default());
     let mut feed = Feed {
-        backend: Arc::clone(&solo),
+        backend: Arc::clone(&node),
         client: client.handle(),
         replica: Arc::new(Replica::new("a".to_owned(), 1)),
         stream,
@@ -59,14 +59,14 @@ async fn a_database_that_the_replica_may_lack_ends_its_stream() {
 
 #[tokio::test]
 async fn a_stalled_full_sync_can_be_aborted() {
-    let solo = Arc::<InMemoryBackend>::default();
-    let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
+    let node = Arc::<InMemoryBackend>::default();
+    let mut session = Session::new(Arc::clone(&node), ClientOrigin::default());
     // Incompressible, and larger than the window.
     let value: String = (0..WINDOW_BYTES / 10).map(|_| random_id()).collect();
     let _ = session.execute(&mut [Request::from_args(["SET", "a", &value])].into()).await;
-    assert!(!solo.context().abort_full_syncs());
+    assert!(!node.context().abort_full_syncs());
 
-    let client = solo.context().clients.register(ClientOrigin::default());
+    let client = node.context().clients.register(ClientOrigin::default());
     let replica = Arc::new(Replica::new("a".to_owned(), 1));
     let request =
         SyncRequest { is_psync: true, supports_eof_mark: true, rdb_only: false, parts: RdbParts::ALL };
@@ -74,31 +74,31 @@ async fn a_stalled_full_sync_can_be_aborted() {
         while client.unread_bytes() < WINDOW_BYTES {
             tokio::task::yield_now().await;
         }
-        assert!(solo.context().client_bytes() >= WINDOW_BYTES);
-        assert!(solo.context().abort_full_syncs());
+        assert!(node.context().client_bytes() >= WINDOW_BYTES);
+        assert!(node.context().abort_full_syncs());
     };
-    tokio::join!(feed(Arc::clone(&solo), client.handle(), Arc::clone(&replica), request, None), abort);
+    tokio::join!(feed(Arc::clone(&node), client.handle(), Arc::clone(&replica), request, None), abort);
     assert!(client.is_killed() && !replica.holds_capture.load(Relaxed));
     drop(client);
-    assert_eq!((solo.context().abort_full_syncs(), solo.context().client_bytes()), (false, 0));
+    assert_eq!((node.context().abort_full_syncs(), node.context().client_bytes()), (false, 0));
 }
 
 #[tokio::test]
 async fn a_round_after_an_interrupted_one_selects_its_database_again() {
-    let solo = Arc::<InMemoryBackend>::default();
-    let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
+    let node = Arc::<InMemoryBackend>::default();
+    let mut session = Session::new(Arc::clone(&node), ClientOrigin::default());
     let value = "v".repeat(2 * CHUNK_BYTES);
     let requests = [vec!["SELECT", "5"], vec!["SET", "a", &value], vec!["SET", "b", &value]];
     let _ = session.execute(&mut requests.map(Request::from_args).into()).await;
 
-    let followers = &solo.context().replicas;
+    let replicas = &node.context().replicas;
     let keys = vec![(*b"a").into(), (*b"b").into()];
-    let stream = Stream::new(followers.subscribe(), solo.with_state(|state| state.scripts.clone()));
-    followers.record_changes(&[(DbIndex::new(5).expect("there are more"), Changes { all: false, keys })]);
-    let connect = || solo.context().clients.register(ClientOrigin::default());
+    let stream = Stream::new(replicas.subscribe(), node.with_state(|state| state.scripts.clone()));
+    replicas.record_changes(&[(DbIndex::new(5).expect("there are more"), Changes { all: false, keys })]);
+    let connect = || node.context().clients.register(ClientOrigin::default());
     let gone = connect().handle();
     let mut feed = Feed {
-        backend: Arc::clone(&solo),
+        backend: Arc::clone(&node),
         client: gone,
         replica: Arc::new(Replica::new("a".to_owned(), 1)),
         stream,

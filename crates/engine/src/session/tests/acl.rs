@@ -6,12 +6,12 @@ use super::{InMemoryBackend, TestClient, check};
 use crate::session::Backend;
 
 /// A connection of a user with these rules.
-async fn user(solo: &Arc<InMemoryBackend>, name: &str, rules: &str) -> TestClient {
-    let mut admin = TestClient::to(solo);
+async fn user(node: &Arc<InMemoryBackend>, name: &str, rules: &str) -> TestClient {
+    let mut admin = TestClient::to(node);
     assert_eq!(admin.run(&format!("ACL SETUSER {name} on nopass {rules}")).await, "+OK|");
-    let mut talk = TestClient::to(solo);
-    check(&mut talk, &[(&format!("AUTH {name} x"), "+OK|")]).await;
-    talk
+    let mut conn = TestClient::to(node);
+    check(&mut conn, &[(&format!("AUTH {name} x"), "+OK|")]).await;
+    conn
 }
 
 fn no_command(user: &str, command: &str) -> String {
@@ -23,9 +23,9 @@ const NO_CHANNEL: &str = "-NOPERM No permissions to access a channel|";
 
 #[tokio::test]
 async fn requests_are_checked_before_they_run() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk =
-        user(&solo, "ann", "~a:* %R~r:* &news +@all -flushall -config|set -select +select|1").await;
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn =
+        user(&node, "ann", "~a:* %R~r:* &news +@all -flushall -config|set -select +select|1").await;
     let cases = [
         ("ACL WHOAMI", "$3|ann|"),
         ("SET a:1 x\nGET a:1", "+OK|$1|x|"),
@@ -47,24 +47,24 @@ async fn requests_are_checked_before_they_run() {
         ("HELLO 2 AUTH default x\nFLUSHALL", "*14|"),
     ];
     for (request, expected) in &cases[..cases.len() - 1] {
-        assert_eq!(talk.run(request).await, *expected, "{request}");
+        assert_eq!(conn.run(request).await, *expected, "{request}");
     }
-    let greeted = talk.run(cases[cases.len() - 1].0).await;
+    let greeted = conn.run(cases[cases.len() - 1].0).await;
     assert!(greeted.starts_with("*14|") && greeted.ends_with("+OK|"), "{greeted}");
-    check(&mut talk, &[("RESET", "+RESET|"), ("ACL WHOAMI", "$7|default|")]).await;
+    check(&mut conn, &[("RESET", "+RESET|"), ("ACL WHOAMI", "$7|default|")]).await;
 }
 
 #[tokio::test]
 async fn a_change_holds_for_the_next_request_of_every_connection() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = user(&solo, "ann", "allkeys +@all").await;
-    let mut other = TestClient::to(&solo);
-    check(&mut talk, &[("SET k v", "+OK|")]).await;
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = user(&node, "ann", "allkeys +@all").await;
+    let mut other = TestClient::to(&node);
+    check(&mut conn, &[("SET k v", "+OK|")]).await;
     check(&mut other, &[("ACL SETUSER ann -set", "+OK|")]).await;
-    check(&mut talk, &[("SET k v", &no_command("ann", "set"))]).await;
+    check(&mut conn, &[("SET k v", &no_command("ann", "set"))]).await;
     // Within one pipeline as well.
     let expected = format!("+OK|{}", no_command("ann", "get"));
-    check(&mut talk, &[("ACL SETUSER ann -get\nGET k", &expected)]).await;
+    check(&mut conn, &[("ACL SETUSER ann -get\nGET k", &expected)]).await;
     check(
         &mut other,
         &[
@@ -73,20 +73,20 @@ async fn a_change_holds_for_the_next_request_of_every_connection() {
         ],
     )
     .await;
-    check(&mut talk, &[("PING", "+PONG|")]).await;
+    check(&mut conn, &[("PING", "+PONG|")]).await;
 }
 
 #[tokio::test]
 async fn the_default_user_can_be_locked() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut admin = user(&solo, "admin", "allkeys allchannels +@all").await;
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut admin = user(&node, "admin", "allkeys allchannels +@all").await;
     check(&mut admin, &[("ACL SETUSER default off", "+OK|")]).await;
-    let mut talk = TestClient::to(&solo);
-    check(&mut talk, &[("PING", "-NOAUTH Authentication required.|")]).await;
+    let mut conn = TestClient::to(&node);
+    check(&mut conn, &[("PING", "-NOAUTH Authentication required.|")]).await;
     check(&mut admin, &[("ACL SETUSER default on -@all", "+OK|")]).await;
-    let mut talk = TestClient::to(&solo);
+    let mut conn = TestClient::to(&node);
     check(
-        &mut talk,
+        &mut conn,
         &[("PING", &no_command("default", "ping")), ("AUTH admin x", "+OK|"), ("PING", "+PONG|")],
     )
     .await;
@@ -99,33 +99,33 @@ async fn the_default_user_can_be_locked() {
 
 #[tokio::test]
 async fn transactions_are_checked_when_they_are_queued_and_when_they_run() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = user(&solo, "ann", "~a:* +@all -incr").await;
-    let mut other = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = user(&node, "ann", "~a:* +@all -incr").await;
+    let mut other = TestClient::to(&node);
     let queued = format!(
         "+OK|+QUEUED|{}-EXECABORT Transaction discarded because of previous errors.|",
         no_command("ann", "incr")
     );
-    check(&mut talk, &[("MULTI\nGET a:1\nINCR a:1\nEXEC", &queued)]).await;
-    check(&mut talk, &[("MULTI\nSET a:1 x\nGET a:1\nPING", "+OK|+QUEUED|+QUEUED|+QUEUED|")]).await;
+    check(&mut conn, &[("MULTI\nGET a:1\nINCR a:1\nEXEC", &queued)]).await;
+    check(&mut conn, &[("MULTI\nSET a:1 x\nGET a:1\nPING", "+OK|+QUEUED|+QUEUED|+QUEUED|")]).await;
     check(&mut other, &[("ACL SETUSER ann -set -ping", "+OK|")]).await;
     let changed = "-NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This \
                    command is no longer allowed for the following reason: no permission to execute the command or \
                    subcommand|";
-    check(&mut talk, &[("EXEC", &format!("*3|{changed}$-1|{changed}"))]).await;
+    check(&mut conn, &[("EXEC", &format!("*3|{changed}$-1|{changed}"))]).await;
     let log = other.run("ACL LOG 1").await;
     assert!(log.contains("|$7|context|$5|multi|") && log.contains("|$6|object|$4|ping|"), "{log}");
 }
 
 #[tokio::test]
 async fn scripts_are_checked_call_by_call() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = user(&solo, "ann", "~a:* +@all -incr").await;
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = user(&node, "ann", "~a:* +@all -incr").await;
     let mut raw = async |args: &[&str]| {
         let request = quorate_resp::Request::from_args(args.iter().copied());
         let mut requests = std::collections::VecDeque::from([request]);
-        let _ = talk.session.execute(&mut requests).await;
-        String::from_utf8_lossy(&talk.session.take_output().concat()).replace("\r\n", "|")
+        let _ = conn.session.execute(&mut requests).await;
+        String::from_utf8_lossy(&conn.session.take_output().concat()).replace("\r\n", "|")
     };
     for eval in ["EVAL", "EVAL_RO"] {
         let reply = raw(&[eval, "return redis.pcall('get', 'b').err", "0"]).await;
@@ -148,7 +148,7 @@ async fn scripts_are_checked_call_by_call() {
             .await
             .contains("GET option of SORT denied")
     );
-    let mut other = TestClient::to(&solo);
+    let mut other = TestClient::to(&node);
     let log = other.run("ACL LOG").await;
     assert!(log.contains("|$7|context|$3|lua|") && log.contains("|$6|object|$4|incr|"), "{log}");
     assert!(log.contains("user=ann"), "the client is known: {log}");
@@ -158,28 +158,28 @@ async fn scripts_are_checked_call_by_call() {
 
 #[tokio::test]
 async fn connections_of_a_deleted_user_end() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = user(&solo, "ann", "allkeys +@all").await;
-    let mut bob = user(&solo, "bob", "+@all").await;
-    let mut other = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = user(&node, "ann", "allkeys +@all").await;
+    let mut bob = user(&node, "bob", "+@all").await;
+    let mut other = TestClient::to(&node);
     check(&mut other, &[("ACL DELUSER ann", ":1|")]).await;
-    assert!(talk.session.client().is_killed());
+    assert!(conn.session.client().is_killed());
     assert!(!other.run("CLIENT LIST").await.contains("user=ann"));
     // A user that deletes itself gets its reply first. A new user with the same name is a different user.
     check(&mut bob, &[("ACL DELUSER bob\nPING", ":1|")]).await;
     assert!(bob.closed);
-    let mut again = user(&solo, "ann", "allkeys +@all").await;
+    let mut again = user(&node, "ann", "allkeys +@all").await;
     check(&mut again, &[("PING", "+PONG|")]).await;
     check(&mut other, &[("ACL DELUSER ann\nACL SETUSER ann on nopass +@all", ":1|+OK|")]).await;
     assert!(again.session.client().is_killed());
-    talk.run("PING").await;
-    assert!(talk.closed);
+    conn.run("PING").await;
+    assert!(conn.closed);
 }
 
 #[tokio::test]
 async fn a_subscriber_that_loses_channel_access_is_disconnected() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut other = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut other = TestClient::to(&node);
     for (rules, request, next, ends) in [
         ("&foo:1", "SUBSCRIBE foo:1", "resetchannels", true),
         ("&bar:*", "PSUBSCRIBE bar:*", "resetchannels", true),
@@ -189,21 +189,21 @@ async fn a_subscriber_that_loses_channel_access_is_disconnected() {
         ("&foo:1 &bar:*", "SUBSCRIBE foo:1", "resetchannels &foo:*", false),
         ("&foo:1", "SUBSCRIBE foo:1", "allchannels", false),
     ] {
-        let mut talk = user(&solo, "ann", &format!("reset on nopass +@all {rules}")).await;
-        talk.run(request).await;
+        let mut conn = user(&node, "ann", &format!("reset on nopass +@all {rules}")).await;
+        conn.run(request).await;
         check(&mut other, &[(&format!("ACL SETUSER ann {next}"), "+OK|")]).await;
-        assert_eq!(talk.session.client().is_killed(), ends, "{rules} {next}");
+        assert_eq!(conn.session.client().is_killed(), ends, "{rules} {next}");
     }
 }
 
 #[tokio::test]
 async fn denials_are_logged_and_counted() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = user(&solo, "ann", "~a +get &c +publish +auth").await;
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = user(&node, "ann", "~a +get &c +publish +auth").await;
     for request in ["SET a x", "SET a x", "GET b", "PUBLISH d x", "AUTH ann x y", "AUTH nobody secret"] {
-        assert!(talk.run(request).await.starts_with('-'), "{request}");
+        assert!(conn.run(request).await.starts_with('-'), "{request}");
     }
-    let mut other = TestClient::to(&solo);
+    let mut other = TestClient::to(&node);
     let log = other.run("ACL LOG").await;
     for part in [
         "|$6|reason|$4|auth|$7|context|$8|toplevel|$6|object|$4|AUTH|$8|username|$6|nobody|",
@@ -235,26 +235,26 @@ async fn denials_are_logged_and_counted() {
     let password = other.text("ACL GENPASS").await;
     assert!(password.trim().len() == 64 && password != other.text("ACL GENPASS").await);
     assert_eq!(other.text("ACL GENPASS 5").await.trim().len(), 2);
-    assert_eq!(solo.context().clients.len(), 2);
+    assert_eq!(node.context().clients.len(), 2);
 }
 
 #[tokio::test]
 async fn clients_are_known_by_their_users() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = user(&solo, "ann", "+@all").await;
-    assert!(talk.text("CLIENT INFO").await.contains(" user=ann "));
-    let mut other = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = user(&node, "ann", "+@all").await;
+    assert!(conn.text("CLIENT INFO").await.contains(" user=ann "));
+    let mut other = TestClient::to(&node);
     check(
         &mut other,
         &[("CLIENT KILL USER nobody", "-ERR No such user 'nobody'|"), ("CLIENT KILL USER ann", ":1|")],
     )
     .await;
-    assert!(talk.session.client().is_killed());
+    assert!(conn.session.client().is_killed());
 }
 
 #[tokio::test]
 async fn hashed_passwords_work_and_errors_quote_them_as_typed() {
-    let mut talk = TestClient::to(&Arc::default());
+    let mut conn = TestClient::to(&Arc::default());
     let missing = "-ERR Error in ACL SETUSER modifier '<three': The password you are trying to remove from the user \
                    does not exist|";
     let cases = [
@@ -267,5 +267,5 @@ async fn hashed_passwords_work_and_errors_quote_them_as_typed() {
         ("AUTH ann one", "-WRONGPASS invalid username-password pair or user is disabled.|"),
         ("AUTH ann two\nAUTH ann four", "+OK|+OK|"),
     ];
-    check(&mut talk, &cases).await;
+    check(&mut conn, &cases).await;
 }

@@ -7,14 +7,14 @@ use super::TestClient;
 use crate::session::{Backend, InMemoryBackend};
 
 /// Runs a pipeline on a new connection, in the background.
-fn spawn_client(solo: &Arc<InMemoryBackend>, pipeline: &'static str) -> tokio::task::JoinHandle<String> {
-    let mut talk = TestClient::to(solo);
-    tokio::spawn(async move { talk.run(pipeline).await })
+fn spawn_client(node: &Arc<InMemoryBackend>, pipeline: &'static str) -> tokio::task::JoinHandle<String> {
+    let mut conn = TestClient::to(node);
+    tokio::spawn(async move { conn.run(pipeline).await })
 }
 
 /// Yields until exactly this many clients are blocked.
-async fn until_blocked(solo: &Arc<InMemoryBackend>, wanted: usize) {
-    let blocked = || solo.context().clients.all().iter().filter(|client| client.is_blocked()).count();
+async fn until_blocked(node: &Arc<InMemoryBackend>, wanted: usize) {
+    let blocked = || node.context().clients.all().iter().filter(|client| client.is_blocked()).count();
     while blocked() != wanted {
         tokio::task::yield_now().await;
     }
@@ -22,71 +22,71 @@ async fn until_blocked(solo: &Arc<InMemoryBackend>, wanted: usize) {
 
 #[tokio::test]
 async fn blocked_clients_are_served_in_order() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let first = spawn_client(&solo, "BLPOP none queue 0\nLLEN queue");
-    until_blocked(&solo, 1).await;
-    let second = spawn_client(&solo, "BLMOVE queue other LEFT RIGHT 0");
-    until_blocked(&solo, 2).await;
-    let third = spawn_client(&solo, "BZPOPMIN scores 0");
-    until_blocked(&solo, 3).await;
-    let mut talk = TestClient::to(&solo);
-    assert!(talk.text("INFO clients").await.contains("blocked_clients:3\n"));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let first = spawn_client(&node, "BLPOP none queue 0\nLLEN queue");
+    until_blocked(&node, 1).await;
+    let second = spawn_client(&node, "BLMOVE queue other LEFT RIGHT 0");
+    until_blocked(&node, 2).await;
+    let third = spawn_client(&node, "BZPOPMIN scores 0");
+    until_blocked(&node, 3).await;
+    let mut conn = TestClient::to(&node);
+    assert!(conn.text("INFO clients").await.contains("blocked_clients:3\n"));
     // `none`, `queue` and `scores`.
-    assert!(talk.text("INFO clients").await.contains("total_blocking_keys:3\n"));
-    assert_eq!(talk.run("RPUSH queue a b c\nZADD scores 1 m").await, ":3|:1|");
+    assert!(conn.text("INFO clients").await.contains("total_blocking_keys:3\n"));
+    assert_eq!(conn.run("RPUSH queue a b c\nZADD scores 1 m").await, ":3|:1|");
     assert_eq!(first.await.expect("it ends"), "*2|$5|queue|$1|a|:1|");
     assert_eq!(second.await.expect("it ends"), "$1|b|");
     assert_eq!(third.await.expect("it ends"), "*3|$6|scores|$1|m|$1|1|");
-    assert_eq!(talk.run("LRANGE queue 0 -1\nLRANGE other 0 -1").await, "*1|$1|c|*1|$1|b|");
+    assert_eq!(conn.run("LRANGE queue 0 -1\nLRANGE other 0 -1").await, "*1|$1|c|*1|$1|b|");
 }
 
 #[tokio::test]
 async fn blocking_ends_by_timeout_unblock_or_disconnect() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = TestClient::to(&solo);
-    let late = spawn_client(&solo, "BLPOP queue 0.01");
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = TestClient::to(&node);
+    let late = spawn_client(&node, "BLPOP queue 0.01");
     while !late.is_finished() {
         // As the leader of a cluster does by itself.
-        solo.tick();
+        node.tick();
         tokio::task::yield_now().await;
     }
     assert_eq!(late.await.expect("it ends"), "*-1|");
 
-    let ended = spawn_client(&solo, "BLPOP queue 0");
-    until_blocked(&solo, 1).await;
-    let clients = solo.context().clients.all();
+    let ended = spawn_client(&node, "BLPOP queue 0");
+    until_blocked(&node, 1).await;
+    let clients = node.context().clients.all();
     let id = clients.iter().find(|client| client.is_blocked()).expect("one that waits").id;
-    assert_eq!(talk.run(&format!("CLIENT UNBLOCK {id} ERROR\nCLIENT UNBLOCK {id}")).await, ":1|:0|");
+    assert_eq!(conn.run(&format!("CLIENT UNBLOCK {id} ERROR\nCLIENT UNBLOCK {id}")).await, ":1|:0|");
     assert_eq!(ended.await.expect("it ends"), "-UNBLOCKED client unblocked via CLIENT UNBLOCK|");
 
-    let gone = spawn_client(&solo, "BLPOP queue 0");
-    until_blocked(&solo, 1).await;
+    let gone = spawn_client(&node, "BLPOP queue 0");
+    until_blocked(&node, 1).await;
     gone.abort();
     assert!(gone.await.expect_err("it was ended").is_cancelled());
-    assert_eq!(talk.run("RPUSH queue a\nLLEN queue").await, ":1|:1|");
+    assert_eq!(conn.run("RPUSH queue a\nLLEN queue").await, ":1|:1|");
 }
 
 #[tokio::test]
 async fn losing_access_to_a_key_unblocks_the_client() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = TestClient::to(&node);
     let rules = "ACL SETUSER ann on nopass ~a* +@all\nACL SETUSER bob on nopass ~* +@all";
-    assert_eq!(talk.run(rules).await, "+OK|+OK|");
+    assert_eq!(conn.run(rules).await, "+OK|+OK|");
     let waiting: Vec<_> = [
         "AUTH ann x\nBLPOP a:1 0\nPING",
         "AUTH ann x\nXREAD BLOCK 0 STREAMS a:2 $\nPING",
         "AUTH ann x\nBLPOP a:kept 0",
         "AUTH bob x\nBLPOP a:1 0",
     ]
-    .map(|pipeline| spawn_client(&solo, pipeline))
+    .map(|pipeline| spawn_client(&node, pipeline))
     .into();
-    until_blocked(&solo, 4).await;
+    until_blocked(&node, 4).await;
     // An added permission unblocks no client.
-    assert_eq!(talk.run("ACL SETUSER ann ~b*").await, "+OK|");
+    assert_eq!(conn.run("ACL SETUSER ann ~b*").await, "+OK|");
     tokio::task::yield_now().await;
-    assert_eq!(talk.run("ACL SETUSER ann resetkeys ~a:k*").await, "+OK|");
-    until_blocked(&solo, 2).await;
-    assert_eq!(talk.run("RPUSH a:1 x\nRPUSH a:kept y").await, ":1|:1|");
+    assert_eq!(conn.run("ACL SETUSER ann resetkeys ~a:k*").await, "+OK|");
+    until_blocked(&node, 2).await;
+    assert_eq!(conn.run("RPUSH a:1 x\nRPUSH a:kept y").await, ":1|:1|");
     let mut said = Vec::new();
     for wait in waiting {
         said.push(wait.await.expect("it ends"));
@@ -100,35 +100,35 @@ async fn losing_access_to_a_key_unblocks_the_client() {
 
 #[tokio::test]
 async fn a_reader_of_a_stream_waits_for_entries_and_keeps_track_of_it() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = TestClient::to(&solo);
-    let mut reader = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = TestClient::to(&node);
+    let mut reader = TestClient::to(&node);
     reader.run("HELLO 3\nCLIENT TRACKING ON").await;
     let reading = tokio::spawn(async move {
         let reply = reader.run("XREAD BLOCK 0 STREAMS s $").await;
         (reply, reader)
     });
-    until_blocked(&solo, 1).await;
-    assert_eq!(talk.run("XADD s 1-1 f v").await, "$3|1-1|");
+    until_blocked(&node, 1).await;
+    assert_eq!(conn.run("XADD s 1-1 f v").await, "$3|1-1|");
     let (reply, mut reader) = reading.await.expect("it ends");
     // The invalidation of the first, empty read precedes the reply with the new entry.
     assert_eq!(reply, ">2|$10|invalidate|*1|$1|s|%1|$1|s|*1|*2|$3|1-1|*2|$1|f|$1|v|");
     assert_eq!(reader.pushes(), "", "that change is not sent again, but a later one is");
-    talk.run("XADD s 2-1 f v").await;
+    conn.run("XADD s 2-1 f v").await;
     assert_eq!(reader.pushes(), ">2|$10|invalidate|*1|$1|s|");
-    assert_eq!(solo.context().stats.lookups.hits.load(Relaxed), 1, "what was not there yet is no hit");
+    assert_eq!(node.context().stats.lookups.hits.load(Relaxed), 1, "what was not there yet is no hit");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn client_unblock_reports_whether_it_won_the_race_with_a_write() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
+    let node: Arc<InMemoryBackend> = Arc::default();
     let mut outcomes = [0; 2];
     for round in 0..400 {
-        let mut reader = TestClient::to(&solo);
+        let mut reader = TestClient::to(&node);
         let id = reader.session.client.id;
         let reading = tokio::spawn(async move { reader.run("XREAD BLOCK 0 STREAMS s $").await });
-        until_blocked(&solo, 1).await;
-        let (mut writer, mut ender) = (TestClient::to(&solo), TestClient::to(&solo));
+        until_blocked(&node, 1).await;
+        let (mut writer, mut ender) = (TestClient::to(&node), TestClient::to(&node));
         let adding = tokio::spawn(async move { writer.run("XADD s * f v").await });
         let ended = ender.run(&format!("CLIENT UNBLOCK {id}")).await;
         adding.await.expect("it is added");
@@ -136,7 +136,7 @@ async fn client_unblock_reports_whether_it_won_the_race_with_a_write() {
         let is_ended = reply == "*-1|";
         assert_eq!(ended == ":1|", is_ended, "round {round}: {ended} {reply}");
         outcomes[usize::from(is_ended)] += 1;
-        until_blocked(&solo, 0).await;
+        until_blocked(&node, 0).await;
     }
     println!("read, ended: {outcomes:?}");
 }

@@ -8,7 +8,7 @@ use crate::session::InMemoryBackend;
 #[tokio::test]
 async fn names() {
     let bad = "-ERR Client names cannot contain spaces, newlines or special characters.|";
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let cases = [
         ("CLIENT GETNAME", "$-1|"),
         ("CLIENT SETNAME me", "+OK|"),
@@ -23,8 +23,8 @@ async fn names() {
         ("CLIENT SETINFO what x", "-ERR Unrecognized option 'what'|"),
         ("CLIENT NOSUCH", "-ERR unknown subcommand 'NOSUCH'. Try CLIENT HELP.|"),
     ];
-    check(&mut talk, &cases).await;
-    let info = talk.text("CLIENT INFO").await;
+    check(&mut conn, &cases).await;
+    let info = conn.text("CLIENT INFO").await;
     assert!(info.contains("id=1 addr=127.0.0.1:5000 laddr=127.0.0.1:6379 fd=9 name=me "), "{info}");
     assert!(
         info.contains(" cmd=client|info user=default redir=-1 resp=2 lib-name=lib lib-ver=1.2\n"),
@@ -34,8 +34,8 @@ async fn names() {
 
 #[tokio::test]
 async fn list() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, _two, _three) = (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, _two, _three) = (TestClient::to(&node), TestClient::to(&node), TestClient::to(&node));
     let ids = |list: String| -> Vec<u64> {
         let id = |line: &str| line.strip_prefix("id=")?.split(' ').next()?.parse().ok();
         list.lines().filter_map(id).collect()
@@ -55,8 +55,8 @@ async fn list() {
 
 #[tokio::test]
 async fn kill() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, two, three) = (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, two, three) = (TestClient::to(&node), TestClient::to(&node), TestClient::to(&node));
     let cases = [
         ("CLIENT KILL", "-ERR wrong number of arguments for 'client|kill' command|"),
         ("CLIENT KILL 1.2.3.4:5", "-ERR No such client|"),
@@ -80,7 +80,7 @@ async fn kill() {
     drop((two, three));
     assert_eq!(one.run("CLIENT KILL SKIPME no\nPING").await, ":1|");
     assert!(one.closed);
-    let mut four = TestClient::to(&solo);
+    let mut four = TestClient::to(&node);
     drop(one);
     assert_eq!(four.run("CLIENT KILL 127.0.0.1:5000").await, "+OK|");
     assert!(four.closed);
@@ -88,7 +88,7 @@ async fn kill() {
 
 #[tokio::test]
 async fn connection_flags_and_modes() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let cases = [
         ("CLIENT GETREDIR", ":-1|"),
         ("CLIENT TRACKINGINFO", "*6|$5|flags|*1|$3|off|$8|redirect|:-1|$8|prefixes|*0|"),
@@ -103,20 +103,20 @@ async fn connection_flags_and_modes() {
         ("CLIENT READMODE LEASE", "+OK|"),
         ("CLIENT READMODE SOME", "-ERR syntax error|"),
     ];
-    check(&mut talk, &cases).await;
-    assert!(talk.text("CLIENT INFO").await.contains(" flags=teT "));
+    check(&mut conn, &cases).await;
+    assert!(conn.text("CLIENT INFO").await.contains(" flags=teT "));
 }
 
 #[tokio::test]
 async fn info_has_the_fields_of_redis_7_4() {
-    let mut talk = TestClient::new();
-    let solo = talk.backend();
-    let (mut subscriber, mut greedy) = (TestClient::to(&solo), TestClient::to(&solo));
+    let mut conn = TestClient::new();
+    let node = conn.backend();
+    let (mut subscriber, mut greedy) = (TestClient::to(&node), TestClient::to(&node));
     subscriber.run("SUBSCRIBE news").await;
     greedy.session.protocol_error(&quorate_resp::ProtocolError::RequestTooBig);
     drop(greedy);
-    talk.run("HSET h f v\nHEXPIRE h 100 FIELDS 1 f\nWATCH a b a").await;
-    let info = talk.text("INFO").await;
+    conn.run("HSET h f v\nHEXPIRE h 100 FIELDS 1 f\nWATCH a b a").await;
+    let info = conn.text("INFO").await;
     for line in [
         "pubsub_clients:1",
         "watching_clients:1",
@@ -127,8 +127,8 @@ async fn info_has_the_fields_of_redis_7_4() {
     ] {
         assert!(info.lines().any(|found| found == line), "{line}: {info}");
     }
-    assert!(talk.text("CLIENT INFO").await.contains(" watch=2 "));
-    talk.run("UNWATCH\nCONFIG RESETSTAT").await;
-    let info = talk.text("INFO").await;
+    assert!(conn.text("CLIENT INFO").await.contains(" watch=2 "));
+    conn.run("UNWATCH\nCONFIG RESETSTAT").await;
+    let info = conn.text("INFO").await;
     assert!(info.contains("watching_clients:0") && info.contains("query_buffer_limit_disconnections:0"));
 }

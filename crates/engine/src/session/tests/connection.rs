@@ -25,14 +25,14 @@ async fn simple_commands() {
         ("CLUSTER INFO", "-ERR This instance has cluster support disabled|"),
         ("QUIT", "+OK|"),
     ];
-    let mut talk = TestClient::new();
-    check(&mut talk, &cases).await;
-    assert!(talk.closed);
+    let mut conn = TestClient::new();
+    check(&mut conn, &cases).await;
+    assert!(conn.closed);
 }
 
 #[tokio::test]
 async fn hello_chooses_the_protocol() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let resp2 = "*14|$6|server|$5|redis|$7|version|$5|7.4.0|$5|proto|:2|$2|id|:1|$4|mode|$10|standalone|\
                  $4|role|$6|master|$7|modules|*0|";
     let resp3 = resp2.replace("*14|", "%7|").replace(":2|", ":3|");
@@ -49,13 +49,13 @@ async fn hello_chooses_the_protocol() {
         ("CLIENT GETNAME", "$2|me|"),
         ("GET nothing", "$-1|"),
     ];
-    check(&mut talk, &cases).await;
+    check(&mut conn, &cases).await;
 }
 
 #[tokio::test]
 async fn a_password_is_required() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut early = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut early = TestClient::to(&node);
     let no_password = "-ERR AUTH <password> called without any password configured for the default user. Are you \
                        sure your configuration is correct?|";
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.|";
@@ -63,12 +63,12 @@ async fn a_password_is_required() {
     // A connection that was open before the password was set stays as it is.
     check(&mut early, &[("CONFIG SET requirepass secret", "+OK|"), ("GET a", "$-1|")]).await;
 
-    let mut talk = TestClient::to(&solo);
+    let mut conn = TestClient::to(&node);
     let no_auth = "-NOAUTH Authentication required.|";
     let hello = "-NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> \
                  <pass> option can be used to authenticate the client and select the RESP protocol version at the \
                  same time|";
-    assert!(talk.session.must_authenticate() && talk.session.limits().unauthenticated);
+    assert!(conn.session.must_authenticate() && conn.session.limits().unauthenticated);
     let cases = [
         ("GET a", no_auth),
         ("INFO", no_auth),
@@ -86,43 +86,43 @@ async fn a_password_is_required() {
         ("CONFIG SET requirepass other", "+OK|"),
         ("GET a", "$-1|"),
     ];
-    check(&mut talk, &cases).await;
-    assert!(!talk.session.limits().unauthenticated);
-    let mut late = TestClient::to(&solo);
+    check(&mut conn, &cases).await;
+    assert!(!conn.session.limits().unauthenticated);
+    let mut late = TestClient::to(&node);
     assert!(late.run("HELLO 3 AUTH default other SETNAME x").await.starts_with("%7|"));
     check(&mut late, &[("CLIENT GETNAME", "$1|x|")]).await;
     // Without a password, no client has to authenticate, including those already connected.
-    let mut waiting = TestClient::to(&solo);
+    let mut waiting = TestClient::to(&node);
     check(&mut waiting, &[("GET a", no_auth)]).await;
     late.run("CONFIG SET requirepass ").await;
-    solo.configure(&[("requirepass", "")]);
+    node.configure(&[("requirepass", "")]);
     check(&mut waiting, &[("GET a", "_|")].map(|(request, _)| (request, "$-1|"))).await;
 }
 
 #[tokio::test]
 async fn secrets_never_get_into_the_slow_log() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    solo.configure(&[("requirepass", "secret"), ("slowlog-log-slower-than", "0")]);
-    let mut talk = TestClient::to(&solo);
-    talk.run("AUTH secret").await;
-    talk.run("HELLO 3 AUTH default secret").await;
-    talk.run("GET a").await;
-    let log = talk.run("SLOWLOG GET").await;
+    let node: Arc<InMemoryBackend> = Arc::default();
+    node.configure(&[("requirepass", "secret"), ("slowlog-log-slower-than", "0")]);
+    let mut conn = TestClient::to(&node);
+    conn.run("AUTH secret").await;
+    conn.run("HELLO 3 AUTH default secret").await;
+    conn.run("GET a").await;
+    let log = conn.run("SLOWLOG GET").await;
     assert!(log.contains("GET") && !log.contains("secret"), "{log}");
     assert!(log.contains("|AUTH|$10|(redacted)|"), "{log}");
 }
 
 #[tokio::test]
 async fn reset_forgets_the_connection_state() {
-    let mut talk = TestClient::new();
-    talk.run("HELLO 3 SETNAME me\nSELECT 5\nSET a 1\nCLIENT NO-EVICT ON").await;
-    check(&mut talk, &[("RESET", "+RESET|"), ("GET a", "$-1|"), ("CLIENT GETNAME", "$-1|")]).await;
-    assert!(talk.text("CLIENT INFO").await.contains(" flags=N db=0 "));
+    let mut conn = TestClient::new();
+    conn.run("HELLO 3 SETNAME me\nSELECT 5\nSET a 1\nCLIENT NO-EVICT ON").await;
+    check(&mut conn, &[("RESET", "+RESET|"), ("GET a", "$-1|"), ("CLIENT GETNAME", "$-1|")]).await;
+    assert!(conn.text("CLIENT INFO").await.contains(" flags=N db=0 "));
 }
 
 #[tokio::test]
 async fn the_role_is_master_everywhere_unless_roles_are_shown() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
+    let node: Arc<InMemoryBackend> = Arc::default();
     let member = |id, resp: &str| MemberFacts {
         id,
         resp: resp.to_owned(),
@@ -138,42 +138,42 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
         members: vec![member(1, "a:7001"), member(2, "b:7002"), member(3, "[::1]:7003")],
         ..NodeFacts::default()
     };
-    solo.set_facts(facts.clone());
-    let mut talk = TestClient::to(&solo);
+    node.set_facts(facts.clone());
+    let mut conn = TestClient::to(&node);
     let master = "*3|$6|master|:0|*2|*3|$1|b|$4|7002|$1|7|*3|$3|::1|$4|7003|$1|7|";
     check(
-        &mut talk,
+        &mut conn,
         &[("ROLE", master), ("WAIT 2 0", ":2|"), ("WAIT 3 10", ":2|"), ("WAITAOF 1 2 0", "*2|:1|:2|")],
     )
     .await;
-    let info = talk.text("INFO replication").await;
+    let info = conn.text("INFO replication").await;
     assert!(
         info.contains("role:master\nconnected_slaves:2\nslave0:ip=b,port=7002,state=online,offset=7,lag=0\n"),
         "{info}"
     );
-    solo.set_facts(NodeFacts { show_roles: true, ..facts.clone() });
-    check(&mut talk, &[("ROLE", "*5|$5|slave|$1|b|:7002|$9|connected|:0|")]).await;
-    let info = talk.text("INFO replication").await;
+    node.set_facts(NodeFacts { show_roles: true, ..facts.clone() });
+    check(&mut conn, &[("ROLE", "*5|$5|slave|$1|b|:7002|$9|connected|:0|")]).await;
+    let info = conn.text("INFO replication").await;
     assert!(info.contains("role:slave\nmaster_host:b\nmaster_port:7002\nmaster_link_status:up\n"), "{info}");
-    assert!(talk.run("HELLO").await.contains("$4|role|$7|replica|"));
+    assert!(conn.run("HELLO").await.contains("$4|role|$7|replica|"));
 
     // During an election no node is the master; otherwise a client that queries all nodes would find several.
     for (last_leader, host, port) in [(Some(2), "b", "7002"), (Some(1), "", "0"), (None, "", "0")] {
-        solo.set_facts(NodeFacts { show_roles: true, leader: None, last_leader, ..facts.clone() });
+        node.set_facts(NodeFacts { show_roles: true, leader: None, last_leader, ..facts.clone() });
         let role = format!("*5|$5|slave|${}|{host}|:{port}|$7|connect|:0|", host.len());
-        check(&mut talk, &[("ROLE", &role)]).await;
-        let info = talk.text("INFO replication").await;
+        check(&mut conn, &[("ROLE", &role)]).await;
+        let info = conn.text("INFO replication").await;
         let lines = format!("role:slave\nmaster_host:{host}\nmaster_port:{port}\nmaster_link_status:down\n");
         assert!(info.contains(&lines), "{info}");
-        assert!(talk.run("HELLO").await.contains("$4|role|$7|replica|"));
+        assert!(conn.run("HELLO").await.contains("$4|role|$7|replica|"));
     }
-    solo.set_facts(NodeFacts { show_roles: true, leader: Some(1), ..facts });
-    assert!(talk.run("ROLE").await.starts_with("*3|$6|master|"));
+    node.set_facts(NodeFacts { show_roles: true, leader: Some(1), ..facts });
+    assert!(conn.run("ROLE").await.starts_with("*3|$6|master|"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_connects_during_startup_is_checked_against_the_later_users() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
+    let node: Arc<InMemoryBackend> = Arc::default();
     for (admission, refusal) in [
         (Admission::Loading, "-LOADING Redis is loading the dataset in memory|"),
         (
@@ -185,33 +185,33 @@ async fn a_client_that_connects_during_startup_is_checked_against_the_later_user
             "-CLUSTERDOWN This node has been removed from its cluster; connect to another one|",
         ),
     ] {
-        solo.configure(&[("requirepass", "")]);
-        solo.set_admission(admission);
-        let (mut early, mut reset) = (TestClient::to(&solo), TestClient::to(&solo));
+        node.configure(&[("requirepass", "")]);
+        node.set_admission(admission);
+        let (mut early, mut reset) = (TestClient::to(&node), TestClient::to(&node));
         let cases =
             [("GET a", refusal), ("CONFIG GET *", refusal), ("CLIENT LIST", refusal), ("MONITOR", refusal)];
         check(&mut early, &cases).await;
         for login in ["AUTH old", "AUTH default old", "HELLO 3 AUTH default old"] {
-            let mut client = TestClient::to(&solo);
+            let mut client = TestClient::to(&node);
             assert_eq!((client.run(login).await.as_str(), client.closed), ("", true), "{login}");
         }
         check(&mut reset, &[("RESET", "+RESET|"), ("GET a", refusal)]).await;
-        solo.configure(&[("requirepass", "new")]);
-        solo.set_admission(Admission::Open);
-        for talk in [&mut early, &mut reset] {
-            check(talk, &[("GET a", "-NOAUTH Authentication required.|"), ("AUTH new", "+OK|")]).await;
-            check(talk, &[("GET a", "$-1|")]).await;
+        node.configure(&[("requirepass", "new")]);
+        node.set_admission(Admission::Open);
+        for conn in [&mut early, &mut reset] {
+            check(conn, &[("GET a", "-NOAUTH Authentication required.|"), ("AUTH new", "+OK|")]).await;
+            check(conn, &[("GET a", "$-1|")]).await;
         }
     }
 
     // Clients identify themselves and poll `INFO` before they start.
-    solo.configure(&[("requirepass", "")]);
-    solo.set_admission(Admission::Loading);
-    let mut polite = TestClient::to(&solo);
+    node.configure(&[("requirepass", "")]);
+    node.set_admission(Admission::Loading);
+    let mut polite = TestClient::to(&node);
     check(&mut polite, &[("CLIENT SETNAME a", "+OK|"), ("SELECT 1", "+OK|"), ("ECHO a", "$1|a|")]).await;
     let info = polite.text("INFO").await;
     assert!(info.contains("\nloading:1\n") && !info.contains("Keyspace"), "{info}");
-    solo.set_admission(Admission::Removed);
+    node.set_admission(Admission::Removed);
     check(
         &mut polite,
         &[("INFO", "-CLUSTERDOWN This node has been removed from its cluster; connect to another one|")],
@@ -219,25 +219,25 @@ async fn a_client_that_connects_during_startup_is_checked_against_the_later_user
     .await;
 
     // Without a password, it is authenticated once the node serves, and a later password does not affect it.
-    solo.configure(&[("requirepass", "")]);
-    solo.set_admission(Admission::Loading);
-    let mut early = TestClient::to(&solo);
-    solo.set_admission(Admission::Open);
+    node.configure(&[("requirepass", "")]);
+    node.set_admission(Admission::Loading);
+    let mut early = TestClient::to(&node);
+    node.set_admission(Admission::Open);
     check(&mut early, &[("GET a", "$-1|")]).await;
-    solo.configure(&[("requirepass", "later")]);
+    node.configure(&[("requirepass", "later")]);
     check(&mut early, &[("GET a", "$-1|")]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_login_during_startup_waits_for_the_node() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    solo.configure(&[("requirepass", "old")]);
-    solo.set_admission(Admission::Loading);
-    let (mut right, mut wrong) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    node.configure(&[("requirepass", "old")]);
+    node.set_admission(Admission::Loading);
+    let (mut right, mut wrong) = (TestClient::to(&node), TestClient::to(&node));
     let settled = async {
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-        solo.configure(&[("requirepass", "new")]);
-        solo.set_admission(Admission::Open);
+        node.configure(&[("requirepass", "new")]);
+        node.set_admission(Admission::Open);
     };
     let (new, old, ()) = tokio::join!(right.run("HELLO 2 AUTH default new"), wrong.run("AUTH old"), settled);
     assert!(new.contains("|$5|redis|"), "{new}");
@@ -247,14 +247,14 @@ async fn a_login_during_startup_waits_for_the_node() {
 #[tokio::test]
 async fn select_follows_the_setting_databases() {
     const OUT_OF_RANGE: &str = "-ERR DB index is out of range|";
-    let mut talk = TestClient::new();
-    let mut admin = TestClient::to(&talk.backend());
+    let mut conn = TestClient::new();
+    let mut admin = TestClient::to(&conn.backend());
     // The commands of a transaction run in the database that its reply says.
-    let reply = talk.run("MULTI\nCONFIG SET databases 32\nSELECT 20\nSET a 1\nEXEC\nGET a").await;
+    let reply = conn.run("MULTI\nCONFIG SET databases 32\nSELECT 20\nSET a 1\nEXEC\nGET a").await;
     assert!(reply.ends_with(&format!("*3|+OK|{OUT_OF_RANGE}+OK|$1|1|")), "{reply}");
-    check(&mut talk, &[("SELECT 32", OUT_OF_RANGE), ("SELECT 31\nSET b 1", "+OK|+OK|")]).await;
+    check(&mut conn, &[("SELECT 32", OUT_OF_RANGE), ("SELECT 31\nSET b 1", "+OK|+OK|")]).await;
     assert!(admin.text("INFO keyspace").await.contains("db31:keys=1,"));
     check(&mut admin, &[("FLUSHALL\nCONFIG SET databases 16", "+OK|+OK|")]).await;
-    check(&mut talk, &[("SET b 2", OUT_OF_RANGE), ("GET b", "$-1|"), ("SELECT 0\nSET b 2", "+OK|+OK|")])
+    check(&mut conn, &[("SET b 2", OUT_OF_RANGE), ("GET b", "$-1|"), ("SELECT 0\nSET b 2", "+OK|+OK|")])
         .await;
 }

@@ -70,8 +70,8 @@ fn scripts_of_the_connection_group() {
         let path = script.expect("a script").path();
         let script = fs::read_to_string(&path).expect("a readable script");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let solo: Arc<InMemoryBackend> = Arc::default();
-        let mut client = Client { runtime, session: TestClient::to(&solo).session };
+        let node: Arc<InMemoryBackend> = Arc::default();
+        let mut client = Client { runtime, session: TestClient::to(&node).session };
         client.must(&["hello", "3"]);
         let actual = replay(&script, &mut client).expect("a valid script");
         let (mut request, mut differences) = ("", Vec::new());

@@ -51,9 +51,9 @@ impl Targets for FakeTarget {
             }
             assert_eq!(replies.len(), count);
             let meanwhile = self.meanwhile.lock().clone();
-            if let Some((solo, request)) = meanwhile {
+            if let Some((node, request)) = meanwhile {
                 // Use another session, since the migrating one is busy.
-                let mut other = Box::pin(async move { TestClient::to(&solo).run(request).await });
+                let mut other = Box::pin(async move { TestClient::to(&node).run(request).await });
                 assert!(!other.as_mut().await.starts_with('-'));
             }
             let lost = *self.lost.lock();
@@ -78,17 +78,17 @@ fn shown(request: &Request) -> String {
 }
 
 fn client_with_target(other: &Arc<FakeTarget>) -> TestClient {
-    let talk = TestClient::new();
-    talk.backend().context().set_migrate_targets(Arc::clone(other) as Arc<dyn Targets>);
-    talk
+    let conn = TestClient::new();
+    conn.backend().context().set_migrate_targets(Arc::clone(other) as Arc<dyn Targets>);
+    conn
 }
 
 #[tokio::test]
 async fn a_key_is_deleted_once_the_target_has_it() {
     let other = Arc::new(FakeTarget::default());
-    let mut talk = client_with_target(&other);
+    let mut conn = client_with_target(&other);
     check(
-        &mut talk,
+        &mut conn,
         &[
             ("MIGRATE h 1 a 0 100", "+NOKEY|"),
             ("SET a 1", "+OK|"),
@@ -102,92 +102,92 @@ async fn a_key_is_deleted_once_the_target_has_it() {
     )
     .await;
     let keys = ["MIGRATE", "h", "1", "", "0", "100", "REPLACE", "KEYS", "a", "b", "c", "b"];
-    assert_eq!(talk.send(VecDeque::from([Request::from_args(keys)])).await, "+OK|");
-    check(&mut talk, &[("EXISTS a b c", ":0|")]).await;
+    assert_eq!(conn.send(VecDeque::from([Request::from_args(keys)])).await, "+OK|");
+    check(&mut conn, &[("EXISTS a b c", ":0|")]).await;
     let expected = ["RESTORE a 0 v9", "RESTORE a 0 v9", "RESTORE b 0 v9 REPLACE", "RESTORE c 0 v9 REPLACE"];
     assert_eq!(*other.got.lock(), expected);
-    assert!(talk.text("INFO stats").await.contains("migrate_cached_sockets:7"));
+    assert!(conn.text("INFO stats").await.contains("migrate_cached_sockets:7"));
 }
 
 #[tokio::test]
 async fn keys_that_the_target_does_not_confirm_stay() {
     let other = Arc::new(FakeTarget::default());
-    let mut talk = client_with_target(&other);
-    talk.run("MSET a 1 b 1 c 1").await;
+    let mut conn = client_with_target(&other);
+    conn.run("MSET a 1 b 1 c 1").await;
     let all =
         || VecDeque::from([Request::from_args(["MIGRATE", "h", "1", "", "0", "9", "KEYS", "a", "b", "c"])]);
     other.errors.lock().extend(["", "BUSYKEY Target key name already exists.", "ERR later"]);
     let busy = "-ERR Target instance replied with error: BUSYKEY Target key name already exists.|";
-    assert_eq!(talk.send(all()).await, busy);
-    check(&mut talk, &[("EXISTS a", ":0|"), ("EXISTS b c", ":2|")]).await;
+    assert_eq!(conn.send(all()).await, busy);
+    check(&mut conn, &[("EXISTS a", ":0|"), ("EXISTS b c", ":2|")]).await;
     for (lost, text) in [
         (Lost::Reading, "-IOERR error or timeout reading to target instance|"),
         (Lost::Writing, "-IOERR error or timeout writing to target instance|"),
         (Lost::Connecting, "-IOERR error or timeout connecting to the client|"),
     ] {
-        talk.run("MSET b 1 c 1").await;
+        conn.run("MSET b 1 c 1").await;
         *other.lost.lock() = Some(lost);
-        assert_eq!(talk.send(all()).await, text);
-        check(&mut talk, &[("EXISTS b", ":0|"), ("EXISTS c", ":1|")]).await;
+        assert_eq!(conn.send(all()).await, text);
+        check(&mut conn, &[("EXISTS b", ":0|"), ("EXISTS c", ":1|")]).await;
     }
 }
 
 #[tokio::test]
 async fn a_key_that_changes_on_its_way_is_sent_again() {
     let other = Arc::new(FakeTarget::default());
-    let mut talk = client_with_target(&other);
-    talk.run("SET a 1").await;
-    *other.meanwhile.lock() = Some((talk.backend(), "INCR a"));
-    let reply = talk.run("MIGRATE h 1 a 0 100").await;
+    let mut conn = client_with_target(&other);
+    conn.run("SET a 1").await;
+    *other.meanwhile.lock() = Some((conn.backend(), "INCR a"));
+    let reply = conn.run("MIGRATE h 1 a 0 100").await;
     assert!(
         reply.starts_with("-ERR A key was modified during every transfer attempt and was not removed."),
         "{reply}"
     );
-    check(&mut talk, &[("GET a", "$2|17|")]).await;
+    check(&mut conn, &[("GET a", "$2|17|")]).await;
     let got = std::mem::take(&mut *other.got.lock());
     assert_eq!((got.len(), &got[0][..], &got[1][..]), (16, "RESTORE a 0 v9", "RESTORE a 0 v9 REPLACE"));
     // A change of another key does not matter.
-    *other.meanwhile.lock() = Some((talk.backend(), "INCR b"));
-    check(&mut talk, &[("MIGRATE h 1 a 0 100", "+OK|"), ("EXISTS a b", ":1|")]).await;
+    *other.meanwhile.lock() = Some((conn.backend(), "INCR b"));
+    check(&mut conn, &[("MIGRATE h 1 a 0 100", "+OK|"), ("EXISTS a b", ":1|")]).await;
     // It may be gone, too.
-    talk.run("SET a 1").await;
-    *other.meanwhile.lock() = Some((talk.backend(), "DEL a"));
+    conn.run("SET a 1").await;
+    *other.meanwhile.lock() = Some((conn.backend(), "DEL a"));
     let removed = "-ERR A key was deleted during the transfer. The target instance holds its previous value|";
-    check(&mut talk, &[("MIGRATE h 1 a 0 100", removed)]).await;
+    check(&mut conn, &[("MIGRATE h 1 a 0 100", removed)]).await;
 }
 
 #[tokio::test]
 async fn an_older_target_is_sent_streams_as_it_reads_them() {
     let other = Arc::new(FakeTarget::default());
-    let mut talk = client_with_target(&other);
-    talk.run("XADD a 1-1 f 1\nXADD b 1-1 f 1\nXGROUP CREATE b g 0").await;
+    let mut conn = client_with_target(&other);
+    conn.run("XADD a 1-1 f 1\nXADD b 1-1 f 1\nXGROUP CREATE b g 0").await;
     other.errors.lock().extend([TOO_NEW]);
     let both = ["MIGRATE", "h", "1", "", "0", "9", "KEYS", "a", "b"];
-    assert_eq!(talk.send(VecDeque::from([Request::from_args(both)])).await, "+OK|");
+    assert_eq!(conn.send(VecDeque::from([Request::from_args(both)])).await, "+OK|");
     assert_eq!(*other.got.lock(), ["RESTORE a 0 v10", "RESTORE b 0 v10", "RESTORE a 0 v9"]);
     // A stream with idempotent producers has one more encoding.
-    talk.run("XADD c IDMP p 1 * f 1").await;
+    conn.run("XADD c IDMP p 1 * f 1").await;
     other.got.lock().clear();
     other.errors.lock().extend([TOO_NEW, TOO_NEW]);
-    check(&mut talk, &[("MIGRATE h 1 c 0 100", "+OK|")]).await;
+    check(&mut conn, &[("MIGRATE h 1 c 0 100", "+OK|")]).await;
     assert_eq!(*other.got.lock(), ["RESTORE c 0 v13", "RESTORE c 0 v10", "RESTORE c 0 v9"]);
     // If the target accepts no encoding, the key stays and the client gets the error.
-    talk.run("XADD a 1-1 f 1").await;
+    conn.run("XADD a 1-1 f 1").await;
     other.errors.lock().extend([TOO_NEW, TOO_NEW]);
     let refused = format!("-ERR Target instance replied with error: {TOO_NEW}|");
-    check(&mut talk, &[("MIGRATE h 1 a 0 100", &refused), ("EXISTS a", ":1|")]).await;
+    check(&mut conn, &[("MIGRATE h 1 a 0 100", &refused), ("EXISTS a", ":1|")]).await;
 }
 
 #[tokio::test]
 async fn a_second_migrate_of_a_key_waits_and_finds_it_gone() {
     let other = Arc::new(FakeTarget::default());
     let mut first = client_with_target(&other);
-    let solo = first.backend();
+    let node = first.backend();
     first.run("SET a 1").await;
     let held = Arc::new(Notify::new());
     *other.held.lock() = Some(Arc::clone(&held));
     let first = tokio::spawn(async move { first.run("MIGRATE h 1 a 0 100 REPLACE").await });
-    let second = tokio::spawn(async move { TestClient::to(&solo).run("MIGRATE h 1 a 0 100 REPLACE").await });
+    let second = tokio::spawn(async move { TestClient::to(&node).run("MIGRATE h 1 a 0 100 REPLACE").await });
     // `Notify` stores one permit, so only the first send proceeds.
     held.notify_one();
     assert_eq!(first.await.expect("it ends"), "+OK|");
@@ -196,10 +196,10 @@ async fn a_second_migrate_of_a_key_waits_and_finds_it_gone() {
 
 #[tokio::test]
 async fn invalid_migrate_requests_are_rejected() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let syntax = "-ERR syntax error|";
     let integer = "-ERR value is not an integer or out of range|";
-    check(&mut talk, &[
+    check(&mut conn, &[
         ("MIGRATE h 1 a 0 100 NOW", syntax),
         ("MIGRATE h 1 a 0 100 AUTH", syntax),
         ("MIGRATE h 1 a 0 100 AUTH2 user", syntax),
@@ -235,15 +235,15 @@ impl Log for Level {
 
 #[tokio::test]
 async fn the_log_level_is_the_nodes_own() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let refused = |why| format!("-ERR CONFIG SET failed (possibly related to argument 'loglevel') - {why}|");
     let own_log = refused("logging is controlled by the application that embeds this node");
-    check(&mut talk, &[("CONFIG SET loglevel debug", &own_log)]).await;
-    talk.backend().context().set_log(Arc::new(Level(Mutex::new("warning"))));
+    check(&mut conn, &[("CONFIG SET loglevel debug", &own_log)]).await;
+    conn.backend().context().set_log(Arc::new(Level(Mutex::new("warning"))));
     let alone = refused("loglevel is a per-node setting; set it in a separate CONFIG SET");
     let words = refused("argument(s) must be one of the following: debug, verbose, notice, warning, nothing");
     check(
-        &mut talk,
+        &mut conn,
         &[
             ("CONFIG GET LogLevel", "*2|$8|LogLevel|$7|warning|"),
             ("SET a 1\nconfig set LogLevel Debug\nGET a", "+OK|+OK|$1|1|"),
@@ -258,5 +258,5 @@ async fn the_log_level_is_the_nodes_own() {
         ],
     )
     .await;
-    assert!(talk.text("INFO commandstats").await.contains("cmdstat_config|set:calls=4"), "they are counted");
+    assert!(conn.text("INFO commandstats").await.contains("cmdstat_config|set:calls=4"), "they are counted");
 }

@@ -100,8 +100,8 @@ async fn check(client: &mut TestClient, cases: &[(&str, &str)]) {
 #[test]
 fn a_session_can_be_run_on_any_thread() {
     fn is_send<T: Send>(_: &T) {}
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut session = Session::new(solo, ClientOrigin::default());
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut session = Session::new(node, ClientOrigin::default());
     let mut requests = VecDeque::new();
     is_send(&session);
     is_send(&session.execute(&mut requests));
@@ -109,9 +109,9 @@ fn a_session_can_be_run_on_any_thread() {
 
 #[tokio::test]
 async fn a_connection_leaves_the_registry_with_its_session() {
-    let talk = TestClient::new();
-    let solo = talk.backend();
-    assert_eq!(solo.context().clients.len(), 1);
-    drop(talk);
-    assert_eq!(solo.context().clients.len(), 0);
+    let conn = TestClient::new();
+    let node = conn.backend();
+    assert_eq!(node.context().clients.len(), 1);
+    drop(conn);
+    assert_eq!(node.context().clients.len(), 0);
 }

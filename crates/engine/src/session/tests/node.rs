@@ -10,9 +10,9 @@ use crate::session::{Backend, InMemoryBackend};
 
 #[tokio::test]
 async fn info_has_what_clients_read() {
-    let mut talk = TestClient::new();
-    talk.run("SET a 1\nSET b 1 EX 1000\nSELECT 3\nSET c 1").await;
-    let info = talk.text("INFO").await;
+    let mut conn = TestClient::new();
+    conn.run("SET a 1\nSET b 1 EX 1000\nSELECT 3\nSET c 1").await;
+    let info = conn.text("INFO").await;
     for line in [
         "# Server",
         "redis_version:7.4.0",
@@ -36,33 +36,33 @@ async fn info_has_what_clients_read() {
     }
     assert!(!info.contains("# Commandstats"));
     assert!(info.contains("\n\n# Clients\n"), "sections are apart");
-    let text = talk.text("INFO commandstats").await;
+    let text = conn.text("INFO commandstats").await;
     assert!(text.starts_with("# Commandstats\n") && text.contains("\ncmdstat_set:calls=3,"), "{text}");
-    assert_eq!(talk.text("INFO nosuchsection").await, "\n");
-    assert!(talk.run("HELLO 3\nINFO cluster").await.ends_with("=34|txt:# Cluster|cluster_enabled:0||"));
+    assert_eq!(conn.text("INFO nosuchsection").await, "\n");
+    assert!(conn.run("HELLO 3\nINFO cluster").await.ends_with("=34|txt:# Cluster|cluster_enabled:0||"));
 }
 
 #[tokio::test]
 async fn commands_that_tools_send_get_replies() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let replies = [
         ("MODULE LIST", "*0|"),
         ("MODULE LOAD /x.so", "-ERR Quorate does not support modules|"),
         ("REPLICAOF NO ONE", "+OK|"),
         ("slaveof no one", "+OK|"),
     ];
-    check(&mut talk, &replies).await;
-    assert!(talk.run("REPLICAOF 10.0.0.1 6379").await.starts_with("-ERR REPLICAOF is not supported"));
-    let cpu = talk.text("INFO cpu").await;
+    check(&mut conn, &replies).await;
+    assert!(conn.run("REPLICAOF 10.0.0.1 6379").await.starts_with("-ERR REPLICAOF is not supported"));
+    let cpu = conn.text("INFO cpu").await;
     assert!(cpu.contains("used_cpu_sys_main_thread:") && cpu.contains("used_cpu_user_main_thread:"), "{cpu}");
 }
 
 #[tokio::test]
 async fn calls_and_errors_are_counted() {
-    let mut talk = TestClient::new();
-    talk.run("SET a x\nINCR a\nGET a\nCLIENT REPLY SKIP\nINCR a\nGET a").await;
-    talk.run("GET a\nGET\nHGET a f\nSELECT 99").await;
-    let info = talk.text("INFO commandstats").await;
+    let mut conn = TestClient::new();
+    conn.run("SET a x\nINCR a\nGET a\nCLIENT REPLY SKIP\nINCR a\nGET a").await;
+    conn.run("GET a\nGET\nHGET a f\nSELECT 99").await;
+    let info = conn.text("INFO commandstats").await;
     let check = |name: &str, expected: &str| {
         let line =
             info.lines().find(|line| line.starts_with(&format!("cmdstat_{name}:"))).unwrap_or_default();
@@ -73,21 +73,21 @@ async fn calls_and_errors_are_counted() {
     check("hget", "calls=1 rejected_calls=0 failed_calls=1");
     check("select", "calls=1 rejected_calls=0 failed_calls=1");
     check("client|reply", "calls=1 rejected_calls=0 failed_calls=0");
-    let errors = talk.text("INFO errorstats").await;
+    let errors = conn.text("INFO errorstats").await;
     assert_eq!(errors, "# Errorstats\nerrorstat_ERR:count=3\nerrorstat_WRONGTYPE:count=1\n\n");
-    let times = talk.text("INFO latencystats").await;
+    let times = conn.text("INFO latencystats").await;
     assert!(times.contains("\nlatency_percentiles_usec_get:p50="), "{times}");
     assert!(
-        talk.run("LATENCY HISTOGRAM get").await.starts_with("*2|$3|get|*4|$5|calls|:3|$14|histogram_usec|*")
+        conn.run("LATENCY HISTOGRAM get").await.starts_with("*2|$3|get|*4|$5|calls|:3|$14|histogram_usec|*")
     );
-    assert_eq!(talk.run("CONFIG RESETSTAT").await, "+OK|");
-    assert_eq!(talk.text("INFO errorstats").await, "# Errorstats\n\n");
+    assert_eq!(conn.run("CONFIG RESETSTAT").await, "+OK|");
+    assert_eq!(conn.text("INFO errorstats").await, "# Errorstats\n\n");
 }
 
 #[tokio::test]
 async fn an_error_within_a_script_counts_once() {
-    let mut talk = TestClient::new();
-    talk.run("SET a x").await;
+    let mut conn = TestClient::new();
+    conn.run("SET a x").await;
     let scripts = [
         ("return redis.call('INCR', 'a')", "ERR:count=1"),
         ("return redis.pcall('INCR', 'a')", "ERR:count=1"),
@@ -97,9 +97,9 @@ async fn an_error_within_a_script_counts_once() {
     ];
     for kind in ["EVAL", "EVAL_RO"] {
         for (code, expected) in scripts {
-            talk.run("CONFIG RESETSTAT").await;
-            talk.send([Request::from_args([kind, code, "0"])].into()).await;
-            let errors = talk.text("INFO errorstats").await;
+            conn.run("CONFIG RESETSTAT").await;
+            conn.send([Request::from_args([kind, code, "0"])].into()).await;
+            let errors = conn.text("INFO errorstats").await;
             let counts: Vec<_> = errors.lines().filter_map(|line| line.strip_prefix("errorstat_")).collect();
             assert_eq!(counts.join(" "), expected, "{kind} {code}");
         }
@@ -108,35 +108,35 @@ async fn an_error_within_a_script_counts_once() {
 
 #[tokio::test]
 async fn each_command_is_charged_its_own_time() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let started = std::time::Instant::now();
-    talk.run(&"SET a 1\nMULTI\nINCR n\nGET a\nEXEC\nGET a\n".repeat(100)).await;
+    conn.run(&"SET a 1\nMULTI\nINCR n\nGET a\nEXEC\nGET a\n".repeat(100)).await;
     let took = started.elapsed().as_micros();
-    let solo = talk.backend();
+    let node = conn.backend();
     // Those in a transaction are charged to it as well.
-    let used = solo.context().stats.used().filter(|used| used.command.name != "exec");
+    let used = node.context().stats.used().filter(|used| used.command.name != "exec");
     let charged: u64 = used.map(|used| used.micros.load(std::sync::atomic::Ordering::Relaxed)).sum();
     assert!(u128::from(charged) <= took, "{charged} of {took} microseconds");
 }
 
 #[tokio::test]
 async fn keys_that_reads_find_and_miss_are_counted() {
-    let mut talk = TestClient::new();
-    talk.run("SET a x").await;
-    talk.run("GET a\nGET b\nMGET a b c\nEXISTS a\nHGET a f").await;
-    let counts = async |talk: &mut TestClient| {
-        let info = talk.text("INFO stats").await;
+    let mut conn = TestClient::new();
+    conn.run("SET a x").await;
+    conn.run("GET a\nGET b\nMGET a b c\nEXISTS a\nHGET a f").await;
+    let counts = async |conn: &mut TestClient| {
+        let info = conn.text("INFO stats").await;
         let of = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
         (of("keyspace_hits:"), of("keyspace_misses:"))
     };
-    assert_eq!(counts(&mut talk).await, (Some(4), Some(3)));
-    assert_eq!(talk.run("CONFIG RESETSTAT").await, "+OK|");
-    assert_eq!(counts(&mut talk).await, (Some(0), Some(0)));
+    assert_eq!(counts(&mut conn).await, (Some(4), Some(3)));
+    assert_eq!(conn.run("CONFIG RESETSTAT").await, "+OK|");
+    assert_eq!(counts(&mut conn).await, (Some(0), Some(0)));
 }
 
 #[tokio::test]
 async fn snapshots_are_taken_on_request() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let cases = [
         ("SAVE", "+OK|"),
         ("BGSAVE WHAT", "-ERR syntax error|"),
@@ -147,23 +147,23 @@ async fn snapshots_are_taken_on_request() {
         ("WAITAOF 2 0 0", "-ERR value is out of range, must be between 0 and 1|"),
         ("WAITAOF 1 -1 0", "-ERR value is out of range, must be positive|"),
     ];
-    check(&mut talk, &cases).await;
+    check(&mut conn, &cases).await;
     for (request, expected) in [
         ("BGSAVE", "+Background saving started (snapshot only"),
         ("BGSAVE SCHEDULE", "+Background saving started (snapshot only"),
         ("BGREWRITEAOF", "+Background append only file rewriting started|"),
     ] {
         // Each case starts with no save in progress.
-        let reply = talk.run(request).await;
+        let reply = conn.run(request).await;
         assert!(reply.starts_with(expected), "{reply}");
-        while !talk.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
+        while !conn.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
             tokio::task::yield_now().await;
         }
     }
-    assert!(talk.text("INFO persistence").await.contains("rdb_saves:"));
-    let saved = talk.run("LASTSAVE").await;
+    assert!(conn.text("INFO persistence").await.contains("rdb_saves:"));
+    let saved = conn.run("LASTSAVE").await;
     assert!(saved.starts_with(":1") || saved.starts_with(":2"), "{saved}");
-    let time = talk.run("TIME").await;
+    let time = conn.run("TIME").await;
     assert!(time.starts_with("*2|$10|") && time.matches('|').count() == 5, "{time}");
 }
 
@@ -171,14 +171,14 @@ async fn snapshots_are_taken_on_request() {
 async fn the_rdb_file_is_complete_once_lastsave_has_changed() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("new").join("dump.rdb");
-    let solo = Arc::new(InMemoryBackend::with_rdb_file(file.clone()));
-    let mut talk = TestClient::to(&solo);
+    let node = Arc::new(InMemoryBackend::with_rdb_file(file.clone()));
+    let mut conn = TestClient::to(&node);
     for (request, value) in [("BGSAVE", "first"), ("SAVE", "second"), ("BGSAVE", "third")] {
-        talk.run(&format!("SET key {value}")).await;
-        let before = talk.run("LASTSAVE").await;
-        let reply = talk.run(request).await;
+        conn.run(&format!("SET key {value}")).await;
+        let before = conn.run("LASTSAVE").await;
+        let reply = conn.run(request).await;
         assert!(["+Background saving started|", "+OK|"].contains(&&*reply), "{reply}");
-        while talk.run("LASTSAVE").await == before {
+        while conn.run("LASTSAVE").await == before {
             tokio::task::yield_now().await;
         }
         let bytes = std::fs::read(&file).expect("the file");
@@ -189,22 +189,22 @@ async fn the_rdb_file_is_complete_once_lastsave_has_changed() {
         let (body, checksum) = bytes.split_last_chunk::<8>().expect("a checksum");
         assert_eq!(u64::from_le_bytes(*checksum), quorate_commands::rdb::crc64(body));
         assert_eq!(std::fs::read_dir(dir.path().join("new")).expect("the directory").count(), 1);
-        while !talk.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
+        while !conn.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
             tokio::task::yield_now().await;
         }
     }
     for mode in [0o600, 0o640] {
         use std::os::unix::fs::PermissionsExt as _;
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).expect("the file");
-        assert_eq!(talk.run("SAVE").await, "+OK|");
+        assert_eq!(conn.run("SAVE").await, "+OK|");
         assert_eq!(file.metadata().expect("the file").permissions().mode() & 0o777, mode);
     }
     // A directory in the file's place makes the save fail.
     std::fs::remove_file(&file).expect("the file");
     std::fs::create_dir_all(file.join("full")).expect("a directory");
-    let reply = talk.run("SAVE").await;
+    let reply = conn.run("SAVE").await;
     assert!(reply.starts_with("-ERR cannot write the RDB file: "), "{reply}");
-    assert!(talk.text("INFO persistence").await.contains("rdb_last_bgsave_status:err"));
+    assert!(conn.text("INFO persistence").await.contains("rdb_last_bgsave_status:err"));
 }
 
 #[tokio::test]
@@ -216,68 +216,68 @@ async fn an_rdb_file_can_be_downloaded_as_by_redis_cli() {
         ("REPLCONF rdb-only 1", "PSYNC ? -1", "+FULLRESYNC "),
         ("REPLCONF rdb-only 1\nREPLCONF rdb-filter-only functions", "SYNC", "$"),
     ] {
-        let mut talk = TestClient::new();
-        talk.run("SET some-key some-value").await;
-        talk.run(before).await;
-        let mut copy = talk.run(request).await;
+        let mut conn = TestClient::new();
+        conn.run("SET some-key some-value").await;
+        conn.run(before).await;
+        let mut copy = conn.run(request).await;
         // Every file has this auxiliary field.
         while !copy.contains("quorate-clock") {
             tokio::task::yield_now().await;
-            copy += &talk.pushes();
+            copy += &conn.pushes();
         }
         assert!(copy.starts_with(expected), "{copy}");
         assert_eq!(copy.contains("some-value"), !before.contains("filter"), "{copy}");
     }
-    let mut talk = TestClient::new();
-    let reply = talk.run("REPLCONF rdb-filter-only keys").await;
+    let mut conn = TestClient::new();
+    let reply = conn.run("REPLCONF rdb-filter-only keys").await;
     assert_eq!(reply, "-ERR Unsupported rdb-filter-only option: keys|");
 }
 
 #[tokio::test]
 async fn a_client_can_stop_the_node() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = TestClient::to(&node);
     let cases = [
         ("SHUTDOWN WHAT", "-ERR syntax error|"),
         ("SHUTDOWN SAVE NOSAVE", "-ERR syntax error|"),
         ("SHUTDOWN ABORT NOW", "-ERR syntax error|"),
         ("SHUTDOWN ABORT", "-ERR No shutdown in progress.|"),
     ];
-    check(&mut talk, &cases).await;
-    assert!(!solo.is_stopped());
-    assert_eq!(talk.run("SHUTDOWN NOSAVE").await, "");
-    assert!(talk.closed && solo.is_stopped());
+    check(&mut conn, &cases).await;
+    assert!(!node.is_stopped());
+    assert_eq!(conn.run("SHUTDOWN NOSAVE").await, "");
+    assert!(conn.closed && node.is_stopped());
 }
 
 #[tokio::test]
 async fn the_slow_log_follows_its_settings() {
-    let mut talk = TestClient::new();
-    check(&mut talk, &[("SLOWLOG LEN", ":0|"), ("CONFIG SET slowlog-log-slower-than 0", "+OK|")]).await;
-    talk.run("CLIENT SETNAME me").await;
-    talk.run("GET first\nGET second").await;
-    let log = talk.run("SLOWLOG GET 1").await;
+    let mut conn = TestClient::new();
+    check(&mut conn, &[("SLOWLOG LEN", ":0|"), ("CONFIG SET slowlog-log-slower-than 0", "+OK|")]).await;
+    conn.run("CLIENT SETNAME me").await;
+    conn.run("GET first\nGET second").await;
+    let log = conn.run("SLOWLOG GET 1").await;
     assert!(log.starts_with("*1|*6|:3|:"), "{log}");
     assert!(log.ends_with("*2|$3|GET|$6|second|$14|127.0.0.1:5000|$2|me|"), "{log}");
-    assert_eq!(talk.run("SLOWLOG GET -2").await, "-ERR count should be greater than or equal to -1|");
+    assert_eq!(conn.run("SLOWLOG GET -2").await, "-ERR count should be greater than or equal to -1|");
     let cases = [
         ("CONFIG SET slowlog-log-slower-than -1", "+OK|"),
         ("SLOWLOG RESET", "+OK|"),
         ("SLOWLOG LEN", ":0|"),
     ];
-    check(&mut talk, &cases).await;
+    check(&mut conn, &cases).await;
 }
 
 #[tokio::test]
 async fn debug_is_disabled_unless_its_setting_enables_it() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     assert!(
-        talk.run("DEBUG OBJECT a")
+        conn.run("DEBUG OBJECT a")
             .await
             .starts_with("-ERR DEBUG command not allowed. If the enable-debug-command")
     );
     let mut settings = Settings::default();
     settings.set_node(&[(b"enable-debug-command", b"local")]).expect("it is a setting");
-    let mut talk = TestClient::to(&Arc::new(InMemoryBackend::new(settings)));
+    let mut conn = TestClient::to(&Arc::new(InMemoryBackend::new(settings)));
     let cases = [
         ("DEBUG OBJECT a", "-ERR no such key|"),
         ("SET a 12", "+OK|"),
@@ -288,15 +288,15 @@ async fn debug_is_disabled_unless_its_setting_enables_it() {
         ("DEBUG PROTOCOL push", "-ERR RESP2 is not supported by this command|"),
         ("DEBUG ERROR OOPS", "-OOPS|"),
     ];
-    check(&mut talk, &cases).await;
-    assert!(talk.run("DEBUG OBJECT a").await.starts_with("+Value at:0x0 refcount:1 encoding:int "));
+    check(&mut conn, &cases).await;
+    assert!(conn.run("DEBUG OBJECT a").await.starts_with("+Value at:0x0 refcount:1 encoding:int "));
     let none = "0".repeat(40);
-    assert_eq!(talk.run("DEBUG DIGEST-VALUE").await, "*0|");
-    assert_eq!(talk.run("DEBUG DIGEST-VALUE missing").await, format!("*1|+{none}|"));
+    assert_eq!(conn.run("DEBUG DIGEST-VALUE").await, "*0|");
+    assert_eq!(conn.run("DEBUG DIGEST-VALUE missing").await, format!("*1|+{none}|"));
     for request in ["HSET h a 1 b 2", "HSET same b 2 a 1", "HSET other a 2 b 1", "HSET text a 12"] {
-        talk.run(request).await;
+        conn.run(request).await;
     }
-    let reply = talk.run("DEBUG DIGEST-VALUE h same other text a").await;
+    let reply = conn.run("DEBUG DIGEST-VALUE h same other text a").await;
     let digests: Vec<&str> = reply.trim_end_matches('|').split("|+").skip(1).collect();
     assert_eq!(digests.len(), 5, "{reply}");
     assert_eq!(digests[0], digests[1], "{reply}");
@@ -316,77 +316,77 @@ async fn debug_is_disabled_unless_its_setting_enables_it() {
     ] {
         let mut digests = Vec::new();
         for requests in make {
-            talk.run("DEL k").await;
+            conn.run("DEL k").await;
             for request in requests {
-                assert!(!talk.run(request).await.starts_with('-'), "{request}");
+                assert!(!conn.run(request).await.starts_with('-'), "{request}");
             }
-            digests.push(talk.run("DEBUG DIGEST-VALUE k").await);
+            digests.push(conn.run("DEBUG DIGEST-VALUE k").await);
         }
         assert!(digests[0].starts_with("*1|+"), "{digests:?}");
         assert_eq!(digests[0] == digests[1], same, "{make:?} {digests:?}");
     }
     let started = std::time::Instant::now();
-    assert_eq!(talk.run("DEBUG SLEEP 0.02\nDEBUG SLEEP nan\nDEBUG SLEEP -1").await, "+OK|+OK|+OK|");
+    assert_eq!(conn.run("DEBUG SLEEP 0.02\nDEBUG SLEEP nan\nDEBUG SLEEP -1").await, "+OK|+OK|+OK|");
     assert!(started.elapsed() >= std::time::Duration::from_millis(20));
     assert!(
-        talk.run("DEBUG SEGFAULT").await.starts_with("-ERR DEBUG subcommand 'SEGFAULT' is not supported")
+        conn.run("DEBUG SEGFAULT").await.starts_with("-ERR DEBUG subcommand 'SEGFAULT' is not supported")
     );
-    talk.run("HELLO 3").await;
-    assert_eq!(talk.run("DEBUG PROTOCOL bignum").await, "(1234567999999999999999999999999999999|");
-    assert_eq!(talk.run("DEBUG PROTOCOL map").await, "%3|:0|#f|:1|#t|:2|#f|");
+    conn.run("HELLO 3").await;
+    assert_eq!(conn.run("DEBUG PROTOCOL bignum").await, "(1234567999999999999999999999999999999|");
+    assert_eq!(conn.run("DEBUG PROTOCOL map").await, "%3|:0|#f|:1|#t|:2|#f|");
 }
 
 #[tokio::test]
 async fn latency_monitoring_and_tracking_follow_their_settings() {
     let mut settings = Settings::default();
     settings.set_node(&[(b"enable-debug-command", b"local")]).expect("it is a setting");
-    let mut talk = TestClient::to(&Arc::new(InMemoryBackend::new(settings)));
-    talk.run("CONFIG SET latency-monitor-threshold 1\nDEBUG SLEEP 0.01\nDEBUG SLEEP 0.02").await;
-    let latest = talk.run("LATENCY LATEST").await;
+    let mut conn = TestClient::to(&Arc::new(InMemoryBackend::new(settings)));
+    conn.run("CONFIG SET latency-monitor-threshold 1\nDEBUG SLEEP 0.01\nDEBUG SLEEP 0.02").await;
+    let latest = conn.run("LATENCY LATEST").await;
     let fields: Vec<&str> = latest.split('|').collect();
     assert_eq!(fields[..4], ["*1", "*4", "$7", "command"], "{latest}");
     let number = |field: &str| field[1..].parse::<u64>().expect("a number");
     assert!(number(fields[5]) >= 20 && number(fields[6]) >= 20, "{latest}");
-    assert!(talk.run("LATENCY HISTORY command").await.contains(fields[4]));
-    assert_eq!(talk.run("LATENCY HISTORY fast-command").await, "*0|");
-    let graph = talk.text("LATENCY GRAPH command").await;
+    assert!(conn.run("LATENCY HISTORY command").await.contains(fields[4]));
+    assert_eq!(conn.run("LATENCY HISTORY fast-command").await, "*0|");
+    let graph = conn.text("LATENCY GRAPH command").await;
     assert!(graph.starts_with("command - high ") && graph.contains('_'), "{graph}");
-    assert!(talk.text("LATENCY DOCTOR").await.contains("1. command: "));
-    let solo = talk.backend();
+    assert!(conn.text("LATENCY DOCTOR").await.contains("1. command: "));
+    let node = conn.backend();
     let pause = |millis| std::thread::sleep(std::time::Duration::from_millis(millis));
-    solo.context().monitor_latency("expire-cycle", || pause(5));
-    assert!(talk.run("LATENCY LATEST").await.contains("|expire-cycle|"));
+    node.context().monitor_latency("expire-cycle", || pause(5));
+    assert!(conn.run("LATENCY LATEST").await.contains("|expire-cycle|"));
     // Time spent blocked is not a latency spike.
-    talk.run("LATENCY RESET\nWAIT 1 20").await;
-    assert_eq!(talk.run("LATENCY LATEST").await, "*0|");
-    assert!(talk.text("LATENCY DOCTOR").await.contains("1 milliseconds"));
+    conn.run("LATENCY RESET\nWAIT 1 20").await;
+    assert_eq!(conn.run("LATENCY LATEST").await, "*0|");
+    assert!(conn.text("LATENCY DOCTOR").await.contains("1 milliseconds"));
 
-    talk.run("CONFIG SET latency-monitor-threshold 1000\nLATENCY RESET").await;
-    solo.context().monitor_latency("eviction-cycle", || pause(1));
-    talk.run("CONFIG SET latency-monitor-threshold 0").await;
-    solo.context().monitor_latency("eviction-cycle", || pause(5));
-    assert_eq!(talk.run("LATENCY LATEST").await, "*0|");
+    conn.run("CONFIG SET latency-monitor-threshold 1000\nLATENCY RESET").await;
+    node.context().monitor_latency("eviction-cycle", || pause(1));
+    conn.run("CONFIG SET latency-monitor-threshold 0").await;
+    node.context().monitor_latency("eviction-cycle", || pause(5));
+    assert_eq!(conn.run("LATENCY LATEST").await, "*0|");
 
-    talk.run("GET k\nCONFIG SET latency-monitor-threshold 0 latency-tracking-info-percentiles 50.0").await;
-    let times = talk.text("INFO latencystats").await;
+    conn.run("GET k\nCONFIG SET latency-monitor-threshold 0 latency-tracking-info-percentiles 50.0").await;
+    let times = conn.text("INFO latencystats").await;
     let line = times.lines().find(|line| line.starts_with("latency_percentiles_usec_get:")).expect("a line");
     let words: Vec<&str> =
         line.split([':', ',']).skip(1).map(|word| word.split('=').next().unwrap_or("")).collect();
     assert_eq!(words, ["p50"], "{line}");
     assert_eq!(
-        talk.run("CONFIG SET latency-tracking-info-percentiles 101").await,
+        conn.run("CONFIG SET latency-tracking-info-percentiles 101").await,
         "-ERR CONFIG SET failed (possibly related to argument 'latency-tracking-info-percentiles') - \
          latency-tracking-info-percentiles parameters should sit between [0.0,100.0]|"
     );
-    talk.run("CONFIG SET latency-tracking no\nCONFIG RESETSTAT\nGET k").await;
-    assert_eq!(talk.text("INFO latencystats").await, "# Latencystats\n\n");
-    assert_eq!(talk.run("LATENCY HISTOGRAM get").await, "*0|");
-    assert!(talk.text("INFO commandstats").await.contains("cmdstat_get:calls=1"));
+    conn.run("CONFIG SET latency-tracking no\nCONFIG RESETSTAT\nGET k").await;
+    assert_eq!(conn.text("INFO latencystats").await, "# Latencystats\n\n");
+    assert_eq!(conn.run("LATENCY HISTOGRAM get").await, "*0|");
+    assert!(conn.text("INFO commandstats").await.contains("cmdstat_get:calls=1"));
 }
 
 #[tokio::test]
 async fn memory_and_latency_commands_reply_without_findings() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let cases = [
         ("MEMORY PURGE", "+OK|"),
         ("LATENCY LATEST", "*0|"),
@@ -394,7 +394,7 @@ async fn memory_and_latency_commands_reply_without_findings() {
         ("LATENCY RESET", ":0|"),
         ("LATENCY GRAPH command", "-ERR No samples available for event 'command'|"),
     ];
-    check(&mut talk, &cases).await;
-    assert!(talk.text("MEMORY STATS").await.contains("keys.count"));
-    assert!(talk.text("MEMORY DOCTOR").await.starts_with("Sam"));
+    check(&mut conn, &cases).await;
+    assert!(conn.text("MEMORY STATS").await.contains("keys.count"));
+    assert!(conn.text("MEMORY DOCTOR").await.starts_with("Sam"));
 }

@@ -13,9 +13,9 @@ use crate::session::{Admission, Backend, ClientOrigin, Flow, InMemoryBackend, Se
 
 /// Checks a pipeline's replies, and its numbers of read index requests and write groups.
 async fn check_rounds(pipeline: &str, rounds: (u64, u64), expected: &str) {
-    let mut talk = TestClient::new();
-    assert_eq!(talk.run(pipeline).await, expected, "{pipeline}");
-    assert_eq!(talk.backend().rounds(), rounds, "{pipeline}");
+    let mut conn = TestClient::new();
+    assert_eq!(conn.run(pipeline).await, expected, "{pipeline}");
+    assert_eq!(conn.backend().rounds(), rounds, "{pipeline}");
 }
 
 #[tokio::test]
@@ -24,12 +24,12 @@ async fn writes_that_change_nothing_share_a_read_index() {
     check_rounds("RPUSH q a\nRPOP q", (0, 1), ":1|$1|a|").await;
     check_rounds("RPOP q\nSET k v NX", (0, 1), "$-1|+OK|").await;
 
-    let mut talk = TestClient::new();
-    check(&mut talk, &[("CLIENT READMODE local", "+OK|"), ("RPOP q", "$-1|")]).await;
-    assert_eq!(talk.backend().rounds(), (1, 0), "it is linearizable in every read mode");
-    assert!(talk.text("INFO commandstats").await.contains("cmdstat_rpop:calls=1,"));
-    talk.backend().fail_next(Failure::Refused("CLUSTERDOWN no leader".into()));
-    check(&mut talk, &[("RPOP q", "-CLUSTERDOWN no leader|")]).await;
+    let mut conn = TestClient::new();
+    check(&mut conn, &[("CLIENT READMODE local", "+OK|"), ("RPOP q", "$-1|")]).await;
+    assert_eq!(conn.backend().rounds(), (1, 0), "it is linearizable in every read mode");
+    assert!(conn.text("INFO commandstats").await.contains("cmdstat_rpop:calls=1,"));
+    conn.backend().fail_next(Failure::Refused("CLUSTERDOWN no leader".into()));
+    check(&mut conn, &[("RPOP q", "-CLUSTERDOWN no leader|")]).await;
 }
 
 #[tokio::test]
@@ -62,8 +62,8 @@ async fn a_database_belongs_to_its_place_in_the_pipeline() {
 
 #[tokio::test]
 async fn error_replies_keep_their_position_in_a_pipeline() {
-    let mut talk = TestClient::new();
-    let replies = talk.run("SET a x\nINCR a\nNOSUCH 1 2\nGET\nGET a").await;
+    let mut conn = TestClient::new();
+    let replies = conn.run("SET a x\nINCR a\nNOSUCH 1 2\nGET\nGET a").await;
     let expected = "+OK|-ERR value is not an integer or out of range|\
                     -ERR unknown command 'NOSUCH', with args beginning with: '1' '2' |\
                     -ERR wrong number of arguments for 'get' command|$1|x|";
@@ -72,24 +72,24 @@ async fn error_replies_keep_their_position_in_a_pipeline() {
 
 #[tokio::test]
 async fn long_pipelines_are_cut_into_groups() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let pipeline = "INCR n\n".repeat(2500);
     let expected: String = (1..=2500).map(|n| format!(":{n}|")).collect();
-    assert_eq!(talk.run(&pipeline).await, expected);
-    assert_eq!(talk.backend().rounds(), (0, 3));
+    assert_eq!(conn.run(&pipeline).await, expected);
+    assert_eq!(conn.backend().rounds(), (0, 3));
 }
 
 #[tokio::test]
 async fn large_output_is_taken_before_more_is_produced() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let value = "x".repeat(400_000);
-    talk.run(&format!("SET big {value}")).await;
+    conn.run(&format!("SET big {value}")).await;
     let mut requests: VecDeque<_> = (0..5000).map(|_| Request::from_args(["GET", "big"])).collect();
     let mut rounds = 0;
     let mut bytes = 0;
     loop {
-        let flow = talk.session.execute(&mut requests).await;
-        let waiting: usize = talk.session.take_output().iter().map(bytes::Bytes::len).sum();
+        let flow = conn.session.execute(&mut requests).await;
+        let waiting: usize = conn.session.take_output().iter().map(bytes::Bytes::len).sum();
         assert!(waiting <= 2 * 1024 * 1024, "{waiting}");
         bytes += waiting;
         rounds += 1;
@@ -101,14 +101,14 @@ async fn large_output_is_taken_before_more_is_produced() {
     assert!(rounds > 100, "{rounds}");
     assert_eq!(bytes, 5000 * 400_011);
     // About a thousand reads share one read index, however often execution pauses.
-    assert!(talk.backend().rounds().0 <= 10, "{:?}", talk.backend().rounds());
+    assert!(conn.backend().rounds().0 <= 10, "{:?}", conn.backend().rounds());
 }
 
 #[tokio::test]
 async fn commands_after_large_output_stay_in_order() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let value = "x".repeat(700_000);
-    talk.run(&format!("SET big {value}")).await;
+    conn.run(&format!("SET big {value}")).await;
     let reply = format!("$700000|{value}|");
     for (behind, expected) in [
         ("SET a 1\nGET a", "+OK|$1|1|"),
@@ -117,36 +117,36 @@ async fn commands_after_large_output_stay_in_order() {
         ("CLIENT REPLY SKIP\nINCR n\nPING", "+PONG|"),
         ("QUIT", "+OK|"),
     ] {
-        let replies = talk.run(&format!("GET big\nGET big\nGET big\n{behind}")).await;
+        let replies = conn.run(&format!("GET big\nGET big\nGET big\n{behind}")).await;
         assert_eq!(replies, format!("{reply}{reply}{reply}{expected}"), "{behind}");
-        talk.run("SELECT 0").await;
+        conn.run("SELECT 0").await;
     }
-    assert!(talk.closed);
+    assert!(conn.closed);
 }
 
 #[tokio::test]
 async fn a_rejected_group_gets_error_replies() {
-    let mut talk = TestClient::new();
-    talk.backend().fail_next(Failure::Refused("CLUSTERDOWN The cluster is down".to_owned()));
-    let replies = talk.run("SET a 1\nPING\nGET a").await;
+    let mut conn = TestClient::new();
+    conn.backend().fail_next(Failure::Refused("CLUSTERDOWN The cluster is down".to_owned()));
+    let replies = conn.run("SET a 1\nPING\nGET a").await;
     assert_eq!(replies, "-CLUSTERDOWN The cluster is down|+PONG|-CLUSTERDOWN The cluster is down|");
-    assert!(!talk.closed);
-    assert_eq!(talk.run("GET a").await, "$-1|");
-    talk.backend().fail_next(Failure::Refused("CLUSTERDOWN no quorum".to_owned()));
-    assert_eq!(talk.run("GET a\nPING\nGET b").await, "-CLUSTERDOWN no quorum|+PONG|-CLUSTERDOWN no quorum|");
+    assert!(!conn.closed);
+    assert_eq!(conn.run("GET a").await, "$-1|");
+    conn.backend().fail_next(Failure::Refused("CLUSTERDOWN no quorum".to_owned()));
+    assert_eq!(conn.run("GET a\nPING\nGET b").await, "-CLUSTERDOWN no quorum|+PONG|-CLUSTERDOWN no quorum|");
 }
 
 #[tokio::test]
 async fn an_unknown_outcome_closes_the_connection_without_a_reply() {
-    let mut talk = TestClient::new();
-    talk.backend().fail_next(Failure::Unknown);
-    assert_eq!(talk.run("PING\nSET a 1\nPING").await, "+PONG|");
-    assert!(talk.closed);
+    let mut conn = TestClient::new();
+    conn.backend().fail_next(Failure::Unknown);
+    assert_eq!(conn.run("PING\nSET a 1\nPING").await, "+PONG|");
+    assert!(conn.closed);
 }
 
 #[tokio::test]
 async fn replies_can_be_switched_off() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let cases = [
         ("CLIENT REPLY SKIP\nSET a 1\nGET a", "$1|1|"),
         ("CLIENT REPLY OFF\nSET a 2\nPING\nGET a\nNOSUCH", ""),
@@ -159,35 +159,35 @@ async fn replies_can_be_switched_off() {
         ("PING", "+PONG|"),
         ("SET a 1\nCLIENT REPLY SKIP\nPING\nINCR a", "+OK|:2|"),
     ];
-    check(&mut talk, &cases).await;
+    check(&mut conn, &cases).await;
 }
 
 #[tokio::test]
 async fn a_node_that_cannot_take_a_request_says_so() {
-    let mut talk = TestClient::new();
-    talk.backend().set_admission(Admission::Loading);
+    let mut conn = TestClient::new();
+    conn.backend().set_admission(Admission::Loading);
     let loading = "-LOADING Redis is loading the dataset in memory|";
     let cases = [("GET a", loading), ("SET a 1", loading), ("ECHO hi", "$2|hi|"), ("SELECT 1", "+OK|")];
-    check(&mut talk, &cases).await;
-    talk.backend().set_admission(Admission::Removed);
+    check(&mut conn, &cases).await;
+    conn.backend().set_admission(Admission::Removed);
     let removed = "-CLUSTERDOWN This node has been removed from its cluster; connect to another one|";
-    check(&mut talk, &[("GET a", removed), ("SET a 1", removed), ("ECHO hi", "$2|hi|")]).await;
-    talk.backend().set_admission(Admission::OutOfMemory);
+    check(&mut conn, &[("GET a", removed), ("SET a 1", removed), ("ECHO hi", "$2|hi|")]).await;
+    conn.backend().set_admission(Admission::OutOfMemory);
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.|";
-    check(&mut talk, &[("SET a 1", oom), ("GET a", "$-1|"), ("DEL a", ":0|")]).await;
-    talk.backend().set_admission(Admission::Draining);
-    check(&mut talk, &[("SET a 1", "+OK|")]).await;
+    check(&mut conn, &[("SET a 1", oom), ("GET a", "$-1|"), ("DEL a", ":0|")]).await;
+    conn.backend().set_admission(Admission::Draining);
+    check(&mut conn, &[("SET a 1", "+OK|")]).await;
 }
 
 #[tokio::test]
 async fn unsupported_commands_are_named_and_counted() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let row = commands().find(|command| matches!(command.route, Route::Unsupported));
     let command = row.expect("some are left to do");
     let words = vec!["0"; command.arity.unsigned_abs() as usize - 1].join(" ");
-    let reply = talk.run(&format!("{} {words}", command.name)).await;
+    let reply = conn.run(&format!("{} {words}", command.name)).await;
     assert_eq!(reply, format!("-ERR command '{}' is not supported by Quorate yet|", command.name));
-    let info = talk.text("INFO commandstats").await;
+    let info = conn.text("INFO commandstats").await;
     let counted =
         format!("cmdstat_{}:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0", command.name);
     assert!(info.contains(&counted), "{info}");
@@ -195,35 +195,35 @@ async fn unsupported_commands_are_named_and_counted() {
 
 #[tokio::test]
 async fn an_http_request_closes_the_connection() {
-    let mut talk = TestClient::new();
-    assert_eq!(talk.run("POST / HTTP/1.1\nSET a 1").await, "");
-    assert!(talk.closed);
+    let mut conn = TestClient::new();
+    assert_eq!(conn.run("POST / HTTP/1.1\nSET a 1").await, "");
+    assert!(conn.closed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pause_holds_requests_in_order() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut other = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut other = TestClient::to(&node);
     assert_eq!(other.run("CLIENT PAUSE 5000 WRITE").await, "+OK|");
-    let mut talk = TestClient::to(&solo);
+    let mut conn = TestClient::to(&node);
     let start = tokio::time::Instant::now();
-    assert_eq!(talk.run("GET a").await, "$-1|");
+    assert_eq!(conn.run("GET a").await, "$-1|");
     // A script that declares `no-writes` is not paused, even in a transaction.
     let script = Request::from_args(["EVAL", "#!lua flags=no-writes\nreturn 1", "0"]);
-    assert_eq!(talk.send([script].into()).await, ":1|");
+    assert_eq!(conn.send([script].into()).await, ":1|");
     let script = Request::from_args(["EVAL", "#!lua flags=no-writes\nreturn 1", "0"]);
     let transaction = [Request::from_args(["MULTI"]), script, Request::from_args(["EXEC"])];
-    assert_eq!(talk.send(transaction.into()).await, "+OK|+QUEUED|*1|:1|");
+    assert_eq!(conn.send(transaction.into()).await, "+OK|+QUEUED|*1|:1|");
     // Nor are replicated commands that change no data.
     let load = Request::from_args(["SCRIPT", "LOAD", "return 2"]);
-    assert!(talk.send([load].into()).await.starts_with("$40|"));
-    assert_eq!(talk.run("CONFIG SET timeout 0").await, "+OK|");
+    assert!(conn.send([load].into()).await.starts_with("$40|"));
+    assert_eq!(conn.run("CONFIG SET timeout 0").await, "+OK|");
     assert_eq!(start.elapsed(), Duration::ZERO);
-    assert_eq!(talk.run("GET a\nSET a 1\nGET a").await, "$-1|+OK|$1|1|");
+    assert_eq!(conn.run("GET a\nSET a 1\nGET a").await, "$-1|+OK|$1|1|");
     assert!(start.elapsed() >= Duration::from_secs(5));
 
     assert_eq!(other.run("CLIENT PAUSE 60000 WRITE").await, "+OK|");
-    let (written, ended) = tokio::join!(talk.run("SET a 2"), async {
+    let (written, ended) = tokio::join!(conn.run("SET a 2"), async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let list = other.text("CLIENT LIST").await;
         assert!(list.contains("flags=b"), "{list}");
@@ -241,20 +241,20 @@ async fn a_pause_holds_requests_in_order() {
 
 #[tokio::test]
 async fn large_replies_are_passed_on_in_order() {
-    let mut talk = TestClient::new();
+    let mut conn = TestClient::new();
     let value = "v".repeat(100_000);
-    let replies = talk.run(&format!("PING\nSET a {value}\nGET a\nPING")).await;
+    let replies = conn.run(&format!("PING\nSET a {value}\nGET a\nPING")).await;
     assert_eq!(replies, format!("+PONG|+OK|$100000|{value}|+PONG|"));
 }
 
 #[tokio::test]
 async fn a_dropped_session_leaves_no_trace() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    solo.hold();
-    let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
+    let node: Arc<InMemoryBackend> = Arc::default();
+    node.hold();
+    let mut session = Session::new(Arc::clone(&node), ClientOrigin::default());
     let mut requests = VecDeque::from([Request::from_args(["SET", "a", "1"])]);
     let timeout = tokio::time::timeout(Duration::from_millis(20), session.execute(&mut requests)).await;
     assert!(timeout.is_err());
     drop(session);
-    assert_eq!(solo.context().clients.len(), 0);
+    assert_eq!(node.context().clients.len(), 0);
 }

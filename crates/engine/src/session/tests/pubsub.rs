@@ -20,8 +20,8 @@ pub(super) fn sent(mark: char, parts: &[&str]) -> String {
 
 #[tokio::test]
 async fn subscriptions_are_confirmed_and_counted() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
     let ack = |word: &str, name: &str, count: &str| sent('*', &[word, name, count]);
     assert_eq!(
         one.run("SUBSCRIBE a b a").await,
@@ -61,16 +61,16 @@ async fn subscriptions_are_confirmed_and_counted() {
 /// A streaming server that reconnects sends one command for each of its users' channels.
 #[tokio::test]
 async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let mut talk = TestClient::to(&solo);
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let mut conn = TestClient::to(&node);
     let ack = |word: &str, name: &str, count: &str| sent('*', &[word, name, count]);
     let lines: Vec<String> = (0..500).map(|i| format!("SUBSCRIBE c{i}")).collect();
     let confirmations: String =
         (0..500).map(|i| ack("subscribe", &format!("c{i}"), &format!(":{}", i + 1))).collect();
-    assert_eq!(talk.run(&lines.join("\n")).await, confirmations);
-    assert_eq!(solo.rounds(), (0, 1));
-    assert_eq!(TestClient::to(&solo).run("PUBLISH c499 x").await, ":1|");
-    assert_eq!(talk.pushes(), sent('*', &["message", "c499", "x"]));
+    assert_eq!(conn.run(&lines.join("\n")).await, confirmations);
+    assert_eq!(node.rounds(), (0, 1));
+    assert_eq!(TestClient::to(&node).run("PUBLISH c499 x").await, ":1|");
+    assert_eq!(conn.pushes(), sent('*', &["message", "c499", "x"]));
     // Other commands and errors keep their positions among the confirmations.
     let long = "x".repeat(70_000);
     let expected = [
@@ -85,17 +85,17 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
     let requests = format!(
         "UNSUBSCRIBE c0\nPSUBSCRIBE p\nPING\nSUBSCRIBE c0\nSUBSCRIBE {long}\nSUBSCRIBE c0\nSUBSCRIBE"
     );
-    assert_eq!(talk.run(&requests).await, expected.concat());
+    assert_eq!(conn.run(&requests).await, expected.concat());
     // Changes that are logged together fail together.
-    solo.fail_next(crate::requests::group::Failure::Refused("CLUSTERDOWN not now".to_owned()));
-    assert_eq!((talk.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await.as_str(), talk.closed), ("", true));
-    assert_eq!(TestClient::to(&solo).run("PUBLISH new x").await, ":0|");
+    node.fail_next(crate::requests::group::Failure::Refused("CLUSTERDOWN not now".to_owned()));
+    assert_eq!((conn.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await.as_str(), conn.closed), ("", true));
+    assert_eq!(TestClient::to(&node).run("PUBLISH new x").await, ":0|");
 }
 
 #[tokio::test]
 async fn a_resp2_subscriber_may_run_only_subscription_commands() {
-    let mut talk = TestClient::new();
-    talk.run("SUBSCRIBE a").await;
+    let mut conn = TestClient::new();
+    conn.run("SUBSCRIBE a").await;
     let refused = |name: &str| {
         format!(
             "-ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context|"
@@ -111,23 +111,23 @@ async fn a_resp2_subscriber_may_run_only_subscription_commands() {
         ("PING", "+PONG|"),
         ("PUBLISH a x", ":0|"),
     ];
-    check(&mut talk, &cases).await;
+    check(&mut conn, &cases).await;
 }
 
 #[tokio::test]
 async fn messages_follow_the_replies_as_pushes() {
-    let mut talk = TestClient::new();
-    talk.run("HELLO 3").await;
-    let all = talk.run("SUBSCRIBE a\nPUBLISH a x\nGET k\nPUBLISH a y").await;
+    let mut conn = TestClient::new();
+    conn.run("HELLO 3").await;
+    let all = conn.run("SUBSCRIBE a\nPUBLISH a x\nGET k\nPUBLISH a y").await;
     assert_eq!(all, sent('>', &["subscribe", "a", ":1"]) + ":1|_|:1|");
-    assert_eq!(talk.pushes(), sent('>', &["message", "a", "x"]) + &sent('>', &["message", "a", "y"]));
-    assert_eq!(talk.run("CLIENT REPLY OFF\nUNSUBSCRIBE\nPING").await, sent('>', &["unsubscribe", "a", ":0"]));
+    assert_eq!(conn.pushes(), sent('>', &["message", "a", "x"]) + &sent('>', &["message", "a", "y"]));
+    assert_eq!(conn.run("CLIENT REPLY OFF\nUNSUBSCRIBE\nPING").await, sent('>', &["unsubscribe", "a", ":0"]));
 }
 
 #[tokio::test]
 async fn an_unsubscribed_client_gets_no_later_messages() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
     one.run("SUBSCRIBE a").await;
     two.run("PUBLISH a 1\nPUBLISH a 2").await;
     let all = one.run("UNSUBSCRIBE a").await;
@@ -139,8 +139,8 @@ async fn an_unsubscribed_client_gets_no_later_messages() {
 
 #[tokio::test]
 async fn subscriptions_end_with_their_connection() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
     one.run("SUBSCRIBE a b\nPSUBSCRIBE *").await;
     drop(one);
     // The counts go with the next request of the log.
@@ -149,8 +149,8 @@ async fn subscriptions_end_with_their_connection() {
 
 #[tokio::test]
 async fn keyspace_events_go_to_their_channels() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
     one.run("PSUBSCRIBE __key*").await;
     two.run("SET k 1").await;
     assert_eq!(one.pushes(), "");
@@ -169,8 +169,8 @@ async fn keyspace_events_go_to_their_channels() {
 
 #[tokio::test]
 async fn transactions_and_scripts_publish() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
     one.run("SUBSCRIBE a").await;
     assert_eq!(two.run("MULTI\nPUBLISH a 1\nSET k v\nEXEC").await, "+OK|+QUEUED|+QUEUED|*2|:1|+OK|");
     assert_eq!(two.run("EVAL return(redis.call('publish','a','2')) 0").await, ":1|");

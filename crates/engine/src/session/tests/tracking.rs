@@ -15,8 +15,8 @@ const ALL: &str = ">2|$10|invalidate|_|";
 
 /// A client that tracks, and another.
 async fn two(options: &str) -> (TestClient, TestClient) {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, two) = (TestClient::to(&node), TestClient::to(&node));
     one.run("HELLO 3").await;
     assert_eq!(one.run(&format!("CLIENT TRACKING ON {options}")).await, "+OK|");
     (one, two)
@@ -120,9 +120,9 @@ async fn optin_and_optout_select_the_tracked_keys() {
 
 #[tokio::test]
 async fn invalidations_can_be_redirected() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
+    let node: Arc<InMemoryBackend> = Arc::default();
     let (mut data, mut target, mut other) =
-        (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
+        (TestClient::to(&node), TestClient::to(&node), TestClient::to(&node));
     target.run("SUBSCRIBE __redis__:invalidate").await;
     assert_eq!(data.run("CLIENT TRACKING ON REDIRECT 2\nCLIENT GETREDIR\nGET a").await, "+OK|:2|$-1|");
     assert!(other.text("CLIENT LIST ID 1").await.contains(" flags=t "));
@@ -149,8 +149,8 @@ async fn the_tracking_table_obeys_its_limit() {
 
 #[tokio::test]
 async fn commands_are_shown_without_secrets() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut monitor, mut other) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut monitor, mut other) = (TestClient::to(&node), TestClient::to(&node));
     assert_eq!(monitor.run("MONITOR").await, "+OK|");
     other.run("SET k v\nSELECT 2\nMULTI\nGET k\nEXEC\nCONFIG SET requirepass secret\nAUTH secret").await;
     other.run("HELLO 2 AUTH default secret").await;
@@ -214,8 +214,8 @@ async fn lowering_the_table_limit_invalidates_keys_at_once() {
 
 #[tokio::test]
 async fn a_closing_connection_breaks_redirects_to_it() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (target, mut data, mut other) = (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (target, mut data, mut other) = (TestClient::to(&node), TestClient::to(&node), TestClient::to(&node));
     data.run("HELLO 3").await;
     assert_eq!(data.run("CLIENT TRACKING ON REDIRECT 1\nGET a").await, "+OK|_|");
     // Its last replies are still being written.
@@ -228,8 +228,8 @@ async fn a_closing_connection_breaks_redirects_to_it() {
 
 #[tokio::test]
 async fn commands_of_a_script_are_shown_behind_it() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut monitor, mut other) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut monitor, mut other) = (TestClient::to(&node), TestClient::to(&node));
     monitor.run("MONITOR").await;
     let script = "return{redis.call('get','k'),redis.pcall('get'),redis.pcall('config','get','x')}";
     other.run("SELECT 3").await;
@@ -252,15 +252,15 @@ async fn commands_of_a_script_are_shown_behind_it() {
 
 #[tokio::test]
 async fn slow_requests_are_noted_with_their_client_wherever_they_run() {
-    let solo: Arc<InMemoryBackend> = Arc::default();
-    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
     one.run("CLIENT SETNAME me\nCONFIG SET slowlog-log-slower-than 0").await;
     one.run("SLOWLOG RESET").await;
     one.run("SET k v\nGET k\nMULTI\nINCR n\nGET n\nEXEC\nMULTI\nGET m\nEXEC\nEVAL return(1) 0").await;
     one.run("CONFIG SET requirepass secret").await;
     two.run("AUTH secret\nRPUSH l a").await;
     one.run("CONFIG SET slowlog-log-slower-than -1").await;
-    let entries = solo.context().slowlog.newest(usize::MAX);
+    let entries = node.context().slowlog.newest(usize::MAX);
     let text = |entry: &crate::session::SlowEntry| {
         let args: Vec<_> = entry.args.iter().map(|arg| String::from_utf8_lossy(arg).into_owned()).collect();
         args.join(" ")
