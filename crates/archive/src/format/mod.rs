@@ -1,6 +1,6 @@
 //! The archive's files: their names, the frame that encloses each, and the bodies inside it.
 //!
-//! Decoding never panics. `docs/formats.md` describes the same layout for users.
+//! Decoding never panics. `docs/formats.md` adds the rules that span files.
 
 pub(crate) mod body;
 pub(crate) mod frame;
