@@ -70,6 +70,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        let _ended = self.server.kill().and_then(|()| self.server.wait());
+        // The server may have exited already.
+        let _ = self.server.kill().and_then(|()| self.server.wait());
     }
 }

@@ -36,7 +36,7 @@ levels! {
     2 {
         /// [Pending deliveries](decisions/0024-hand-overs.md): an element that a blocking command has popped is put
         /// back unless its client receives it.
-        HAND_OVERS;
+        PENDING_DELIVERIES;
         /// Larger [script limits](decisions/0011-scripts.md).
         LONGER_SCRIPTS;
         /// [`SCAN` cursors](decisions/0004-determinism-of-maps.md) that fit in 32 bits.

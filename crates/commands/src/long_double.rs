@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn infinities_are_read_and_stay() {
+    fn infinities_are_parsed_and_propagate() {
         for text in ["inf", "-INF", "+infinity", "Infinity"] {
             let infinite = LongDouble::parse(text.as_bytes()).expect("an infinity");
             assert!(!infinite.is_finite() && !infinite.add(LongDouble::from(1)).is_finite(), "{text}");
@@ -324,7 +324,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_bytes_panic(text in proptest::collection::vec(proptest::sample::select(b"0123456789+-.eExXpPaAfinty \xff".to_vec()), 0..40)) {
+        fn arbitrary_bytes_never_panic(text in proptest::collection::vec(proptest::sample::select(b"0123456789+-.eExXpPaAfinty \xff".to_vec()), 0..40)) {
             if let Some(number) = LongDouble::parse(&text).filter(|number| number.is_finite()) {
                 number.to_text();
             }

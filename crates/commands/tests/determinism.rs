@@ -63,14 +63,14 @@ struct Machine {
     state: State,
     /// Settings of its own, which must reach nothing that is replicated.
     node: BareNode,
-    answers_reads: bool,
+    serves_reads: bool,
 }
 
 impl Machine {
-    fn new(port: &str, answers_reads: bool) -> Machine {
+    fn new(port: &str, serves_reads: bool) -> Machine {
         let mut node = Settings::default();
         node.set_node(&[(b"port", port.as_bytes())]).expect("a setting of a node");
-        Machine { state: State::new(Seed([3; 16])), node: BareNode(node), answers_reads }
+        Machine { state: State::new(Seed([3; 16])), node: BareNode(node), serves_reads }
     }
 
     fn apply(&mut self, entry: &Entry) -> Output {
@@ -103,7 +103,7 @@ impl Machine {
                 node,
                 user: None,
             };
-            if is_write || self.answers_reads {
+            if is_write || self.serves_reads {
                 write(&mut self.state, context, command, args, reply);
             }
         }
@@ -114,7 +114,7 @@ impl Machine {
         }
         self.state.evict(before_bytes, &mut Rng::from_u64(!entry.seed), last, &mut events);
         drop(self.state.keyspace.take_garbage());
-        let reads = self.answers_reads.then(|| reads.as_bytes().to_vec());
+        let reads = self.serves_reads.then(|| reads.as_bytes().to_vec());
         Output { writes: writes.as_bytes().to_vec(), reads, events: events.take() }
     }
 }

@@ -104,7 +104,7 @@ fn commands_page() -> String {
         let of_group: Vec<&Command> = commands().filter(|command| command.group.name() == group).collect();
         let (supported, missing): (Vec<&Command>, Vec<&Command>) =
             of_group.into_iter().partition(|command| command.is_supported());
-        write!(page, "\n## {title}\n").expect("a string takes everything");
+        write!(page, "\n## {title}\n").expect("writing to a String cannot fail");
         if !supported.is_empty() {
             page.push_str("\n| command | since | path | complexity | description |\n|---|---|---|---|---|\n");
             for command in &supported {
@@ -123,7 +123,7 @@ fn commands_page() -> String {
             for command in missing {
                 let (name, since) = (words(command), command.since);
                 let why = command.refusal.unwrap_or("not implemented yet");
-                writeln!(page, "| `{name}` | {since} | {why} |").expect("a string takes everything");
+                writeln!(page, "| `{name}` | {since} | {why} |").expect("writing to a String cannot fail");
             }
         }
     }
@@ -145,7 +145,7 @@ fn command_row(page: &mut String, command: &Command) {
     let Command { since, summary, .. } = command;
     let complexity = command.cost.complexity();
     writeln!(page, "| `{usage}` | {since} | {path} | {complexity} | {summary}{deprecated} |")
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
 }
 
 /// The name as it is typed.
@@ -162,7 +162,7 @@ fn settings_table(scope: Scope) -> String {
         let kept = if setting.used { "" } else { " *No effect.*" };
         let (name, unit, doc) = (setting.name, setting.kind.unit(), setting.doc);
         writeln!(table, "| `{name}`{alias} | {unit} | {default} | {doc}{kept} |")
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
     }
     table
 }

@@ -22,16 +22,16 @@ fn scripts_of_all_groups() {
             continue;
         }
         let script = fs::read_to_string(&path).expect("a readable script");
-        let answered = match &redis {
+        let replayed = match &redis {
             None => replay(&script, &mut Local::default()),
             Some(address) => replay(&script, &mut Redis::connect(address)),
         };
-        let answered = answered.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let replayed = replayed.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if std::env::var_os("QUORATE_BLESS").is_some() && needs_connection == redis.is_some() {
-            fs::write(&path, answered).expect("a writable script");
+            fs::write(&path, replayed).expect("a writable script");
             continue;
         }
-        differences.extend(difference(&path, &script, &answered));
+        differences.extend(difference(&path, &script, &replayed));
     }
     assert!(differences.is_empty(), "replies differ from the scripts:\n{}", differences.join("\n"));
 }
@@ -39,8 +39,8 @@ fn scripts_of_all_groups() {
 fn scripts() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let mut paths: Vec<PathBuf> = fs::read_dir(root)
-        .expect("the folder of scripts")
-        .flat_map(|group| fs::read_dir(group.expect("a group").path()).expect("a group's folder"))
+        .expect("the directory of scripts")
+        .flat_map(|group| fs::read_dir(group.expect("a group").path()).expect("a group's directory"))
         .map(|script| script.expect("a script").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "golden"))
         .collect();
@@ -50,10 +50,10 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 /// The lines that differ, with the request that they belong to.
-fn difference(path: &Path, script: &str, answered: &str) -> Vec<String> {
+fn difference(path: &Path, script: &str, replayed: &str) -> Vec<String> {
     let mut request = "";
     let mut differences = Vec::new();
-    let (mut expected, mut got) = (script.lines(), answered.lines());
+    let (mut expected, mut got) = (script.lines(), replayed.lines());
     let mut number = 0;
     loop {
         number += 1;

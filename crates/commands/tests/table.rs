@@ -142,15 +142,15 @@ fn secrets_stay_secret() {
     changed.set(&[(b"requirepass", b"hunter2"), (b"timeout", b"7")]).expect("both are there");
     let shown = format!("{changed:?} {:?}", changed.get(&Settings::default(), &[b"*", b"require*"]));
     assert!(shown.contains("timeout") && !shown.contains("hunter2"), "{shown}");
-    let asked = changed.get(&Settings::default(), &[b"requirepass"]);
-    assert_eq!(asked, [("requirepass".to_owned(), "hunter2".to_owned())]);
+    let by_name = changed.get(&Settings::default(), &[b"requirepass"]);
+    assert_eq!(by_name, [("requirepass".to_owned(), "hunter2".to_owned())]);
     for setting in settings().iter().filter(|setting| setting.name.contains("pass")) {
         assert!(matches!(setting.kind, Kind::Secret), "{}", setting.name);
     }
 }
 
 #[test]
-fn a_nodes_settings_are_its_own() {
+fn node_settings_and_cluster_settings_are_separate() {
     let mut node = Settings::default();
     node.set_node(&[(b"port", b"7001")]).expect("a port");
     assert!(node.set_node(&[(b"timeout", b"1")]).is_err());

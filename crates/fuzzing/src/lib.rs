@@ -169,7 +169,7 @@ impl Parser {
         if let Some(seed) = seed {
             let package = std::env::var("CARGO_PKG_NAME").unwrap_or_default();
             write!(message, "\nreplay: QUORATE_SEED={seed} cargo test -p {package} {}", test_name())
-                .expect("a string takes everything");
+                .expect("writing to a String cannot fail");
         }
         panic!("{message}");
     }

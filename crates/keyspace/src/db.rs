@@ -23,7 +23,7 @@ use crate::awaited_keys::AwaitedKeys;
 use crate::changed_keys::ChangedKeys;
 use crate::garbage::GarbageBin;
 use crate::keyspace::Garbage;
-use crate::removals::{Removals, SLOTS};
+use crate::removals::{PREFIXES, Removals};
 use crate::{
     AccessClock, Blob, CowMap, CowTree, CursorFormat, Entry, HashValue, Millis, Rng, Seed, TreeItem, Value,
     Version,
@@ -564,7 +564,7 @@ fn pseudo_random(hash: u64, version: Version) -> u64 {
 
 /// Records the removal of all keys in `map`, for WATCH: individually if there are few, otherwise for all hash prefixes.
 fn record_removals(map: &CowMap<Entry>, removals: &mut Removals, now: Millis, version: Version) {
-    if map.len() > SLOTS {
+    if map.len() > PREFIXES {
         return removals.raise_floor(version);
     }
     for (key, entry) in map.iter() {

@@ -1,7 +1,7 @@
 //! The replicated data of Quorate: numbered databases of keys, values, expiries and versions.
 //!
-//! Commands, replies and settings are in `commands`, cluster time and the log in `node`, and files in `storage`. This
-//! crate encodes snapshots as blocks of plain bytes.
+//! Commands, replies and settings are in `commands`, cluster time in `engine`, and the log and its files in `storage`.
+//! This crate encodes snapshots as blocks of plain bytes.
 //!
 //! Invariants:
 //! - The crate is deterministic: it uses no clock, randomness or addresses, and no iteration order depends on history.

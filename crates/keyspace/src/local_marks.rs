@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_is_news_once_per_tick_and_keeps_the_flag() {
+    fn a_read_is_reported_once_per_tick_and_keeps_the_expiry_flag() {
         let (marks, start) = (LocalMarks::new(true), 1_700_000_000_000);
         assert_eq!(marks.last_read(Millis(start)), None);
         assert_eq!([0, 249, 250].map(|later| marks.mark_read(Millis(start + later))), [true, false, true]);

@@ -193,9 +193,9 @@ mod tests {
         }
         for at in 0..pack.len() {
             for byte in 0..=255 {
-                let mut damaged = pack.clone();
-                damaged[at] = byte;
-                if let Some(walk) = elements(&damaged) {
+                let mut corrupted = pack.clone();
+                corrupted[at] = byte;
+                if let Some(walk) = elements(&corrupted) {
                     assert!(walk.count() <= pack.len());
                 }
             }

@@ -9,22 +9,22 @@ use std::sync::Arc;
 use crate::Version;
 
 /// The number of hash prefixes.
-pub(crate) const SLOTS: usize = 4096;
+pub(crate) const PREFIXES: usize = 4096;
 
 /// Versions of the last removals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Removals {
-    /// The minimum for every slot: the version of the last change to the whole database.
+    /// The minimum for every prefix: the version of the last change to the whole database.
     floor: Version,
     /// The version of the last SWAPDB: the minimum version of every existing key.
     swapped: Version,
     /// Allocated with the first removal; shared with snapshots until the next.
-    slots: Option<Arc<[Version; SLOTS]>>,
+    versions: Option<Arc<[Version; PREFIXES]>>,
 }
 
 impl Removals {
     pub(crate) fn get(&self, hash: u64) -> Version {
-        self.slots.as_ref().map_or(self.floor, |slots| slots[slot(hash)].max(self.floor))
+        self.versions.as_ref().map_or(self.floor, |versions| versions[prefix(hash)].max(self.floor))
     }
 
     pub(crate) fn floor(&self) -> Version {
@@ -47,23 +47,23 @@ impl Removals {
 
     /// Records a removal. Versions only increase.
     pub(crate) fn record(&mut self, hash: u64, version: Version) {
-        self.record_slot(slot(hash), version);
+        self.record_prefix(prefix(hash), version);
     }
 
-    pub(crate) fn record_slot(&mut self, slot: usize, version: Version) {
+    pub(crate) fn record_prefix(&mut self, prefix: usize, version: Version) {
         if version <= self.floor {
             return;
         }
-        let slots = self.slots.get_or_insert_with(|| Arc::new([Version(0); SLOTS]));
-        if slots[slot] < version {
-            Arc::make_mut(slots)[slot] = version;
+        let versions = self.versions.get_or_insert_with(|| Arc::new([Version(0); PREFIXES]));
+        if versions[prefix] < version {
+            Arc::make_mut(versions)[prefix] = version;
         }
     }
 
     /// Undoes a [`Removals::record`]; `version` is what [`Removals::get`] returned before it.
     pub(crate) fn restore(&mut self, hash: u64, version: Version) {
-        if let Some(slots) = &mut self.slots {
-            Arc::make_mut(slots)[slot(hash)] = version;
+        if let Some(versions) = &mut self.versions {
+            Arc::make_mut(versions)[prefix(hash)] = version;
         }
     }
 
@@ -72,17 +72,20 @@ impl Removals {
         if version > self.floor {
             self.floor = version;
             if self.above_floor().next().is_none() {
-                self.slots = None;
+                self.versions = None;
             }
         }
     }
 
-    /// Iterates over the slots whose version exceeds the floor, in order.
+    /// Iterates over the prefixes whose version exceeds the floor, in order.
     pub(crate) fn above_floor(&self) -> impl Iterator<Item = (usize, Version)> {
-        self.slots.iter().flat_map(|slots| slots.iter().copied().enumerate()).filter(|(_, v)| *v > self.floor)
+        self.versions
+            .iter()
+            .flat_map(|versions| versions.iter().copied().enumerate())
+            .filter(|(_, v)| *v > self.floor)
     }
 }
 
-fn slot(hash: u64) -> usize {
-    (hash >> (64 - SLOTS.trailing_zeros())) as usize
+fn prefix(hash: u64) -> usize {
+    (hash >> (64 - PREFIXES.trailing_zeros())) as usize
 }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_never_change() {
+    fn the_random_sequence_is_frozen() {
         let mut rng = Rng::from_u64(1);
         let drawn: Vec<u64> = (0..4).map(|_| rng.next_u64()).collect();
         assert_eq!(drawn, GOLDEN);

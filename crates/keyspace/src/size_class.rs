@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn classes_as_jemalloc_has_them() {
+    fn size_classes_match_jemalloc() {
         for (bytes, class) in [
             (0, 0),
             (1, 8),

@@ -110,9 +110,9 @@ impl Snapshot {
             digest.number(removals.floor().0);
             digest.number(removals.swapped().0);
             sum = sum.wrapping_add(digest.finish());
-            for (slot, version) in removals.above_floor() {
+            for (prefix, version) in removals.above_floor() {
                 let mut digest = Digest::new(2, db.as_u8());
-                digest.number(slot as u64);
+                digest.number(prefix as u64);
                 digest.number(version.0);
                 sum = sum.wrapping_add(digest.finish());
             }

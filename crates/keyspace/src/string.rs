@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_gap_keeps_what_is_before_it() {
+    fn a_write_after_a_large_gap_keeps_the_prefix() {
         let mut value = StringValue::new(b"ab");
         let len = value.set_range(2 * LAZY_ZEROS_BYTES_MIN, b"y");
         assert!(*value.bytes() == [&b"ab"[..], &vec![0; len - 3], b"y"].concat());

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_member_decides_and_a_silent_one_holds_it_back() {
+    fn the_level_follows_the_oldest_member_and_waits_for_unreachable_ones() {
         let cases = [
             // Current level, the leader's own, the others', what it becomes.
             (0, 1, vec![Some(1), Some(1)], Some(1)),

@@ -112,7 +112,7 @@ mutations! {
 
     // Blocked clients and Pub/Sub.
     ServedTwice "served-twice" "an element that was delivered returns to its list"
-    HandOverKept "hand-over-kept" "an element that could not be delivered does not return to its list"
+    LostDeliveryKept "lost-delivery-kept" "an element that could not be delivered does not return to its list"
     MessageTwice "message-twice" "a message reaches its subscribers twice"
     MessagesReversed "messages-reversed" "messages of one entry arrive in the wrong order"
 

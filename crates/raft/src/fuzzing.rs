@@ -70,14 +70,14 @@ pub fn messages(bytes: &[u8]) -> bool {
             |body| message::decode_vote(body, Default::default()),
             |(vote, is_forced)| message::encode_vote(&vote, is_forced),
         ),
-        3 => round_trips(body, message::decode_vote_response, |(answer, state)| {
-            message::encode_vote_response(&answer, state)
+        3 => round_trips(body, message::decode_vote_response, |(reply, state)| {
+            message::encode_vote_response(&reply, state)
         }),
         4 => round_trips(body, message::decode_transfer, |transfer| message::encode_transfer(&transfer)),
         5 => round_trips(body, message::decode_begin, |begin| message::encode_begin(&begin)),
-        6 => round_trips(body, message::decode_begin_response, |answer| {
-            message::encode_begin_response(&answer)
-        }),
+        6 => {
+            round_trips(body, message::decode_begin_response, |reply| message::encode_begin_response(&reply))
+        }
         7 => round_trips(body, message::decode_plain_vote, |vote| message::encode_plain_vote(&vote)),
         8 => round_trips(body, message::decode_leader_down_response, |(gone, last)| {
             message::encode_leader_down_response(gone, last)
@@ -131,14 +131,14 @@ pub fn handshakes(bytes: &[u8]) -> bool {
         }
         bytes
     };
-    let (hello, answer) = (sealed(72), sealed(96));
+    let (hello, reply) = (sealed(72), sealed(96));
     let secrets = [Bytes::from_static(b"one"), Bytes::from_static(b"two")];
     let mut is_welcome = false;
     for known in [&secrets[..0], &secrets[..]] {
         let accepted = handshake::accept(&mut join(&hello[..], sink()), me, known, |_| Ok(Channel::Control))
             .now_or_never();
         let connected =
-            handshake::connect(&mut join(&answer[..], sink()), me, NodeId(2), Channel::Control, known)
+            handshake::connect(&mut join(&reply[..], sink()), me, NodeId(2), Channel::Control, known)
                 .now_or_never();
         is_welcome |= accepted.expect("nothing waits").is_ok() | connected.expect("nothing waits").is_ok();
     }
@@ -176,8 +176,8 @@ mod tests {
             "begin-answer" | "begin-not-needed" => 6,
             "offset" => 9,
             "plain-vote" => 7,
-            answer => {
-                assert!(answer.starts_with("append-"), "{answer} has no kind yet");
+            reply => {
+                assert!(reply.starts_with("append-"), "{reply} has no kind yet");
                 1
             }
         };

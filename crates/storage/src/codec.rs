@@ -133,9 +133,9 @@ mod tests {
         let decoded: (u64, Vec<u8>, Option<bool>) = decode(KIND, &frame, "f").unwrap();
         assert_eq!(decoded, (7, vec![1, 2, 3], Some(true)));
         for position in 0..frame.len() {
-            let mut damaged = frame.clone();
-            damaged[position] ^= 0x10;
-            let result = decode::<(u64, Vec<u8>, Option<bool>)>(KIND, &damaged, "f");
+            let mut corrupted = frame.clone();
+            corrupted[position] ^= 0x10;
+            let result = decode::<(u64, Vec<u8>, Option<bool>)>(KIND, &corrupted, "f");
             assert!(matches!(result, Err(Error::Corrupt { .. })), "byte {position}: {result:?}");
             let result = decode::<(u64, Vec<u8>, Option<bool>)>(KIND, &frame[..position], "f");
             assert!(matches!(result, Err(Error::Corrupt { .. })), "cut at {position}: {result:?}");

@@ -1,9 +1,9 @@
 //! The file `log/corrupt-tail`: an upper bound on the contents of a corrupt last commit group.
 //!
-//! Recovery drops such a group, and later groups overwrite it. The node must remember the loss across restarts until it
-//! has received those entries again. The file is a [`codec`](crate::codec) frame with magic `QRTAILCO`.
+//! Recovery drops such a commit group, and later groups overwrite it. The node must remember the loss across restarts
+//! until it has received those entries again. The file is a [`codec`](crate::codec) frame with magic `QRTAILCO`.
 //!
-//! Invariant: the file is durable before the corrupt group is overwritten.
+//! Invariant: the file is durable before the corrupt commit group is overwritten.
 
 use std::io;
 
@@ -27,9 +27,9 @@ pub struct CorruptTail {
     pub file: String,
     /// Where the first corrupt record begins.
     pub offset: u64,
-    /// Upper bound on the last log id, including that group.
+    /// Upper bound on the last log id, including that commit group.
     pub last: Option<LogId>,
-    /// The vote including that group, as far as it is readable.
+    /// The vote including that commit group, as far as it is readable.
     pub vote: Option<Vote>,
 }
 

@@ -74,7 +74,7 @@ pub struct DataDir {
     pub ledger: Ledger,
     /// The result of comparing the log with the ledger. It decides whether the node may vote.
     pub verdict: LedgerCheck,
-    /// A corrupt last group whose entries or vote the log still lacks.
+    /// A corrupt last commit group whose entries or vote the log still lacks.
     pub corrupt_tail: Option<CorruptTail>,
     /// Shows whether the last run may have lost entries that it had acknowledged from memory.
     pub marker: UnsyncedMarker,
@@ -134,7 +134,8 @@ impl DataDir {
         };
         let snapshot = snapshots.list().first().and_then(|info| info.manifest.last_log_id);
         let corrupt_tail = CorruptTail::load(disk.as_ref())?;
-        // A log that lacks only its corrupt last group was not rolled back: consensus fetches those entries again.
+        // A log that lacks only its corrupt last commit group was not rolled back: consensus fetches those entries
+        // again.
         let mut reached = recovered.clone();
         if let Some(tail) = &corrupt_tail {
             reached.state.last = reached.state.last.max(tail.last);

@@ -5,7 +5,7 @@
 //! `LogEngine` defines the disk format: `segments` (the default) or `sled_engine`.
 //!
 //! ```text
-//! append ─┐                       ┌─ engine.write(group): one write and fsync
+//! append ─┐                       ┌─ engine.write(records): one write and fsync
 //! vote ───┼─► queue ─► writer ────┤
 //! purge ──┘     │                 └─► done callbacks, in order, on the writer's thread
 //!               └─► view and in-memory tail: readable at once
@@ -58,7 +58,7 @@ pub struct LogOptions {
     /// Bytes of entries in memory above which the durable ones are evicted. [`Log::evict`] evicts them earlier.
     pub recent_bytes_max: usize,
     /// Size limit of a commit group. A larger operation gets a group of its own.
-    pub group_bytes_max: usize,
+    pub commit_group_bytes_max: usize,
     /// Purged segments that are kept for reuse instead of being removed.
     pub recycled_segments_max: usize,
     /// What happens to an append when the disk is full.
@@ -72,7 +72,7 @@ impl Default for LogOptions {
         Self {
             segment_bytes: settings::SEGMENT_BYTES.default,
             recent_bytes_max: 64 << 20,
-            group_bytes_max: 8 << 20,
+            commit_group_bytes_max: 8 << 20,
             recycled_segments_max: 2,
             when_full: WhenFull::Fail,
             salt_seed: None,

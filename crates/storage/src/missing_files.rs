@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn each_needed_file_is_missed_until_it_is_back() {
+    fn each_needed_file_is_reported_missing_until_it_is_restored() {
         for (engine, log) in [(Segments, "log"), (Sled, "log-sled")] {
             let parent = tempfile::tempdir().unwrap();
             let (root, moved) = (parent.path().join("data"), parent.path().join("moved"));

@@ -30,9 +30,9 @@ pub struct StoppedDir {
     pub committed: Option<LogId>,
     /// The step in which the node last died, if it recorded one.
     pub crash: Option<Crash>,
-    /// A corrupt last group that is not part of the log.
+    /// A corrupt last commit group that is not part of the log.
     pub corrupt_tail: Option<CorruptTail>,
-    /// Corruption before the last group. The log is read up to it.
+    /// Corruption before the last commit group. The log is read up to it.
     pub corruption: Option<Error>,
     log: Inspection,
     disk: ReadOnlyDisk,
@@ -61,7 +61,7 @@ impl StoppedDir {
         } else {
             Inspection::of_segments(&disk)?
         };
-        // The log saves its committed position only with the next group, so the ledger often knows a later one.
+        // The log saves its committed position only with the next commit group, so the ledger often knows a later one.
         let checkpoint = copy("ledger").ok().and_then(|()| Ledger::open(scratch).0.position().ok().flatten());
         let known = [log.recovery.committed, checkpoint].into_iter().flatten();
         let committed = known.filter(|id| log.recovery.view.has(*id)).max();

@@ -44,7 +44,7 @@ fn used_dir() -> tempfile::TempDir {
 }
 
 #[test]
-fn only_one_process_has_it_open() {
+fn only_one_process_can_open_a_data_directory() {
     let root = tempfile::tempdir().unwrap();
     let dir = open(root.path()).unwrap();
     let error = open(root.path()).unwrap_err();
@@ -159,7 +159,7 @@ fn a_power_cut_during_quarantine_is_recoverable() {
 }
 
 #[test]
-fn an_unchanged_directory_is_fine() {
+fn an_unchanged_directory_is_consistent() {
     let root = used_dir();
     let dir = open(root.path()).unwrap();
     assert_eq!(dir.verdict, LedgerCheck::Consistent);
@@ -227,9 +227,9 @@ fn a_lost_or_corrupt_ledger_is_recreated() {
     assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "{:?}", dir.verdict);
     drop(dir);
     assert_eq!(open(root.path()).unwrap().verdict, LedgerCheck::Consistent);
-    for damage in [0, 1, 2] {
+    for corruption in [0, 1, 2] {
         let db = root.path().join("ledger").join("db");
-        match damage {
+        match corruption {
             0 => fs::write(&db, b"").unwrap(),
             1 => fs::write(&db, vec![0xaa; 1 << 20]).unwrap(),
             _ => {
@@ -239,11 +239,11 @@ fn a_lost_or_corrupt_ledger_is_recreated() {
             }
         }
         let dir = open(root.path()).unwrap();
-        assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "damage {damage}: {:?}", dir.verdict);
+        assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "corruption {corruption}: {:?}", dir.verdict);
         dir.ledger.record_vote(vote(2)).unwrap();
         drop(dir);
         let dir = open(root.path()).unwrap();
-        assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)), "damage {damage}");
+        assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)), "corruption {corruption}");
     }
 }
 

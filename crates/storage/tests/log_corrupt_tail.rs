@@ -35,8 +35,8 @@ fn log_of(disk: &SimDisk, count: u64) -> DataDir {
     dir
 }
 
-/// Runs `write`, and returns the segment and the bytes of the one group that it wrote.
-fn group_of(disk: &SimDisk, write: impl FnOnce()) -> (String, Range<usize>) {
+/// Runs `write`, and returns the segment and the bytes of the one commit group that it wrote.
+fn commit_group_of(disk: &SimDisk, write: impl FnOnce()) -> (String, Range<usize>) {
     write();
     let path = format!("log/{}", disk.list("log").unwrap().last().unwrap());
     let bytes = disk.content(&path).unwrap();
@@ -61,7 +61,7 @@ fn recover_after(disk: &SimDisk, corrupt: impl FnOnce(&SimDisk)) -> Option<Corru
 }
 
 #[test]
-fn any_wrong_byte_in_the_last_group_is_corruption_and_its_last_entry_is_known() {
+fn any_wrong_byte_in_the_last_commit_group_is_corruption_with_a_known_last_entry() {
     let zeros = |index| Entry { payload: vec![0; 1200].into(), ..entry(TERM, index) };
     for (count, is_recycled) in [(3, false), (150, true)] {
         for group in [vec![entry_of(TERM, count, 1104)], vec![zeros(count)], entries(TERM, count..count + 3)]
@@ -69,7 +69,7 @@ fn any_wrong_byte_in_the_last_group_is_corruption_and_its_last_entry_is_known() 
             let disk = SimDisk::new(1);
             let (dir, last) = (log_of(&disk, count), group.last().unwrap().id);
             let is_short = group.len() > 1;
-            let (path, range) = group_of(&disk, || append(&dir.log, group).unwrap());
+            let (path, range) = commit_group_of(&disk, || append(&dir.log, group).unwrap());
             let content = disk.content(&path).unwrap();
             assert_eq!(content.last() != Some(&0), is_recycled);
             let offsets = range.clone().filter(|at| at - range.start < 32 || at % 23 == 0);
@@ -97,7 +97,7 @@ fn any_wrong_byte_in_the_last_group_is_corruption_and_its_last_entry_is_known() 
 fn garbage_over_the_last_record_is_corruption() {
     let disk = SimDisk::new(1);
     let dir = log_of(&disk, 3);
-    let (path, range) = group_of(&disk, || append(&dir.log, vec![entry_of(TERM, 3, 1104)]).unwrap());
+    let (path, range) = commit_group_of(&disk, || append(&dir.log, vec![entry_of(TERM, 3, 1104)]).unwrap());
     for (garbage, byte) in [(0..1160, 0xa5), (0..24, 0xa5), (0..8, 0xff), (600..700, 0xa5), (1150..1160, 0)] {
         let mut content = disk.content(&path).unwrap();
         content[range.clone()][garbage.clone()].fill(byte);
@@ -110,7 +110,7 @@ fn garbage_over_the_last_record_is_corruption() {
 fn a_corrupt_vote_is_still_known() {
     let disk = SimDisk::new(1);
     let dir = log_of(&disk, 3);
-    let (path, range) = group_of(&disk, || save_vote(&dir.log, vote(5)).unwrap());
+    let (path, range) = commit_group_of(&disk, || save_vote(&dir.log, vote(5)).unwrap());
     for at in range {
         let tail = recover_after(&disk, |disk| assert!(disk.corrupt(&path, at, 4))).expect("it is corrupt");
         assert_eq!((tail.vote, tail.last), (Some(vote(5)), Some(id(TERM, 2))), "at {at}");
@@ -142,7 +142,7 @@ fn a_torn_write_is_never_taken_for_corruption() {
 fn corruption_is_remembered_until_the_log_has_the_entry_again() {
     let disk = SimDisk::new(1);
     let dir = log_of(&disk, 3);
-    let (path, range) = group_of(&disk, || append(&dir.log, entries(TERM, 3..5)).unwrap());
+    let (path, range) = commit_group_of(&disk, || append(&dir.log, entries(TERM, 3..5)).unwrap());
     drop(dir);
     assert!(disk.corrupt(&path, range.end - 16, 1));
     let image = disk.image();

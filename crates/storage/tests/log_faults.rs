@@ -52,7 +52,7 @@ fn a_failed_write_or_sync_poisons_until_restart() {
 
 /// After a failed fsync, the page cache still returns the lost data until a power cut.
 #[test]
-fn recovery_makes_what_it_found_durable() {
+fn recovery_fsyncs_the_records_that_it_finds() {
     for seed in 0..10 {
         let disk = SimDisk::new(seed);
         // The first segment is renamed, but the directory fsync fails.
@@ -213,7 +213,7 @@ fn a_disk_full_error_within_a_segment_is_recoverable() {
 #[test]
 fn a_full_disk_fails_everything_queued_behind_in_order() {
     let disk = SimDisk::new(1);
-    let options = LogOptions { recycled_segments_max: 0, group_bytes_max: 1, ..small() };
+    let options = LogOptions { recycled_segments_max: 0, commit_group_bytes_max: 1, ..small() };
     let (log, _) =
         Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
     append(&log, entries(1, 0..1)).unwrap();
@@ -376,7 +376,7 @@ fn entries_use_the_lent_part_of_the_reserve() {
 }
 
 #[test]
-fn corruption_before_the_last_group_is_reported_and_changes_nothing() {
+fn corruption_before_the_last_commit_group_is_reported_and_changes_nothing() {
     let disk = SimDisk::new(1);
     let (log, _) = open_sim(&disk, small()).unwrap();
     for index in 0..100 {
@@ -413,7 +413,7 @@ fn corruption_before_the_last_group_is_reported_and_changes_nothing() {
                     let names = disk.list("log").unwrap();
                     let after: Vec<_> =
                         names.iter().map(|name| disk.content(&format!("log/{name}"))).collect();
-                    assert!(before == after, "a damaged log is left as it is");
+                    assert!(before == after, "a corrupt log is left as it is");
                 }
                 Err(Error::Version { .. }) => reported += 1,
                 Err(error) => panic!("{path} at {offset}: {error}"),
@@ -439,12 +439,12 @@ fn corruption_in_a_running_log_is_reported_to_the_reader() {
 #[test]
 fn replacement_entries_stay_in_memory_until_they_are_durable() {
     let disk = SimDisk::new(1);
-    let options = LogOptions { recent_bytes_max: 0, group_bytes_max: 1, ..small() };
+    let options = LogOptions { recent_bytes_max: 0, commit_group_bytes_max: 1, ..small() };
     let (log, _) = open_sim(&disk, options).unwrap();
     let expected = [entries(1, 0..5), entries(2, 5..8)].concat();
     let (queue, reader, early) = (log.clone(), log.clone(), expected.clone());
     log.append(entries(1, 0..10), move |_| {
-        // Three groups; when the first one is written, the others wait.
+        // Three commit groups; when the first one is written, the others wait.
         queue.append(entries(1, 10..12), move |_| assert_eq!(read_all(&reader), early));
         queue.truncate_after(Some(id(1, 4)), |_| {});
         queue.append(entries(2, 5..8), |_| {});
@@ -502,7 +502,7 @@ fn reading_while_segments_are_recycled() {
             let mut read = 0;
             while log.state().last.is_none_or(|last| last.index < 1999) {
                 let start = log.state().purged.map_or(0, |purged| purged.index + 1);
-                for entry in log.read(start..start + 50, 10_000).expect("reading goes on") {
+                for entry in log.read(start..start + 50, 10_000).expect("the log stays readable") {
                     assert_eq!(entry, support::entry(1, entry.id.index));
                     read += 1;
                 }

@@ -163,7 +163,7 @@ fn durable_operations_survive_power_cuts() {
     }
 }
 
-/// The first group of a segment is torn, and the group that takes its place needs a larger segment.
+/// The first commit group of a segment is torn, and the group that takes its place needs a larger segment.
 #[test]
 fn a_segment_that_stays_empty_does_not_end_the_log() {
     let mut empty_segments = 0;
@@ -242,11 +242,11 @@ fn queued_operations_survive_as_a_prefix() {
 #[test]
 fn a_committed_position_does_not_outlive_its_entry() {
     let disk = SimDisk::new(1);
-    let (log, _) = open_sim(&disk, LogOptions { group_bytes_max: 1, ..small() }).unwrap();
+    let (log, _) = open_sim(&disk, LogOptions { commit_group_bytes_max: 1, ..small() }).unwrap();
     let (queue, power) = (log.clone(), disk.clone());
     log.append(entries(1, 0..5), move |result| {
         result.unwrap();
-        // Queue two groups. The committed position of the second is written with the first.
+        // Queue two commit groups. The committed position of the second is written with the first.
         queue.append(entries(1, 5..10), |_| {});
         queue.append(entries(1, 10..15), |_| {});
         queue.save_committed(id(1, 14));

@@ -92,7 +92,7 @@ impl Write<'_> {
             BlockState::Allowed(wait) => wait.deadline.is_some(),
             BlockState::Forbidden | BlockState::Blocked(_) => false,
         };
-        may_block && self.state.feature_level >= State::HAND_OVERS
+        may_block && self.state.feature_level >= State::PENDING_DELIVERIES
     }
 
     /// Records a pop. Requires [`Write::tracks_delivery`].
@@ -109,7 +109,7 @@ impl Write<'_> {
             BlockState::Forbidden | BlockState::Blocked(_) => unreachable!("there is no pending delivery"),
         };
         let (since, db, popped) = (self.now, self.db, vec![popped]);
-        self.state.hand_overs.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
+        self.state.deliveries.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
     }
 
     /// Returns the expiry of an existing key.

@@ -68,7 +68,7 @@ impl BlockMode {
         match self {
             BlockMode::Never => false,
             BlockMode::Always => true,
-            BlockMode::IfRequested(asks) => asks(args),
+            BlockMode::IfRequested(requests_block) => requests_block(args),
         }
     }
 }

@@ -27,7 +27,7 @@ impl DeclaredSettings {
                 .trim_ascii()
                 .split_once([' ', '\t'])
                 .ok_or_else(|| invalid(number, "expected a name and a value, such as: maxmemory 2gb"))?;
-            let id = find(name).map_err(|reason| invalid(number, reason))?;
+            let id = find(name, number)?;
             let (row, mut value) = (id.row(), unquote(value.trim_ascii()).to_owned());
             // redis.conf has one line per client class, and may have one per save point.
             let base = match (declared.get(row.name), row.kind) {
@@ -55,7 +55,7 @@ impl DeclaredSettings {
     pub(super) fn plan(&self, current: &Configuration) -> Option<Words> {
         let defaults = Settings::default();
         let mut wanted = BTreeMap::new();
-        for id in current.settings.text(DECLARED).split(' ').filter_map(|name| find(name).ok()) {
+        for id in current.settings.text(DECLARED).split(' ').filter_map(|name| find(name, 0).ok()) {
             wanted.insert(id.row().name, (id, defaults.value(id)));
         }
         wanted.extend(self.0.iter().map(|(name, (id, value))| (*name, (*id, value))));
@@ -68,19 +68,20 @@ impl DeclaredSettings {
     }
 }
 
-/// Looks up a setting that a file may declare.
-fn find(name: &str) -> Result<SettingId, String> {
-    match SettingId::find(name.as_bytes()) {
-        None => Err(format!("unknown cluster setting {name:?}: expected a name that CONFIG SET accepts")),
-        Some(REQUIREPASS) => Err("requirepass cannot be declared here; use default-password-file".into()),
+/// Looks up a setting that a file may declare. `line` is for the error.
+fn find(name: &str, line: usize) -> Result<SettingId, InvalidFile> {
+    let reason = match SettingId::find(name.as_bytes()) {
+        None => format!("unknown cluster setting {name:?}: expected a name that CONFIG SET accepts"),
+        Some(REQUIREPASS) => "requirepass cannot be declared here; use default-password-file".into(),
         Some(DECLARED | FIRST_PASSWORD_SET | LOSS_AFTER | LOSS_REPORTED) => {
-            Err(format!("{name} is maintained by Quorate; remove the line"))
+            format!("{name} is maintained by Quorate; remove the line")
         }
         Some(id) if id.row().scope == Scope::Node => {
-            Err(format!("{name} is a node setting; set it in the node's configuration"))
+            format!("{name} is a node setting; set it in the node's configuration")
         }
-        Some(id) => Ok(id),
-    }
+        Some(id) => return Ok(id),
+    };
+    Err(invalid(line, reason))
 }
 
 fn unquote(value: &str) -> &str {

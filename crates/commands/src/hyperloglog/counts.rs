@@ -1,6 +1,6 @@
 //! A cache of recent `PFCOUNT` results, one for each thread, outside the replicated state.
 //!
-//! A slot identifies a string's buffer by a weak reference. That keeps the address from being reused, but not the bytes
+//! A bucket identifies a string's buffer by a weak reference. That keeps the address from being reused, but not the bytes
 //! from being freed. `Arc::make_mut`, the only way to change a buffer that has one, moves it to another address.
 //!
 //! Invariant: a hit is therefore the count of the very same bytes, and no result depends on the cache.
@@ -10,13 +10,13 @@ use std::sync::{Arc, Weak};
 
 use crate::Error;
 
-/// The cache has 2^10 slots. Each keeps at most 64 bytes allocated.
-const SLOT_BITS: u32 = 10;
+/// The cache has 2^10 buckets. Each keeps at most 64 bytes allocated.
+const BUCKET_BITS: u32 = 10;
 
-type Slot = (Weak<Vec<u8>>, u64);
+type Bucket = (Weak<Vec<u8>>, u64);
 
 thread_local! {
-    static SLOTS: RefCell<Vec<Slot>> = RefCell::new(vec![(Weak::new(), 0); 1 << SLOT_BITS]);
+    static BUCKETS: RefCell<Vec<Bucket>> = RefCell::new(vec![(Weak::new(), 0); 1 << BUCKET_BITS]);
 }
 
 /// Returns the count of a sketch, and calls `count` only if it is not cached.
@@ -25,13 +25,13 @@ pub(super) fn remembered(
     count: impl FnOnce() -> Result<u64, Error>,
 ) -> Result<u64, Error> {
     let address = Arc::as_ptr(buffer);
-    let index = (address.addr() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOT_BITS);
-    SLOTS.with_borrow_mut(|slots| {
-        let slot = &mut slots[index as usize];
-        if slot.0.as_ptr() != address {
-            *slot = (Arc::downgrade(buffer), count()?);
+    let index = (address.addr() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - BUCKET_BITS);
+    BUCKETS.with_borrow_mut(|buckets| {
+        let bucket = &mut buckets[index as usize];
+        if bucket.0.as_ptr() != address {
+            *bucket = (Arc::downgrade(buffer), count()?);
         }
-        Ok(slot.1)
+        Ok(bucket.1)
     })
 }
 

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn registers_do_not_touch_each_other() {
+    fn setting_a_register_leaves_the_others_unchanged() {
         let mut body = vec![0; BYTES];
         let value = |index: usize| (index * 7 % 64) as u8;
         (0..REGISTERS).for_each(|index| set(&mut body, index, 63));

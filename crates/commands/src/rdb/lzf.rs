@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn corrupt_input_is_rejected() {
-        for damaged in [
+        for corrupted in [
             &b"\x02ab"[..],
             b"\x20\x00",
             b"\x02abc\x20\x03",
@@ -70,7 +70,7 @@ mod tests {
             b"\x02abc\xe0\x01",
             b"\x02abc\x20",
         ] {
-            assert_eq!(decompress(damaged, 6), None, "{damaged:?}");
+            assert_eq!(decompress(corrupted, 6), None, "{corrupted:?}");
         }
         assert_eq!(decompress(b"\x02abc", 2), None);
         assert_eq!(decompress(b"\x02abc", 4), None);

@@ -176,9 +176,9 @@ mod tests {
     fn mutate(read: fn(&[u8], Visit<'_>) -> Result<(), Error>, bytes: &[u8]) {
         for at in 0..bytes.len() {
             for byte in [0, 1, 0x3f, 0x7f, 0x80, 0xc0, 0xf0, 0xfe, 0xff] {
-                let mut damaged = bytes.to_vec();
-                damaged[at] = byte;
-                let _ = all(read, &damaged);
+                let mut corrupted = bytes.to_vec();
+                corrupted[at] = byte;
+                let _ = all(read, &corrupted);
             }
             assert_eq!(all(read, &bytes[..at]), None, "cut at {at}");
         }

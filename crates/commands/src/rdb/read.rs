@@ -122,8 +122,8 @@ mod tests {
         assert_eq!(length(b"\x41\x02"), Some(258));
         assert_eq!(length(b"\x80\x00\x01\x00\x00"), Some(65_536));
         assert_eq!(length(b"\x81\xff\xff\xff\xff\xff\xff\xff\xff"), Some(u64::MAX));
-        for damaged in [&b""[..], b"\x41", b"\x80\0\0", b"\x82\0\0\0\0", b"\xc0\0"] {
-            assert_eq!(length(damaged), None, "{damaged:?}");
+        for corrupted in [&b""[..], b"\x41", b"\x80\0\0", b"\x82\0\0\0\0", b"\xc0\0"] {
+            assert_eq!(length(corrupted), None, "{corrupted:?}");
         }
         let string = |bytes: &[u8]| Reader::new(bytes).string().ok().map(Cow::into_owned);
         assert_eq!(string(b"\x02ab"), Some(b"ab".to_vec()));
@@ -131,10 +131,10 @@ mod tests {
         assert_eq!(string(b"\xc1\x39\x30"), Some(b"12345".to_vec()));
         assert_eq!(string(b"\xc2\x15\xcd\x5b\x07"), Some(b"123456789".to_vec()));
         assert_eq!(string(b"\xc3\x04\x04\x00x\x20\x00"), Some(b"xxxx".to_vec()));
-        for damaged in
+        for corrupted in
             [&b"\x02a"[..], b"\xc4", b"\xc1\0", b"\xc3\x01\x05\x00", b"\x81\xff\xff\xff\xff\xff\xff\xff\xff"]
         {
-            assert_eq!(string(damaged), None, "{damaged:?}");
+            assert_eq!(string(corrupted), None, "{corrupted:?}");
         }
     }
 

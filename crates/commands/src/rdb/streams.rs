@@ -46,7 +46,8 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
     let last_id = id(reader)?;
     let (mut max_deleted_id, mut added) = (StreamId::MIN, len);
     if kind != STREAM {
-        let _first_id = id(reader)?;
+        // The first ID follows from the entries.
+        id(reader)?;
         max_deleted_id = id(reader)?;
         added = reader.length()?;
     }

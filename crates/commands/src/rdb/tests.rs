@@ -212,8 +212,8 @@ fn older_lists_and_sets_are_read() {
     for (bytes, expected) in cases {
         assert_eq!(elements(bytes), expected, "{bytes:?}");
     }
-    for damaged in [&b"\x01\0"[..], b"\x12\x01\x03\x01a", b"\x02\x02\x01a\x01a", b"\x0e\0", b"\x02\0"] {
-        assert!(load_bytes(damaged).is_err(), "{damaged:?}");
+    for corrupted in [&b"\x01\0"[..], b"\x12\x01\x03\x01a", b"\x02\x02\x01a\x01a", b"\x0e\0", b"\x02\0"] {
+        assert!(load_bytes(corrupted).is_err(), "{corrupted:?}");
     }
 }
 
@@ -243,9 +243,9 @@ fn older_sorted_sets_are_read() {
 fn errors_name_their_cause() {
     let settings = Settings::default();
     let payload = dump(&Value::string(b"text"));
-    let mut damaged = payload.clone();
-    damaged[2] ^= 1;
-    assert_eq!(restore(&damaged, load_options(&settings)).err(), Some(Error::Payload));
+    let mut corrupted = payload.clone();
+    corrupted[2] ^= 1;
+    assert_eq!(restore(&corrupted, load_options(&settings)).err(), Some(Error::Payload));
     // A newer version is rejected while an older node of the cluster would reject it.
     let mut newer = payload[..payload.len() - 10].to_vec();
     newer.extend((VERSION_SHARED + 1).to_le_bytes());

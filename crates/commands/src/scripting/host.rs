@@ -201,7 +201,7 @@ impl Host for WriteHost<'_, '_> {
         let bytes_max = write.state.buffer_bytes_max();
         let mut failure = None;
         let value = stats.run_counted(write.db, command, args, || {
-            let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
+            let result = replies.run(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => {
                     run_session_command(write.state, command, &mut write.db, write.now, args, reply)
                 }
@@ -209,7 +209,7 @@ impl Host for WriteHost<'_, '_> {
                     write.run(command, args, reply).inspect(|()| *has_written |= command.is_write())
                 }
             });
-            answer.unwrap_or_else(|error| replies.error_value(failure.insert(error)))
+            result.unwrap_or_else(|error| replies.error_value(failure.insert(error)))
         });
         self.work = WorkDone::of(self.write.state, &meter, estimate);
         let is_limit = |error: &Error| {
@@ -293,7 +293,7 @@ impl Host for ReadHost<'_> {
         let estimate = cost::replaced_steps(read.state.keyspace.db(read.db), read.now, command, args);
         let bytes_max = read.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
         let value = stats.run_counted(read.db, command, args, || {
-            let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
+            let result = replies.run(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => {
                     let now = read.clock().time();
                     run_session_command(read.state, command, &mut read.db, now, args, reply)
@@ -305,7 +305,7 @@ impl Host for ReadHost<'_> {
                 Route::Write(_) if crate::try_no_op(read, command, args, reply) => Ok(()),
                 Route::Write(_) | Route::Container | Route::Unsupported => Err(Error::text(READ_ONLY)),
             });
-            answer.unwrap_or_else(|error| replies.error_value(&error))
+            result.unwrap_or_else(|error| replies.error_value(&error))
         });
         self.work = WorkDone::of(self.read.state, &meter, estimate);
         value
@@ -406,7 +406,7 @@ fn callable(
     if !rules.may_add && command.flags.has(Flag::DenyOom) {
         return Err((Some(command), rules.out_of_memory()));
     }
-    if !may_block && matches!(command.waits, BlockMode::IfRequested(asks) if asks(args)) {
+    if !may_block && matches!(command.waits, BlockMode::IfRequested(requests_block) if requests_block(args)) {
         let name = String::from_utf8_lossy(args.at(0));
         let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
         return Err((Some(command), Error::text(text)));

@@ -28,19 +28,19 @@ impl<'a> ScriptStats<'a> {
     ) -> Value {
         let Some(node) = self.node else { return run() };
         node.before_call(db, command, args);
-        let (mut run, mut answer) = (Some(run), None);
+        let (mut run, mut result) = (Some(run), None);
         node.call(command, &mut || {
             let value = run.take().expect("the node runs the command at most once")();
             let called =
                 if matches!(value, Value::Error(_)) { CallOutcome::Failed } else { CallOutcome::Done };
-            answer = Some(value);
+            result = Some(value);
             called
         });
-        let answer = answer.expect("the node runs the command");
-        if let Value::Error(text) = &answer {
+        let result = result.expect("the node runs the command");
+        if let Value::Error(text) = &result {
             node.count_error(text);
         }
-        answer
+        result
     }
 
     /// Counts a rejected command and returns its error reply.

@@ -215,7 +215,7 @@ impl<'a> Options<'a> {
         Ok(found)
     }
 
-    /// The elements asked for, in their order.
+    /// The requested elements, in their order.
     fn elements(&self, read: &Read<'_>, key: &[u8]) -> Result<Vec<Blob>, Error> {
         let Some(entry) = read.get(key) else { return Ok(Vec::new()) };
         let value = entry.value();

@@ -313,7 +313,7 @@ impl StateDecoder {
         }
         let mut keyspace: Keyspace = self.keyspace.finish()?;
         let waiters = waiters::decode(&self.waiters, &mut keyspace, clock).ok_or(DecodeError::Waiters)?;
-        let hand_overs = deliveries::decode(&self.deliveries).ok_or(DecodeError::Deliveries)?;
+        let deliveries = deliveries::decode(&self.deliveries).ok_or(DecodeError::Deliveries)?;
         let StateDecoder { settings, scripts, users, subscriptions, .. } = self;
         let users = users.unwrap_or_else(|| implied_users(&settings));
         let feature_level = u32::MAX;
@@ -324,7 +324,7 @@ impl StateDecoder {
             users,
             subscriptions,
             waiters,
-            hand_overs,
+            deliveries,
             clock,
             feature_level,
             memory: crate::MemoryCeiling::default(),

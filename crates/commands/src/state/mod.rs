@@ -42,7 +42,7 @@ pub struct State {
     /// The blocked clients.
     pub waiters: Waiters,
     /// The pending deliveries of blocking commands.
-    pub hand_overs: PendingDeliveries,
+    pub deliveries: PendingDeliveries,
     /// The cluster time of the last batch.
     pub clock: Millis,
     /// The cluster's feature level at the last batch. It gates behaviour that older nodes do not share.
@@ -66,7 +66,7 @@ impl State {
             users: Users::default(),
             subscriptions: Subscriptions::default(),
             waiters: Waiters::default(),
-            hand_overs: PendingDeliveries::default(),
+            deliveries: PendingDeliveries::default(),
             clock: Millis::default(),
             feature_level: u32::MAX,
             memory: MemoryCeiling::default(),
@@ -113,7 +113,7 @@ impl State {
 
     /// Returns the memory that counts towards the limit: data, pending deliveries and [`State::BASE_BYTES`].
     pub fn used_bytes(&self) -> usize {
-        State::BASE_BYTES + self.keyspace.memory_bytes() + self.hand_overs.bytes()
+        State::BASE_BYTES + self.keyspace.memory_bytes() + self.deliveries.bytes()
     }
 
     /// Takes a copy-on-write snapshot in constant time. Drop it outside the apply task.
@@ -125,7 +125,7 @@ impl State {
             users: self.users.clone(),
             subscriptions: self.subscriptions.clone(),
             waiters: self.waiters.capture(),
-            deliveries: self.hand_overs.capture(),
+            deliveries: self.deliveries.capture(),
             clock: self.clock,
         }
     }

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_leaves_the_middle_of_a_cache_without_a_trace() {
+    fn removing_a_cached_script_leaves_no_trace() {
         let (mut moved, mut direct) = (Scripts::default(), Scripts::default());
         for name in ["a", "b", "c"] {
             cache(&mut moved, CacheKind::Evaluated, name);

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_are_of_the_whole_cluster() {
+    fn subscription_counts_cover_the_whole_cluster() {
         let mut all = Subscriptions::default();
         for (kind, name, node, by) in [
             (Channel, "news", 1, 2),

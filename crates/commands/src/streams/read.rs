@@ -365,7 +365,7 @@ fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wan
     const ENTRY_BYTES: usize = 70;
     let (name, _) = options.group.expect("the caller has validated the stream and group");
     let (mut count, mut field_bytes) = (0_usize, 0_usize);
-    for (key, _) in wanted.iter().filter(|(_, asked)| matches!(asked, Wanted::New)) {
+    for (key, _) in wanted.iter().filter(|(_, range)| matches!(range, Wanted::New)) {
         let Some(stream) = write.stream(key)? else { continue };
         let (Some(group), entries) = (stream.group(name), stream.entries()) else { continue };
         let start = group.last_id().next().unwrap_or(StreamId::MAX);
@@ -482,6 +482,6 @@ impl Write<'_> {
             group.set_position(before.0, before.1);
         });
         // Mark the key as changed, to wake the clients blocked on the group.
-        let _noted = self.get_mut(key);
+        drop(self.get_mut(key));
     }
 }

@@ -320,7 +320,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sort",
-        asks_user: true,
+        needs_user: true,
         arity: -2,
         flags: Flags::of(&[Write, DenyOom, MovableKeys]),
         categories: Categories::of(&[
@@ -362,7 +362,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sort_ro",
-        asks_user: true,
+        needs_user: true,
         arity: -2,
         flags: Flags::of(&[Readonly, MovableKeys]),
         categories: Categories::of(&[

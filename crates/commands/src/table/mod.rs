@@ -52,11 +52,11 @@ static GROUPS: &[&[Command]] = &[
     transactions::COMMANDS,
 ];
 
-/// Slots of the index; a power of two, at least twice the number of commands.
-const SLOTS: usize = 1024;
+/// Buckets of the index; a power of two, at least twice the number of commands.
+const BUCKETS: usize = 1024;
 const EMPTY: (u8, u8) = (u8::MAX, u8::MAX);
 /// Open addressing by [`hash`], linear probing.
-static INDEX: [(u8, u8); SLOTS] = build_index();
+static INDEX: [(u8, u8); BUCKETS] = build_index();
 
 /// All top-level commands, in the table's order.
 pub fn commands() -> impl Iterator<Item = &'static Command> {
@@ -79,9 +79,9 @@ pub(crate) fn lookup_full_name(name: &[u8]) -> Option<&'static Command> {
 /// The top-level command of that name, in any case.
 #[inline]
 pub fn lookup(name: &[u8]) -> Option<&'static Command> {
-    let mut slot = hash(name);
+    let mut bucket = hash(name);
     loop {
-        let (group, row) = INDEX[slot];
+        let (group, row) = INDEX[bucket];
         if (group, row) == EMPTY {
             return None;
         }
@@ -89,7 +89,7 @@ pub fn lookup(name: &[u8]) -> Option<&'static Command> {
         if command.name.as_bytes().eq_ignore_ascii_case(name) {
             return Some(command);
         }
-        slot = (slot + 1) % SLOTS;
+        bucket = (bucket + 1) % BUCKETS;
     }
 }
 
@@ -161,7 +161,7 @@ fn one_line(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace(['\r', '\n'], " ")
 }
 
-/// FNV-1a of the name in lower case, folded to a slot.
+/// FNV-1a of the name in lower case, folded to a bucket.
 const fn hash(name: &[u8]) -> usize {
     let mut hash: u32 = 0x811c_9dc5;
     let mut i = 0;
@@ -169,21 +169,21 @@ const fn hash(name: &[u8]) -> usize {
         hash = (hash ^ name[i].to_ascii_lowercase() as u32).wrapping_mul(0x0100_0193);
         i += 1;
     }
-    (hash ^ hash >> 16) as usize % SLOTS
+    (hash ^ hash >> 16) as usize % BUCKETS
 }
 
-const fn build_index() -> [(u8, u8); SLOTS] {
-    let mut index = [EMPTY; SLOTS];
+const fn build_index() -> [(u8, u8); BUCKETS] {
+    let mut index = [EMPTY; BUCKETS];
     let mut group = 0;
     while group < GROUPS.len() {
         let mut row = 0;
         assert!(GROUPS[group].len() < u8::MAX as usize, "a row index fits one byte");
         while row < GROUPS[group].len() {
-            let mut slot = hash(GROUPS[group][row].name.as_bytes());
-            while index[slot].0 != u8::MAX {
-                slot = (slot + 1) % SLOTS;
+            let mut bucket = hash(GROUPS[group][row].name.as_bytes());
+            while index[bucket].0 != u8::MAX {
+                bucket = (bucket + 1) % BUCKETS;
             }
-            index[slot] = (group as u8, row as u8);
+            index[bucket] = (group as u8, row as u8);
             row += 1;
         }
         group += 1;

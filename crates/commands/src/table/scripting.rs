@@ -20,7 +20,7 @@ const FLUSH_TYPE: &[Argument] = &[Argument::word("async", "ASYNC"), Argument::wo
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "eval",
-        asks_user: true,
+        needs_user: true,
         runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
         arity: -3,
@@ -34,7 +34,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "eval_ro",
-        asks_user: true,
+        needs_user: true,
         runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
         arity: -3,
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "evalsha",
-        asks_user: true,
+        needs_user: true,
         runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
         arity: -3,
@@ -61,7 +61,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "evalsha_ro",
-        asks_user: true,
+        needs_user: true,
         runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
         arity: -3,
@@ -74,7 +74,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "fcall",
-        asks_user: true,
+        needs_user: true,
         runs_script: true,
         cost: Cost::of(Program("function")).with(Work::Values),
         arity: -3,
@@ -88,7 +88,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "fcall_ro",
-        asks_user: true,
+        needs_user: true,
         runs_script: true,
         cost: Cost::of(Program("function")).with(Work::Values),
         arity: -3,

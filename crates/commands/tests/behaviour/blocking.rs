@@ -247,7 +247,7 @@ fn an_entry_for_one_consumer_resets_the_idle_time_of_all_blocked_ones() {
 
 /// The older level runs every blocked request at every change, so it is the model.
 #[test]
-fn passing_over_idle_groups_changes_no_reply() {
+fn skipping_idle_consumer_groups_changes_no_reply() {
     let mut served = 0;
     for seed in 0..20 {
         let mut rng = Rng::from_u64(seed);

@@ -8,7 +8,7 @@ use crate::blocking::Harness;
 impl Harness {
     /// Returns the tickets of the pending deliveries, in order.
     fn pending(&self) -> Vec<Ticket> {
-        self.state.hand_overs.iter().map(|one| one.ticket).collect()
+        self.state.deliveries.iter().map(|one| one.ticket).collect()
     }
 
     /// Puts back the matching deliveries, and serves blocked clients.
@@ -40,8 +40,8 @@ impl Harness {
             self.put_back(|_| true);
             assert_eq!(look(self), was, "{pop}, put back");
         }
-        assert!(self.state.hand_overs.is_empty());
-        assert_eq!(self.state.hand_overs.bytes(), 0);
+        assert!(self.state.deliveries.is_empty());
+        assert_eq!(self.state.deliveries.bytes(), 0);
     }
 }
 
@@ -108,7 +108,7 @@ fn only_blocking_commands_record_deliveries() {
         bench.run("a", request);
         assert_eq!(bench.pending(), [], "{request}");
     }
-    bench.state.feature_level = State::HAND_OVERS - 1;
+    bench.state.feature_level = State::PENDING_DELIVERIES - 1;
     bench.run("a", "BLPOP k 0");
     assert_eq!(bench.pending(), [], "an older node is still a member");
 }

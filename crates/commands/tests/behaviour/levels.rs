@@ -31,7 +31,7 @@ fn newer_commands_wait_until_every_node_knows_them() {
 /// These replies differ between versions, and both versions run the script during an upgrade.
 #[test]
 fn a_script_cannot_write_after_a_version_dependent_reply() {
-    let asks = [
+    let queries = [
         "redis.call('COMMAND','COUNT')",
         "redis.call('COMMAND','DOCS','GET')",
         "redis.call('OBJECT','HELP')",
@@ -39,14 +39,14 @@ fn a_script_cannot_write_after_a_version_dependent_reply() {
         "redis.call('COMMAND','GETKEYS','GET','a')",
     ];
     let writes = ["redis.call('SET','a',1)", "redis.call('PUBLISH','a','b')"];
-    for (ask, write) in asks.into_iter().flat_map(|ask| writes.map(|write| (ask, write))) {
+    for (query, write) in queries.into_iter().flat_map(|query| writes.map(|write| (query, write))) {
         let mut node = Node::new();
-        let after = format!("EVAL {ask}return({write}) 0");
+        let after = format!("EVAL {query}return({write}) 0");
         let reply = node.run(&after);
         assert!(format!("{reply:?}").contains("not allowed after COMMAND"), "{after}: {reply:?}");
         assert_eq!(node.run("DBSIZE"), Value::Integer(0), "{after}");
 
-        let before = format!("EVAL {write}return({ask}) 0");
+        let before = format!("EVAL {write}return({query}) 0");
         assert!(!matches!(node.run(&before), Value::Error(_)), "{before}");
         node.state.feature_level = State::SAME_IN_ALL_VERSIONS - 1;
         assert!(!matches!(node.run(&after), Value::Error(_)), "as an older node does: {after}");

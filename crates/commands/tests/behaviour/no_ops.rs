@@ -1,4 +1,4 @@
-//! Writes that are answered without the log: their replies are those of the real write, which changes nothing.
+//! Writes that skip the log: their replies are those of the real write, which changes nothing.
 
 use std::collections::BTreeSet;
 
@@ -77,7 +77,7 @@ fn a_no_op_replies_like_the_write_which_changes_nothing() {
     let mut templates: Vec<Vec<&str>> = REQUESTS.split("; ").map(|line| line.split(' ').collect()).collect();
     templates.extend(SCRIPTS.iter().map(|script| vec!["EVAL", script, "1", "$1"]));
     templates.extend(shas.iter().map(|sha| vec!["EVALSHA", sha, "1", "$1"]));
-    let mut answered = BTreeSet::new();
+    let mut skipped = BTreeSet::new();
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let mut node = prepared(protocol);
         for (template, first, second) in templates.iter().flat_map(|template| {
@@ -93,12 +93,12 @@ fn a_no_op_replies_like_the_write_which_changes_nothing() {
             let before = observe(&node);
             let (reply, events) = node.apply(&request.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
             assert_eq!((predicted, events.len(), before), (reply.freeze(), 0, observe(&node)), "{request:?}");
-            answered.insert(request[0].to_lowercase());
+            skipped.insert(request[0].to_lowercase());
         }
     }
     let candidates =
         all_commands().filter(|command| command.no_op.is_some()).map(|command| command.name.to_owned());
-    assert_eq!(answered, candidates.collect::<BTreeSet<_>>());
+    assert_eq!(skipped, candidates.collect::<BTreeSet<_>>());
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_script_may_read_small_values_and_call_writes_that_change_nothing() {
 }
 
 #[test]
-fn what_the_log_must_see_or_may_reject_is_no_no_op() {
+fn writes_with_side_effects_or_a_possible_oom_error_go_through_the_log() {
     let mut node = prepared(Protocol::Resp2);
     let long = "for i = 1, 100000 do end return 1";
     let others = ["return redis.call('TIME')", "redis.log(redis.LOG_WARNING, 'line') return 1", long];
@@ -182,7 +182,7 @@ fn a_trial_may_return_a_ttl_and_sample_a_missing_key() {
 #[test]
 fn no_command_lets_the_seed_or_the_time_decide_a_trial() {
     let script: &[u8] = b"local reply = redis.call(unpack(ARGV)) if reply then return reply end";
-    let (known, mut answered) = (Known::default(), 0);
+    let (known, mut skipped) = (Known::default(), 0);
     for seed in 0..40 {
         let (mut node, mut generator) = (Node::new(), Generator::new(seeded(seed, 0), &known, ""));
         for request in (0..300).flat_map(|_| generator.step()) {
@@ -194,9 +194,9 @@ fn no_command_lets_the_seed_or_the_time_decide_a_trial() {
             let call = [&[&b"EVAL"[..], script, b"0"][..], &request].concat();
             let first = no_op_with(&node, &call, 1, 0);
             assert_eq!(first, no_op_with(&node, &call, 2, 100_000), "seed {seed}: {:?}", Args::new(&request));
-            answered += usize::from(first.is_some());
+            skipped += usize::from(first.is_some());
             node.apply(&request);
         }
     }
-    assert!(answered > 1000, "{answered}");
+    assert!(skipped > 1000, "{skipped}");
 }

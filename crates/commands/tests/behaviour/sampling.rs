@@ -6,7 +6,7 @@ use quorate_resp::{Protocol, Value};
 
 use crate::node::{Node, texts};
 
-/// Ten fields, in the encoding asked for.
+/// Ten fields, in the given encoding.
 fn ten_fields(node: &mut Node, encoding: &str) {
     for field in "abcdefghij".chars() {
         node.run(&format!("HSET h {field} value-of-{field}"));
@@ -133,7 +133,7 @@ fn repeated_picks_are_bounded() {
     assert_eq!(node.run("SRANDMEMBER s -1000").as_array().map(<[Value]>::len), Some(1000));
 }
 
-/// Ten members, in the encoding asked for.
+/// Ten members, in the given encoding.
 fn ten_members(node: &mut Node, encoding: &str) {
     let members = match encoding {
         "intset" => "0 1 2 3 4 5 6 7 8 9".to_owned(),

@@ -67,7 +67,7 @@ fn options_filter_and_count_bounds_the_work() {
 }
 
 #[test]
-fn keys_that_stay_are_shown_while_others_come_and_go() {
+fn surviving_keys_are_returned_despite_inserts_and_deletes() {
     let mut node = Node::new();
     populate(&mut node, 100);
     let mut added = 0;
@@ -83,7 +83,7 @@ fn keys_that_stay_are_shown_while_others_come_and_go() {
 }
 
 #[test]
-fn expired_keys_are_not_shown() {
+fn expired_keys_are_not_returned() {
     let mut node = Node::new();
     populate(&mut node, 50);
     for i in 0..25 {
@@ -141,7 +141,7 @@ fn zscan_covers_a_changing_sorted_set() {
 }
 
 #[test]
-fn fields_that_stay_are_shown_while_a_hash_shrinks() {
+fn surviving_fields_are_returned_while_a_hash_shrinks() {
     let mut node = Node::new();
     for i in 0..600 {
         node.run(&format!("HSET h {i} v"));
@@ -177,7 +177,7 @@ fn sscan_covers_a_changing_set() {
 }
 
 #[test]
-fn any_cursor_is_answered() {
+fn any_cursor_is_accepted() {
     let mut node = Node::new();
     populate(&mut node, 300);
     for i in 0..300 {

@@ -26,7 +26,7 @@ fn check(key: &str, line: &str, changes: bool) {
 }
 
 #[test]
-fn changes_count() {
+fn writes_change_the_key_version() {
     for (key, line) in [
         ("s", "DEL s"),
         ("s", "EXPIRE s 10"),
@@ -81,7 +81,7 @@ fn changes_count() {
 }
 
 #[test]
-fn no_ops_do_not_count() {
+fn no_ops_keep_the_key_version() {
     for (key, line) in [
         ("s", "TOUCH s"),
         ("s", "EXPIRE s 10 XX"),

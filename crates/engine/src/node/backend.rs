@@ -145,7 +145,7 @@ impl Backend for Node {
             let requested_at = tokio::time::Instant::now();
             let renewal = internal::renew_delivery(ticket);
             let is_renewed = replication.batcher.write_internal(renewal).await.is_ok();
-            if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
+            if !is_renewed || !self.with_state(|state| state.deliveries.get(ticket).is_some()) {
                 return Err(acks.give_up(ticket));
             }
             acks.renewed(ticket, requested_at);

@@ -213,7 +213,7 @@ impl Node {
         self.inner.storage.if_open(|open| open.log.metrics()).map_or_else(LogStats::default, |metrics| {
             LogStats {
                 syncs: metrics.syncs.load(Ordering::Relaxed),
-                groups: metrics.groups.load(Ordering::Relaxed),
+                groups: metrics.commit_groups.load(Ordering::Relaxed),
             }
         })
     }

@@ -235,7 +235,7 @@ impl Startup {
                 when_full: WhenFull::Wait,
                 recent_bytes_max: budget.log_cache_bytes(),
                 // The backlog fills again while its other half is written.
-                group_bytes_max: defaults.group_bytes_max.min(budget.log_backlog_bytes() / 2),
+                commit_group_bytes_max: defaults.commit_group_bytes_max.min(budget.log_backlog_bytes() / 2),
                 // With an injected disk, all randomness must come from the injected seeds.
                 salt_seed: self.disk.is_some().then(|| (self.seeds)()),
                 ..defaults

@@ -114,8 +114,8 @@ async fn propose_node_timeouts(replication: Arc<Replication>, stop: Cancellation
         }
         // For each origin: whether it has blocked clients, or only pending deliveries.
         let origins = |replicated: &Replicated| -> BTreeMap<Origin, bool> {
-            let State { waiters, hand_overs, .. } = &replicated.state;
-            let pending = hand_overs.iter().map(|one| ((one.node, one.incarnation), false));
+            let State { waiters, deliveries, .. } = &replicated.state;
+            let pending = deliveries.iter().map(|one| ((one.node, one.incarnation), false));
             let waiting = waiters.iter().map(|(_, waiter)| ((waiter.node, waiter.incarnation), true));
             let all = pending.chain(waiting);
             all.map(|((node, incarnation), waits)| (Origin { node: NodeId(node), incarnation }, waits))

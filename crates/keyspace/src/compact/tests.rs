@@ -179,7 +179,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_compacted_keyspace_equals_its_twin(seed in any::<u64>()) {
+    fn compaction_changes_no_contents(seed in any::<u64>()) {
         let mut rng = Rng::from_u64(seed);
         let [mut compacted, mut twin] = [SEED; 2].map(Keyspace::new);
         compacted.track_changes(true);

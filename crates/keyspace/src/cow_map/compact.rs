@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::CowMap;
 use super::bucket::{Bucket, Record};
-use super::node::{Child, Node, shift, slot};
+use super::node::{Child, Node, branch, shift};
 use crate::compact::{Compact, Position, Progress, Step};
 use crate::{Blob, size_class};
 
@@ -48,7 +48,7 @@ impl<V> CowMap<V> {
                 }
                 Child::Node(_, node) => {
                     let node = Arc::get_mut(node)?;
-                    let span = node.span(slot(level, hash));
+                    let span = node.span(branch(level, hash));
                     consumed = span.consumed(level);
                     child = &mut node.children[span.index];
                     level += 1;
@@ -92,9 +92,9 @@ impl<V> Child<V> {
                 |node, step| {
                     let done = node.index(level, hash);
                     let Node { starts, children } = node;
-                    let slots = (0..u64::from(u64::BITS)).filter(|slot| *starts & (1 << slot) != 0);
-                    for (child, slot) in children.iter_mut().zip(slots).skip(done) {
-                        child.compact(level + 1, lowest | (slot << shift(level)), from, step, pair)?;
+                    let branches = (0..u64::from(u64::BITS)).filter(|branch| *starts & (1 << branch) != 0);
+                    for (child, branch) in children.iter_mut().zip(branches).skip(done) {
+                        child.compact(level + 1, lowest | (branch << shift(level)), from, step, pair)?;
                     }
                     if children.spilled() {
                         let capacity = size_class::capacity_for(children.len(), size_of::<Child<V>>());

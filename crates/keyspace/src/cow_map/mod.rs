@@ -1,13 +1,13 @@
 //! A copy-on-write hash trie: constant-time clone, no rehashing pauses, iteration in hash order.
 //!
-//! The trie branches on the key's 64-bit hash. Nodes have 64 slots (six bits per level), buckets hold at most 64 pairs,
+//! The trie is keyed by a 64-bit hash. Nodes have 64 branches (six bits per level), buckets hold at most 64 pairs,
 //! and both are behind `Arc`s. A clone shares the root; a later write copies one node per level and one bucket. An
 //! overflowing bucket is split on the next hash bit. See `docs/decisions/0003-copy-on-write-keyspace.md`.
 //!
 //! ```text
-//! root ─► node ─┬─► bucket      slots 0..32 share one bucket
-//!               ├─► bucket      slots 32..48
-//!               └─► node ─► …   slot 48 was full and got a level of its own
+//! root ─► node ─┬─► bucket      branches 0..32 share one bucket
+//!               ├─► bucket      branches 32..48
+//!               └─► node ─► …   branch 48 was full and got a level of its own
 //! ```
 //!
 //! The owner chooses the seed, and decides where a large map is freed.

@@ -1,6 +1,6 @@
 //! The inner nodes of the trie, with splitting and merging.
 //!
-//! A node has 64 slots. Adjacent slots share a child until it is full, and a bitmap marks the slots where a child
+//! A node has 64 branches. Adjacent branches share a child until it is full, and a bitmap marks where each child
 //! starts. A node thus has only as many children as it needs, and a full bucket splits in two rather than in 64.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::Blob;
 
 /// Bits of hash that one level consumes.
 const LEVEL_BITS: u32 = 6;
-const SLOTS: u32 = 1 << LEVEL_BITS;
+const BRANCHES: u32 = 1 << LEVEL_BITS;
 /// The children that a node stores inline. With a million keys, the lowest nodes have four to eight.
 const CHILDREN_INLINE: usize = 6;
 /// The last level: below it fewer than six bits are left.
@@ -76,13 +76,13 @@ impl Count {
 
 #[derive(Clone)]
 pub(super) struct Node<V> {
-    /// Bit `s` is set where a child begins at slot `s`; bit 0 always is.
+    /// Bit `s` is set where a child begins at branch `s`; bit 0 always is.
     pub(super) starts: u64,
-    /// In slot order, one per bit set in `starts`. Storing the first few inline saves a cache miss in the lowest nodes.
+    /// In branch order, one per bit set in `starts`. Keeping a few inline saves a cache miss in the lowest nodes.
     pub(super) children: SmallVec<[Child<V>; CHILDREN_INLINE]>,
 }
 
-/// The slots that a child covers. `width` is a power of two, and `start` is a multiple of it.
+/// The branches that a child covers. `width` is a power of two, and `start` is a multiple of it.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     pub(super) index: usize,
@@ -97,24 +97,24 @@ impl<V> Node<V> {
 
     /// The index of the child that a hash belongs to.
     pub(super) fn index(&self, level: u32, hash: u64) -> usize {
-        self.span(slot(level, hash)).index
+        self.span(branch(level, hash)).index
     }
 
-    pub(super) fn span(&self, slot: u32) -> Span {
-        let below = self.starts & (u64::MAX >> (SLOTS - 1 - slot));
+    pub(super) fn span(&self, branch: u32) -> Span {
+        let below = self.starts & (u64::MAX >> (BRANCHES - 1 - branch));
         let start = below.ilog2();
         let above = self.starts & !below;
-        let end = if above == 0 { SLOTS } else { above.trailing_zeros() };
+        let end = if above == 0 { BRANCHES } else { above.trailing_zeros() };
         Span { index: below.count_ones() as usize - 1, start, width: end - start }
     }
 }
 
-/// The slot of a hash in a node of this level.
-pub(super) fn slot(level: u32, hash: u64) -> u32 {
-    ((hash >> shift(level)) & u64::from(SLOTS - 1)) as u32
+/// The branch of a hash in a node of this level.
+pub(super) fn branch(level: u32, hash: u64) -> u32 {
+    ((hash >> shift(level)) & u64::from(BRANCHES - 1)) as u32
 }
 
-/// How far right the slot's bits are in a hash.
+/// How far right the branch's bits are in a hash.
 pub(super) fn shift(level: u32) -> u32 {
     u64::BITS - LEVEL_BITS * (level + 1)
 }
@@ -143,7 +143,7 @@ impl<V> Child<V> {
                     return bucket.at(index).map(|(_, key, value)| (key, value));
                 }
                 Child::Node(_, node) => {
-                    let span = node.span(slot(level, hash));
+                    let span = node.span(branch(level, hash));
                     consumed = span.consumed(level);
                     level += 1;
                     child = &node.children[span.index];
@@ -159,7 +159,7 @@ impl<V> Child<V> {
             match child {
                 Child::Bucket(_, bucket) => return Some(before + bucket.find(consumed, hash, key).ok()?),
                 Child::Node(_, node) => {
-                    let span = node.span(slot(level, hash));
+                    let span = node.span(branch(level, hash));
                     before += node.children[..span.index].iter().map(Child::len).sum::<usize>();
                     consumed = span.consumed(level);
                     level += 1;
@@ -205,7 +205,7 @@ impl<V: Clone> Child<V> {
                     return Some(Arc::make_mut(bucket).value_mut(index));
                 }
                 Child::Node(_, node) => {
-                    let span = node.span(slot(level, hash));
+                    let span = node.span(branch(level, hash));
                     consumed = span.consumed(level);
                     level += 1;
                     child = &mut Arc::make_mut(node).children[span.index];
@@ -238,7 +238,7 @@ impl<V: Clone> Child<V> {
             }
             Child::Node(count, node) => {
                 let node = Arc::make_mut(node);
-                let span = node.span(slot(level, hash));
+                let span = node.span(branch(level, hash));
                 let child = &mut node.children[span.index];
                 let old = child.insert(level + 1, span.consumed(level), hash, key, value);
                 if old.is_none() {
@@ -269,7 +269,7 @@ impl<V: Clone> Child<V> {
             }
             Child::Node(count, shared) => {
                 let node = Arc::make_mut(shared);
-                let span = node.span(slot(level, hash));
+                let span = node.span(branch(level, hash));
                 let old = node.children[span.index].remove(level + 1, span.consumed(level), hash, key)?;
                 let len = count.get() - 1;
                 *count = Count::new(len);
@@ -304,14 +304,14 @@ impl<V: Clone> Child<V> {
         let count = Count::new(self.len());
         let bucket = std::mem::replace(self, Child::empty());
         let mut node = Node { starts: 1, children: smallvec![bucket] };
-        node.split_bucket(level, Span { index: 0, start: 0, width: SLOTS });
+        node.split_bucket(level, Span { index: 0, start: 0, width: BRANCHES });
         *self = Child::Node(count, Arc::new(node));
     }
 }
 
 impl<V: Clone> Node<V> {
     /// Splits the bucket of this span until no part is overfull: on the next hash bit, or into a new level if it covers
-    /// a single slot.
+    /// a single branch.
     fn split_bucket(&mut self, level: u32, span: Span) {
         let Span { index, start, width } = span;
         if !self.children[index].is_overfull_bucket() {
@@ -342,7 +342,7 @@ impl<V: Clone> Node<V> {
 
     /// Merges the bucket of this span with its buddy while both are small.
     fn merge(&mut self, mut span: Span) {
-        while span.width < SLOTS {
+        while span.width < BRANCHES {
             let buddy = self.span(span.start ^ span.width);
             if buddy.width != span.width {
                 return;

@@ -85,7 +85,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn behaves_as_an_ordered_map_and_clones_stay(
+    fn behaves_as_an_ordered_map_and_clones_are_isolated(
         hashing in hashing(),
         steps in prop::collection::vec(step(), 1..80),
     ) {
@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn a_scan_visits_once_what_stays(
+    fn a_scan_visits_each_surviving_key_once(
         hashing in hashing(),
         count in 1usize..40,
         cursors in prop_oneof![Just(CursorFormat::Long), Just(CursorFormat::Short)],
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn a_scan_goes_on_with_short_cursors_in_a_map_that_grows_and_shrinks(
+    fn a_scan_continues_with_short_cursors_in_a_map_that_grows_and_shrinks(
         count in 5usize..40,
         long_calls in 0usize..20,
         sizes in prop::collection::vec(0u32..600, 1..8),

@@ -6,12 +6,12 @@ use super::TreeItem;
 use crate::size_class;
 
 /// Most items in a leaf, and most children of an inner node.
-pub(super) const SLOTS_MAX: usize = 64;
-/// A node with at most this many slots tries to merge with a neighbour.
-const SMALL_SLOTS_MAX: usize = 16;
-/// Neighbours merge up to this total. It is below `SLOTS_MAX`, so that a node does not alternate between split and
+pub(super) const ENTRIES_MAX: usize = 64;
+/// A node with at most this many entries tries to merge with a neighbour.
+const SMALL_ENTRIES_MAX: usize = 16;
+/// Neighbours merge up to this total. It is below `ENTRIES_MAX`, so that a node does not alternate between split and
 /// merge.
-const MERGED_SLOTS_MAX: usize = 48;
+const MERGED_ENTRIES_MAX: usize = 48;
 
 #[derive(Clone)]
 pub(super) enum Node<T> {
@@ -33,7 +33,7 @@ pub(super) struct Child<T> {
 const _: () = assert!(size_of::<Child<u8>>() == 24 && size_of::<Option<Child<u8>>>() == 24);
 
 impl<T> Node<T> {
-    pub(super) fn slots(&self) -> usize {
+    pub(super) fn entry_count(&self) -> usize {
         match self {
             Node::Leaf(items) => items.len(),
             Node::Inner(children) => children.len(),
@@ -66,7 +66,7 @@ impl<T: TreeItem> Child<T> {
         child
     }
 
-    /// Recomputes `len` and `weight` from the slots.
+    /// Recomputes `len` and `weight` from the entries.
     pub(super) fn recount(&mut self) {
         (self.len, self.weight) = match &*self.node {
             Node::Leaf(items) => (items.len(), items.iter().map(T::weight).sum()),
@@ -249,7 +249,7 @@ impl<T: TreeItem> Child<T> {
         item
     }
 
-    /// Merges the right sibling into this node. The slots must fit.
+    /// Merges the right sibling into this node. The entries must fit.
     fn absorb(&mut self, sibling: Child<T>) {
         self.len += sibling.len;
         self.weight += sibling.weight;
@@ -276,11 +276,11 @@ pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
         size_class::shrink_node(children);
         return;
     }
-    if children[at].node.slots() > SMALL_SLOTS_MAX {
+    if children[at].node.entry_count() > SMALL_ENTRIES_MAX {
         return;
     }
     let fits = |lower: usize| match children.get(lower..lower + 2) {
-        Some([lower, upper]) => lower.node.slots() + upper.node.slots() <= MERGED_SLOTS_MAX,
+        Some([lower, upper]) => lower.node.entry_count() + upper.node.entry_count() <= MERGED_ENTRIES_MAX,
         _ => false,
     };
     let lower = if at > 0 && fits(at - 1) { at - 1 } else { at };
@@ -291,35 +291,35 @@ pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     }
 }
 
-/// Inserts into a node's slots. If they overflow, splits them and returns the upper part.
-pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
-    if slots.len() < SLOTS_MAX {
-        size_class::grow_node(slots);
-        slots.insert(at, entry);
+/// Inserts into a node's entries. If they overflow, splits them and returns the upper part.
+pub(super) fn insert_or_split<E>(entries: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
+    if entries.len() < ENTRIES_MAX {
+        size_class::grow_node(entries);
+        entries.insert(at, entry);
         return None;
     }
     // Split at the insertion point when growing at either end, so that the old node stays full.
-    if at == slots.len() {
+    if at == entries.len() {
         return Some(vec![entry]);
     }
     if at == 0 {
-        return Some(std::mem::replace(slots, vec![entry]));
+        return Some(std::mem::replace(entries, vec![entry]));
     }
-    let mut upper = slots.split_off(SLOTS_MAX / 2);
-    slots.shrink_to(size_class::capacity_for(SLOTS_MAX / 2 + 1, size_of::<E>()));
-    let (half, at) = match at.checked_sub(slots.len()) {
+    let mut upper = entries.split_off(ENTRIES_MAX / 2);
+    entries.shrink_to(size_class::capacity_for(ENTRIES_MAX / 2 + 1, size_of::<E>()));
+    let (half, at) = match at.checked_sub(entries.len()) {
         Some(rest) if rest > 0 => (&mut upper, rest),
-        _ => (slots, at),
+        _ => (entries, at),
     };
     half.reserve_exact(size_class::capacity_for(half.len() + 1, size_of::<E>()) - half.len());
     half.insert(at, entry);
     Some(upper)
 }
 
-/// Returns the slot that contains an offset, and the offset within it. `size` gives the extent of each slot.
-pub(super) fn locate<E>(slots: &[E], mut offset: usize, size: impl Fn(&E) -> usize) -> (usize, usize) {
-    for (at, slot) in slots.iter().enumerate() {
-        match offset.checked_sub(size(slot)) {
+/// Returns the entry that contains an offset, and the offset within it. `size` gives the extent of each entry.
+pub(super) fn locate<E>(entries: &[E], mut offset: usize, size: impl Fn(&E) -> usize) -> (usize, usize) {
+    for (at, entry) in entries.iter().enumerate() {
+        match offset.checked_sub(size(entry)) {
             Some(rest) => offset = rest,
             None => return (at, offset),
         }

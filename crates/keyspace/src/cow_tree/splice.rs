@@ -16,12 +16,12 @@ impl<T: TreeItem> Child<T> {
                 Node::Leaf(upper)
             }
             Node::Inner(children) => {
-                let (slot, rest) = locate(children, at, Child::len);
+                let (index, rest) = locate(children, at, Child::len);
                 let mut upper = Vec::new();
                 if rest > 0 {
-                    upper.push(children[slot].split(rest));
+                    upper.push(children[index].split(rest));
                 }
-                upper.extend(children.drain(slot + usize::from(rest > 0)..));
+                upper.extend(children.drain(index + usize::from(rest > 0)..));
                 children.shrink_to_fit();
                 rebalance(children, children.len() - 1);
                 rebalance(&mut upper, 0);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::node::SLOTS_MAX;
+use super::node::ENTRIES_MAX;
 use super::*;
 
 /// An item whose weight is derived from its number.
@@ -45,7 +45,7 @@ fn check_equal(tree: &Tree, model: &[Weighted]) {
 }
 
 fn check_shape(child: &Child<Weighted>, height: u32) {
-    assert!((1..=SLOTS_MAX).contains(&child.node.slots()));
+    assert!((1..=ENTRIES_MAX).contains(&child.node.entry_count()));
     let mut counted = child.clone();
     counted.recount();
     assert_eq!((child.len(), child.weight()), (counted.len(), counted.weight()));
@@ -194,7 +194,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn behaves_as_a_vector_and_clones_stay(steps in prop::collection::vec(step(), 1..80)) {
+    fn behaves_as_a_vector_and_clones_are_isolated(steps in prop::collection::vec(step(), 1..80)) {
         let (mut tree, mut model, mut next) = (Tree::new(), Vec::new(), 0);
         let mut clones = Vec::new();
         for step in &steps {

@@ -68,7 +68,7 @@ pub(super) struct Journal {
     charge: JournalCharge,
     /// The database as it was before the first flush or swap. From then on `keys` and `removals` stay as they are.
     all: Option<SavedDb>,
-    /// The old values of the changed slots of [`Removals`], oldest first.
+    /// The old values of the changed prefixes of [`Removals`], oldest first.
     removals: Vec<(u64, Version)>,
     changed_keys: SavedChanges,
     /// How many awaited keys had changed.
@@ -240,7 +240,7 @@ impl Db {
         self.save(hash, key, Scope::At(Place::Replaced));
     }
 
-    /// Tells the journal that the value which was just stored at `key` comes from [`Db::take`], so that the saved
+    /// Records that the value which was just stored at `key` comes from [`Db::take`], so that the saved
     /// source shares it.
     pub fn adopt(&mut self, key: &[u8]) {
         let hash = self.map.seed().hash(key);

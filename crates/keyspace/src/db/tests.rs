@@ -67,7 +67,7 @@ fn a_slice_removes_in_order_of_expiry_database_and_key() {
 }
 
 #[test]
-fn watch_sees_what_redis_sees() {
+fn key_versions_change_when_redis_would_abort_a_watch() {
     const T: Millis = Millis(50);
     let late = Millis(200);
     let mut keyspace = keyspace();

@@ -9,7 +9,7 @@ use super::{
 use crate::hash::Record;
 use crate::list::Blocks;
 use crate::listpack::Listpack;
-use crate::removals::SLOTS;
+use crate::removals::PREFIXES;
 use crate::sorted_set::split_scored;
 use crate::stream::StreamDecoder;
 use crate::{
@@ -122,12 +122,12 @@ impl Decoder {
         let count = u16::from_le_bytes(bytes.array("removals")?);
         let (keyspace, db) = self.current_db()?;
         for _ in 0..count {
-            let slot = u16::from_le_bytes(bytes.array("removals")?);
+            let prefix = u16::from_le_bytes(bytes.array("removals")?);
             let version = u64::from_le_bytes(bytes.array("removals")?);
-            if usize::from(slot) >= SLOTS {
+            if usize::from(prefix) >= PREFIXES {
                 return Err(Error::Corrupt("a removal out of range"));
             }
-            keyspace.db_mut(db).removals.record_slot(usize::from(slot), crate::Version(version));
+            keyspace.db_mut(db).removals.record_prefix(usize::from(prefix), crate::Version(version));
         }
         Ok(())
     }
@@ -263,7 +263,8 @@ impl ValueDecoder {
     /// Allocates the rest of a long string at once: growing it step by step would hold it twice.
     fn reserve(&mut self, left: u64) {
         if matches!(self.parts, Parts::None) && self.rest.len() >= PROVEN_BYTES_MIN {
-            let _grows_later = self.rest.try_reserve_exact(left.min(RESERVED_BYTES_MAX) as usize);
+            // If this fails, the buffer grows as the bytes arrive.
+            let _ = self.rest.try_reserve_exact(left.min(RESERVED_BYTES_MAX) as usize);
         }
     }
 

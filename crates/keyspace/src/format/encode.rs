@@ -157,8 +157,8 @@ fn push_removals(removals: &Removals, out: &mut Vec<u8>) -> bool {
     if count > 0 {
         out.push(REMOVALS);
         out.extend_from_slice(&(count as u16).to_le_bytes());
-        for (slot, version) in removals.above_floor() {
-            out.extend_from_slice(&(slot as u16).to_le_bytes());
+        for (prefix, version) in removals.above_floor() {
+            out.extend_from_slice(&(prefix as u16).to_le_bytes());
             out.extend_from_slice(&version.0.to_le_bytes());
         }
     }

@@ -9,7 +9,7 @@
 //! header    := 0x01 "QKEY" version:u16 seed:[u8;16] databases:u8
 //! database  := 0x02 index:u8 floor:u64            in order of index; none for one never used
 //! swapped   := 0x07 version:u64                    of the last exchange with another database
-//! removals  := 0x03 count:u16 ( slot:u16 version:u64 )*
+//! removals  := 0x03 count:u16 ( prefix:u16 version:u64 )*
 //! select    := 0x08 index:u8                       returns to a database, up to the last one declared
 //! entry     := 0x04 type:u8 [expires:i64] [accessed:u32] version:varint key_bytes:varint value_bytes:varint piece
 //! more      := 0x05 piece                          continues the entry of the previous block
@@ -45,7 +45,7 @@
 //!
 //! `pair := length:varint field length:varint value`, `member := length:varint bytes`, `block :=
 //! length:varint entries`, `record := pair ( 0x00 | 0x01 expires:i64 )`, lengths of at most 5 bytes. Types of one kind of value differ in what `OBJECT
-//! ENCODING` replies, so they are told apart.
+//! ENCODING` replies, so they are distinguished.
 //!
 //! `scored := count:u8 score length:varint member`, where `score` is the first `count` bytes of the
 //! big-endian double without the zero bytes at its end.

@@ -190,7 +190,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_encoded_decodes(seed in any::<u64>(), keys in 0usize..200, scale in 0usize..100) {
+    fn snapshots_round_trip(seed in any::<u64>(), keys in 0usize..200, scale in 0usize..100) {
         check_round_trip(&sample(seed, keys, scale));
     }
 
@@ -225,7 +225,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_is_an_error_or_another_keyspace_but_never_a_panic(
+    fn corrupt_snapshots_never_panic(
         seed in any::<u64>(),
         keys in 1usize..30,
         scale in 0usize..80,
@@ -254,7 +254,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_read(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let mut block: Vec<u8> = Keyspace::new(Seed([0; 16])).capture().encode().next().expect("a block");
         block.truncate(24);
         block.extend_from_slice(&bytes);
@@ -263,7 +263,7 @@ proptest! {
 }
 
 #[test]
-fn errors_say_what_is_wrong() {
+fn decode_errors_name_their_cause() {
     let keyspace = sample(1, 50, 1);
     let blocks: Vec<Vec<u8>> = keyspace.capture().encode().collect();
     let with = |change: &dyn Fn(&mut Vec<u8>)| {
@@ -297,7 +297,7 @@ fn blocks_are_those_of_the_released_version() {
     let blocks = keyspace.capture().encode();
     let written: Vec<_> =
         blocks.enumerate().map(|(number, block)| (format!("block-{number}"), block)).collect();
-    assert!(written.len() > 1, "a value goes on in the next block");
+    assert!(written.len() > 1, "a value continues in the next block");
     let kept = kept::check("fixtures/v1/blocks.txt", &written);
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
     check_round_trip(&keyspace);
@@ -324,7 +324,7 @@ fn hashes_with_expiring_fields_are_written_as_version_2() {
     let blocks = keyspace.capture().encode();
     let written: Vec<_> =
         blocks.enumerate().map(|(number, block)| (format!("block-{number}"), block)).collect();
-    assert!(written.len() > 1, "a value goes on in the next block");
+    assert!(written.len() > 1, "a value continues in the next block");
     let kept = kept::check("fixtures/v2/blocks.txt", &written);
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
     check_round_trip(&keyspace);

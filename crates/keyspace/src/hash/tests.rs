@@ -32,7 +32,7 @@ fn the_limits_are_those_of_redis() {
 }
 
 #[test]
-fn a_timed_hash_is_as_redis_has_it() {
+fn field_expiry_and_its_encodings_match_redis() {
     let limits = HashLimits { entries_max: 3, value_bytes_max: 4 };
     let mut hash = HashValue::new();
     for field in [b"a", b"b", b"c"] {

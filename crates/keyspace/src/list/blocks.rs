@@ -41,7 +41,7 @@ pub(crate) struct Blocks {
     encoded_bytes: usize,
 }
 
-/// The overhead of a block: its allocations and its slot in the tree.
+/// The overhead of a block: its allocations and its entry in the tree.
 pub(super) const BLOCK_BYTES: usize = 72;
 /// Redis' estimate of an entry's overhead.
 const ENTRY_BYTES_GUESS: usize = 8;

@@ -9,7 +9,7 @@ use crate::Item;
 #[derive(Debug)]
 pub(crate) struct ListpackIndex<'a> {
     data: &'a [u8],
-    slots: Vec<usize>,
+    buckets: Vec<usize>,
 }
 
 const VACANT: usize = usize::MAX;
@@ -18,27 +18,27 @@ impl<'a> ListpackIndex<'a> {
     /// Indexes `len` elements.
     pub(crate) fn new(mut items: ListpackIter<'a>, len: usize) -> ListpackIndex<'a> {
         let data = items.rest();
-        let mut index = ListpackIndex { data, slots: vec![VACANT; (2 * len + 1).next_power_of_two()] };
+        let mut index = ListpackIndex { data, buckets: vec![VACANT; (2 * len + 1).next_power_of_two()] };
         loop {
             let offset = data.len() - items.rest().len();
             let Some(item) = items.next() else { return index };
-            let slot = index.slot_of(item);
-            index.slots[slot] = offset;
+            let bucket = index.bucket_of(item);
+            index.buckets[bucket] = offset;
         }
     }
 
     pub(crate) fn contains(&self, item: Item<'_>) -> bool {
-        self.slots[self.slot_of(item.integer().map_or(item, Item::Int))] != VACANT
+        self.buckets[self.bucket_of(item.integer().map_or(item, Item::Int))] != VACANT
     }
 
-    /// Returns the slot that holds a canonical item, or the vacant one where it belongs.
-    fn slot_of(&self, item: Item<'_>) -> usize {
-        let mask = self.slots.len() - 1;
-        let mut slot = hash(item) & mask;
-        while self.slots[slot] != VACANT && entry::first(&self.data[self.slots[slot]..]).0 != item {
-            slot = (slot + 1) & mask;
+    /// Returns the bucket that holds a canonical item, or the vacant one where it belongs.
+    fn bucket_of(&self, item: Item<'_>) -> usize {
+        let mask = self.buckets.len() - 1;
+        let mut bucket = hash(item) & mask;
+        while self.buckets[bucket] != VACANT && entry::first(&self.data[self.buckets[bucket]..]).0 != item {
+            bucket = (bucket + 1) & mask;
         }
-        slot
+        bucket
     }
 }
 

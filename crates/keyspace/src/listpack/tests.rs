@@ -150,7 +150,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_read(data in prop::collection::vec(any::<u8>(), 0..60)) {
+    fn arbitrary_bytes_never_panic(data in prop::collection::vec(any::<u8>(), 0..60)) {
         if let Some(pack) = Listpack::from_data(data) {
             let model = texts(&pack);
             check(&pack, &model);

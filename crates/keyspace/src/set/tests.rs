@@ -40,7 +40,7 @@ fn the_limits_are_those_of_redis() {
 }
 
 #[test]
-fn a_hint_chooses_the_form() {
+fn a_size_hint_chooses_the_encoding() {
     let limits = SetLimits { ints_max: 4, entries_max: 3, value_bytes_max: 4 };
     for (first, count, expected) in
         [("1", 4, "intset"), ("1", 5, "hashtable"), ("a", 3, "listpack"), ("a", 4, "hashtable")]
@@ -62,7 +62,7 @@ fn a_hint_chooses_the_form() {
 }
 
 #[test]
-fn forms_have_their_order_and_never_go_back() {
+fn encodings_keep_their_order_and_never_revert() {
     let limits = SetLimits { ints_max: 4, entries_max: 8, value_bytes_max: 8 };
     let mut set = set_of(&["3", "100000", "-9", "1"], limits);
     assert_eq!(texts(&set), ["-9", "1", "3", "100000"]);

@@ -162,7 +162,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn behaves_as_an_ordered_map_and_clones_stay(
+    fn behaves_as_an_ordered_map_and_clones_are_isolated(
         entries_max in 0usize..300,
         steps in prop::collection::vec(step(), 1..500),
         bound in any::<i8>(),

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_and_bytes() {
+    fn successors_predecessors_and_byte_order() {
         let id = StreamId::new;
         for (before, after) in [(id(0, 0), id(0, 1)), (id(7, u64::MAX), id(8, 0))] {
             assert_eq!((before.next(), after.previous()), (Some(after), Some(before)));

@@ -178,7 +178,7 @@ impl Compact for StreamValue {
 
 /// The shared allocation that holds a stream.
 const HEAD_BYTES: usize = 176;
-/// The overhead of a block: its slot in the tree and its allocations.
+/// The overhead of a block: its entry in the tree and its allocations.
 const BLOCK_BYTES: usize = 112;
 /// The bytes of group or producer state that count as one allocation.
 const BYTES_PER_ALLOCATION: usize = 1024;

@@ -263,12 +263,12 @@ impl StreamDecoder {
         else {
             return Ok(None);
         };
-        let damaged = || Error::Corrupt("a pending entry");
-        let group = self.group.as_mut().ok_or_else(damaged)?;
-        let consumer = group.consumer_at(u32::from_le_bytes(rank) as usize).ok_or_else(damaged)?;
+        let corrupt = || Error::Corrupt("a pending entry");
+        let group = self.group.as_mut().ok_or_else(corrupt)?;
+        let consumer = group.consumer_at(u32::from_le_bytes(rank) as usize).ok_or_else(corrupt)?;
         let name: Blob = consumer.name().clone();
         if group.last_pending().is_some_and(|last| last.id >= id) {
-            return Err(damaged());
+            return Err(corrupt());
         }
         group.assign(id, &name, Millis(delivered), deliveries as u64);
         Ok(Some(()))
@@ -296,12 +296,12 @@ impl StreamDecoder {
 
     fn message(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(entry), Some(id)) = (rest.id(), rest.bytes()) else { return Ok(None) };
-        let damaged = || Error::Corrupt("a producer's message");
-        let (producers, producer) = self.producers.as_mut().ok_or_else(damaged)?;
+        let corrupt = || Error::Corrupt("a producer's message");
+        let (producers, producer) = self.producers.as_mut().ok_or_else(corrupt)?;
         producers
             .restore(producer, ProducerMessage { id: Blob::shared(id), entry })
             .map(Some)
-            .ok_or_else(damaged)
+            .ok_or_else(corrupt)
     }
 
     fn finish_group(&mut self) -> Result<(), Error> {

@@ -109,7 +109,7 @@ fn the_bytes_of_a_block_are_those_of_redis() {
 
 /// Deleting the entry would shorten such flags, and move the bytes after them.
 #[test]
-fn flags_of_more_than_one_byte_are_refused() {
+fn flags_of_more_than_one_byte_are_rejected() {
     let load = |flags: &[u8]| {
         let entry = [flags, b"\x00\x01\x00\x01\x81v\x02\x04\x01"].concat();
         let head = b"\x0c\0\x01\x01\x00\x01\x01\x01\x81f\x02\x00\x01";
@@ -122,7 +122,7 @@ fn flags_of_more_than_one_byte_are_refused() {
 }
 
 #[test]
-fn blocks_are_full_where_those_of_redis_are() {
+fn blocks_split_where_redis_splits_them() {
     let mut entries = StreamEntries::default();
     for n in 1..=25 {
         append(&mut entries, id(n, 0), &["f", "v"], limits(4096, 10));
@@ -144,7 +144,7 @@ fn blocks_are_full_where_those_of_redis_are() {
 }
 
 #[test]
-fn an_id_that_was_deleted_at_the_end_can_come_back() {
+fn a_deleted_last_id_can_be_added_again() {
     let mut stream = StreamValue::new();
     let entries = stream.entries_mut();
     for n in 1..=3 {
@@ -161,7 +161,7 @@ fn an_id_that_was_deleted_at_the_end_can_come_back() {
 }
 
 #[test]
-fn trimming_takes_whole_blocks_or_all_it_should() {
+fn approximate_trimming_removes_whole_blocks_and_exact_trimming_all_excess() {
     let filled = |entries_max| {
         let mut entries = StreamEntries::default();
         for n in 1..=100 {

@@ -21,7 +21,7 @@ use super::{
     commit_notices::NoticeTimer,
     durability::Release,
     network::{Client, RpcError, format_error, rpc_error},
-    outflow::InFlight,
+    peer_traffic::InFlight,
     runtime,
     window::{Message, Window},
 };
@@ -122,12 +122,12 @@ impl<'s, S: Stream<Item = Request> + Unpin> AppendStream<'s, S> {
                 self.notices.due(&replication.commit_notices, self.polled_at, index(self.last_sent.as_ref()));
             let due = async {
                 due.await;
-                replication.outflow.open(activity).await;
+                replication.traffic.open(activity).await;
             };
             let unsent_commit = index(self.unsent_commit.as_ref());
             let is_durable = async {
                 replication.durability.wait_durable(unsent_commit).await;
-                replication.outflow.open(activity).await;
+                replication.traffic.open(activity).await;
             };
             let (_, responses) = self.client.appending.as_mut()?;
             let request = tokio::select! {

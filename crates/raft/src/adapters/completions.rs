@@ -225,12 +225,12 @@ impl PendingAppends {
     }
 
     fn respond(&self, queue: &mut Queue, id: u64, result: &AppendResult<TypeConfig>, disk_full: bool) {
-        let answer = message::encode_append_response(result, disk_full);
+        let reply = message::encode_append_response(result, disk_full);
         match result {
             Ok(Some(has)) if queue.acknowledged.replace(*has) == Some(*has) && !disk_full => {
-                self.responder.send_later(id, answer);
+                self.responder.send_later(id, reply);
             }
-            _ => self.responder.send(id, answer),
+            _ => self.responder.send(id, reply),
         }
     }
 }
@@ -267,9 +267,9 @@ mod tests {
         delivered.try_recv().is_ok()
     }
 
-    async fn answer(reader: &mut FrameReader<DuplexStream>) -> (u64, Option<u64>) {
+    async fn reply(reader: &mut FrameReader<DuplexStream>) -> (u64, Option<u64>) {
         let received = reader.next().await.expect("valid").expect("not the end");
-        let (result, _) = message::decode_append_response(received.body.freeze()).expect("an answer");
+        let (result, _) = message::decode_append_response(received.body.freeze()).expect("a reply");
         (received.id, result.expect("no refusal").map(|id| id.index))
     }
 
@@ -284,13 +284,13 @@ mod tests {
         }
         assert!(is_delivered(&completions, 2, 5, 3), "another vote is on the disk");
         assert!(!is_delivered(&completions, 2, 6, 2));
-        let answers = [answer(&mut reader).await, answer(&mut reader).await, answer(&mut reader).await];
-        assert_eq!(answers, [(11, Some(5)), (12, Some(5)), (13, Some(6))]);
+        let replies = [reply(&mut reader).await, reply(&mut reader).await, reply(&mut reader).await];
+        assert_eq!(replies, [(11, Some(5)), (12, Some(5)), (13, Some(6))]);
         // openraft's responses to the first three are dropped; the fourth is sent.
         for last in [5, 5, 6, 7] {
             stream.responded(&Ok(Some(types::o_log_id(id(2, last)))), false);
         }
-        assert_eq!(answer(&mut reader).await, (14, Some(7)));
+        assert_eq!(reply(&mut reader).await, (14, Some(7)));
 
         completions.deliver_eagerly();
         stream.arrived(15, vote(2), Some(id(2, 8)), AppendOptions::default());
@@ -313,7 +313,7 @@ mod tests {
         let receipt = reader.next().await.expect("valid").expect("not the end");
         assert_eq!((receipt.kind, receipt.id), (message::RECEIPT, 12));
         assert!(!is_delivered(&completions, 2, 6, 2));
-        assert_eq!(answer(&mut reader).await, (12, Some(6)));
+        assert_eq!(reply(&mut reader).await, (12, Some(6)));
     }
 
     #[tokio::test]
@@ -348,10 +348,10 @@ mod tests {
         };
         take(11, 5);
         take(12, 5);
-        assert_eq!(answer(&mut reader).await, (11, Some(5)), "the first of a stream is news");
+        assert_eq!(reply(&mut reader).await, (11, Some(5)), "the first of a stream is news");
         assert!(tokio::time::timeout(Duration::from_secs(1), reader.next()).await.is_err());
         take(13, 6);
-        assert_eq!([answer(&mut reader).await, answer(&mut reader).await], [(12, Some(5)), (13, Some(6))]);
+        assert_eq!([reply(&mut reader).await, reply(&mut reader).await], [(12, Some(5)), (13, Some(6))]);
     }
 
     #[test]
@@ -364,7 +364,7 @@ mod tests {
         assert!(delivered.try_recv().is_err());
         completions.acknowledged(7);
         assert!(delivered.try_recv().is_ok());
-        assert!(is_delivered(&completions, 1, 7, 1), "the answer was there before");
+        assert!(is_delivered(&completions, 1, 7, 1), "the reply was there before");
         let is_delivered = (8..100).map(|index| is_delivered(&completions, 1, index, 1));
         assert_eq!(is_delivered.take_while(|is_delivered| !is_delivered).count(), DEFERRED_MAX);
     }

@@ -123,7 +123,7 @@ impl Consensus {
 
     /// Ends all replication streams.
     pub(crate) fn close_streams(&self) {
-        self.replication.outflow.close_streams(|_| true);
+        self.replication.traffic.close_streams(|_| true);
     }
 
     /// Returns the membership in effect.

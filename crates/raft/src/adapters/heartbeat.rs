@@ -24,7 +24,7 @@ pub(super) async fn send(network: &Network, target: NodeId, body: Bytes) -> Resu
     let limit = options.election_max * TIMEOUT_FACTOR;
     let mut copies = FuturesUnordered::new();
     loop {
-        if replication.outflow.is_suspended(target) {
+        if replication.traffic.is_suspended(target) {
             let reason = "the leader cannot commit, and has suspended its heartbeats".to_owned();
             return Err(CallError::Unreachable { peer: format!("node {target}"), reason });
         }

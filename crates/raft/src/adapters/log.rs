@@ -196,7 +196,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let vote = types::vote(vote);
         self.replication.completions.deliver_eagerly();
         // Whatever this node has led is over.
-        self.replication.outflow.close_streams(|_| true);
+        self.replication.traffic.close_streams(|_| true);
         let embargo_end = self.elections.votes.lock().submit(vote);
         if Mutation::VoteUnsaved.is_on() {
             self.elections.votes.lock().synced(vote);

@@ -27,7 +27,7 @@ use super::{
     elections::Grant,
     heartbeat,
     machine::{OSnapshot, SnapshotFile},
-    outflow::Activity,
+    peer_traffic::Activity,
     snapshot_transfer,
     tasks::marker,
 };
@@ -69,7 +69,7 @@ impl Network {
             network: self.clone(),
             target,
             is_heartbeat,
-            activity: self.replication.outflow.to(target),
+            activity: self.replication.traffic.to(target),
             round_trips: RoundTrips::default(),
             appending: None,
             streams: 0,
@@ -133,7 +133,7 @@ impl Client {
             self.appending = Some(made);
         }
         if let Some((link, _)) = &self.appending {
-            self.network.replication.outflow.stream_opened(self.target, link.closer());
+            self.network.replication.traffic.stream_opened(self.target, link.closer());
         }
         self.streams = self.streams.wrapping_add(1);
         Ok(self.streams)
@@ -233,12 +233,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
             // A stream holds back purges from here on, also while it waits to connect.
             let closed = CancellationToken::new();
             if self.appending.is_none() {
-                self.network.replication.outflow.close_streams(|peer| peer == self.target);
+                self.network.replication.traffic.close_streams(|peer| peer == self.target);
             }
-            self.network.replication.outflow.stream_opened(self.target, closed.clone());
+            self.network.replication.traffic.stream_opened(self.target, closed.clone());
             let opened = closed.run_until_cancelled(async {
                 let first = input.next().await?;
-                self.network.replication.outflow.open(&self.activity).await;
+                self.network.replication.traffic.open(&self.activity).await;
                 Some((first, self.append_stream().await))
             });
             let (first, stream) = match opened.await {

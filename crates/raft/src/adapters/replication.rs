@@ -9,7 +9,7 @@ use quorate_storage::{Log, LogId, NodeId, Vote};
 use tokio::{sync::Notify, time::sleep_until};
 
 use super::{
-    Durability, commit_notices::CommitNotices, completions::Completions, now, outflow::Outflow,
+    Durability, commit_notices::CommitNotices, completions::Completions, now, peer_traffic::PeerTraffic,
     standby::Standby,
 };
 use crate::{
@@ -23,7 +23,7 @@ pub(crate) struct Replication {
     pub(super) node: NodeId,
     pub(crate) commit_notices: CommitNotices,
     pub(super) completions: Completions,
-    pub(super) outflow: Outflow,
+    pub(super) traffic: PeerTraffic,
     pub(super) standby: Standby,
     /// Peers whose last response reported a full disk.
     pub(super) full_peers: Mutex<BTreeSet<NodeId>>,

@@ -116,7 +116,7 @@ impl RaftService for Service {
     ) -> BoxFuture<'static, bool> {
         Box::pin(async move {
             let Consensus { storage, replication, .. } = &*self.raft;
-            let _end = StreamEnd(&replication.completions);
+            let _guard = StreamEnd(&replication.completions);
             let pending = replication.completions.start_stream(responder);
             let (arrivals, raft) = (Arc::clone(&pending), Arc::clone(&self.raft));
             let gate = Arc::clone(&self.raft);
@@ -192,7 +192,7 @@ impl Service {
         let (log, is_pre_vote) = (storage.log.state(), kind == message::PRE_VOTE);
         let may_lead = elections.votes.lock().may_lead(request.last_log_id.as_ref().map(types::log_id));
         // A leader that has suspended its heartbeats because of its own disk must be replaced without its help.
-        let is_stalled = || log.durable < log.last && replication.outflow.is_any_suspended();
+        let is_stalled = || log.durable < log.last && replication.traffic.is_any_suspended();
         if !may_vote || !may_lead || is_pre_vote && is_stalled() {
             let own = types::o_vote(log.vote.unwrap_or_default());
             Ok(VoteResponse::new(own, log.last.map(types::o_log_id), false))

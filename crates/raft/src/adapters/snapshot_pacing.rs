@@ -31,7 +31,7 @@ pub(super) struct Pacer<'a> {
 
 impl<'a> Pacer<'a> {
     pub(super) fn new(storage: &'a Storage) -> Self {
-        let log_writes = (storage.log.metrics().groups.load(Relaxed), None);
+        let log_writes = (storage.log.metrics().commit_groups.load(Relaxed), None);
         Pacer { storage, step_bytes: 0, step_began: Instant::now(), log_writes, paused: Duration::ZERO }
     }
 
@@ -62,7 +62,7 @@ impl<'a> Pacer<'a> {
     }
 
     fn is_log_in_use(&mut self) -> bool {
-        let writes = self.storage.log.metrics().groups.load(Relaxed);
+        let writes = self.storage.log.metrics().commit_groups.load(Relaxed);
         if writes != self.log_writes.0 {
             self.log_writes = (writes, Some(Instant::now()));
         }

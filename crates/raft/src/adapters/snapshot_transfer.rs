@@ -198,7 +198,7 @@ pub(super) async fn receive(
 ) -> Result<Bytes, ServiceError> {
     let delivered = raft.replication.completions.deliver_eagerly();
     let inbound = &raft.storage.space.inbound;
-    let _step = inbound.steps.read().await;
+    let _guard = inbound.steps.read().await;
     match kind {
         message::SNAPSHOT_BEGIN => inbound.begin(raft, from, body).await,
         message::SNAPSHOT_CHUNK => inbound.chunk(raft.storage.executor, from, body).await,

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_leader_says_nothing_about_commits_in_memory_until_its_log_matches() {
+    fn a_later_leader_confirms_no_commit_in_memory_until_its_log_matches() {
         let mut commit = CommitIndex::default();
         commit.learn(FIRST, 9, 5);
         commit.learn(SECOND, 20, 18);

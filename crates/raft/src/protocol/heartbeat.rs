@@ -17,8 +17,8 @@ pub(crate) fn interval(
     since_quorum_ack: Option<Duration>,
 ) -> Duration {
     let idle = options.heartbeat.max(options.election_max / IDLE_HEARTBEATS);
-    let is_answered = since_quorum_ack.is_none_or(|since| since < idle + options.heartbeat);
-    if idle_for >= options.election_max && is_answered { idle } else { options.heartbeat }
+    let is_acknowledged = since_quorum_ack.is_none_or(|since| since < idle + options.heartbeat);
+    if idle_for >= options.election_max && is_acknowledged { idle } else { options.heartbeat }
 }
 
 /// Detects that the round trip to a peer stays too long for the election timeout.
@@ -60,10 +60,10 @@ mod tests {
             (50, 9_000, None, 125),
             (150, 9_000, Some(150), 150),
         ];
-        for (heartbeat, still, answered, expected) in cases {
+        for (heartbeat, still, since_ack, expected) in cases {
             let options = RaftOptions { heartbeat: millis(heartbeat), ..RaftOptions::default() };
-            let found = interval(&options, millis(still), answered.map(millis));
-            assert_eq!(found, millis(expected), "{heartbeat} {still} {answered:?}");
+            let found = interval(&options, millis(still), since_ack.map(millis));
+            assert_eq!(found, millis(expected), "{heartbeat} {still} {since_ack:?}");
         }
     }
 

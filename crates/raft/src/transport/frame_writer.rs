@@ -140,7 +140,7 @@ impl FrameWriter {
     /// Writes queued bytes, and a keepalive three times per idle timeout, until the connection breaks.
     pub(super) async fn run(self, ticker: AlignedTicker, idle_timeout: Duration) {
         let shared = &*self.0;
-        let _end = CloseOnDrop(shared);
+        let _guard = CloseOnDrop(shared);
         let mut keepalive = ticker.every(idle_timeout / 3);
         let running = async {
             loop {

@@ -77,17 +77,17 @@ impl Target {
     }
 
     /// Verifies the peer's identity: the address may belong to another node by now.
-    fn check(&self, answered: PeerIdentity) -> Result<(), HandshakeError> {
-        if self.node.0 == 0 || (answered.cluster, answered.node) == (self.from.cluster, self.node) {
+    fn check(&self, responder: PeerIdentity) -> Result<(), HandshakeError> {
+        if self.node.0 == 0 || (responder.cluster, responder.node) == (self.from.cluster, self.node) {
             return Ok(());
         }
-        if answered.cluster == 0 {
+        if responder.cluster == 0 {
             return Err(HandshakeError::Rejected(
                 "the node at this address is starting, or has lost its data".to_owned(),
             ));
         }
-        let other = if answered.cluster == self.from.cluster { "" } else { " of another cluster" };
-        Err(HandshakeError::Rejected(format!("this address belongs to node {}{other}", answered.node)))
+        let other = if responder.cluster == self.from.cluster { "" } else { " of another cluster" };
+        Err(HandshakeError::Rejected(format!("this address belongs to node {}{other}", responder.node)))
     }
 }
 
@@ -107,9 +107,9 @@ async fn dial(port: &Inner, target: &Target, address: &str) -> Result<Halves, Ca
         is_connected = true;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
         let secrets = options.secrets.current();
-        let (answered, _version) =
+        let (responder, _version) =
             handshake::connect(&mut stream, target.from, target.node, target.channel, &secrets).await?;
-        target.check(answered)?;
+        target.check(responder)?;
         Ok(stream.into_inner())
     };
     let connected = timeout(options.connect_timeout, connecting).await;

@@ -158,7 +158,7 @@ pub trait PeerService: Send + Sync + 'static {
 
     /// Handles a forwarded batch. It runs in arrival order on the connection's task, so it must be fast. Responses may
     /// be sent later, from any thread, in any order.
-    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder);
+    fn forward(&self, from: Peer, body: BytesMut, reply: ForwardResponder);
 }
 
 /// Why a call to a peer failed.
@@ -471,8 +471,8 @@ impl Transport {
     /// If the connection fails.
     pub fn forward(&self, to: NodeId) -> BoxFuture<'_, Result<(ForwardSender, ForwardResponses), CallError>> {
         Box::pin(async move {
-            let (link, answers) = self.stream(to, Channel::Forward).await?;
-            Ok(forward::stream(link, answers))
+            let (link, replies) = self.stream(to, Channel::Forward).await?;
+            Ok(forward::stream(link, replies))
         })
     }
 

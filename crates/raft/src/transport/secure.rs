@@ -44,11 +44,11 @@ pub(super) async fn accept(
     tls: Option<&Peers>,
     connection: Connection,
 ) -> Result<(Connection, Option<PeerCertificate>), HandshakeError> {
-    let answered = negotiate(tls, connection).await;
-    if let (Err(HandshakeError::Rejected(_)), Some(tls)) = (&answered, tls) {
+    let negotiated = negotiate(tls, connection).await;
+    if let (Err(HandshakeError::Rejected(_)), Some(tls)) = (&negotiated, tls) {
         tls.note_refused();
     }
-    answered
+    negotiated
 }
 
 async fn negotiate(

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::*;
 use crate::NodeInfo;
 
-/// Answers calls with their kind and body; collects forwarded batches.
+/// Replies to calls with their kind and body; collects forwarded batches.
 #[derive(Default)]
 struct Echo {
     forwarded: Mutex<Vec<Bytes>>,
@@ -41,15 +41,15 @@ impl PeerService for Arc<Echo> {
         })
     }
 
-    fn forward(&self, _from: Peer, body: BytesMut, answer: ForwardResponder) {
+    fn forward(&self, _from: Peer, body: BytesMut, reply: ForwardResponder) {
         let body = body.freeze();
         self.forwarded.lock().push(body.clone());
         if body.starts_with(b"hold") {
-            self.held.lock().push(answer);
+            self.held.lock().push(reply);
         } else if body.starts_with(b"omit") {
-            answer.omit();
+            reply.omit();
         } else {
-            answer.send(body);
+            reply.send(body);
         }
     }
 }
@@ -79,19 +79,19 @@ async fn pair() -> (Transport, Transport, Arc<Echo>) {
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
-async fn calls_are_answered_concurrently_and_errors_keep_their_text() {
+async fn calls_are_served_concurrently_and_errors_keep_their_text() {
     let (one, _two, echo) = pair().await;
     let call =
         |kind, body: &'static str| one.call(NodeId(2), Channel::Control, kind, body.into(), TEST_TIMEOUT);
     let stuck = call(STUCK, "slow");
-    let quick = async {
-        let answer = call(70, "hello").await.expect("an answer");
+    let fast = async {
+        let reply = call(70, "hello").await.expect("a reply");
         echo.stuck.notify_one();
-        answer
+        reply
     };
-    let (stuck, quick) = tokio::join!(stuck, quick);
-    assert_eq!(quick, "1 Control 70 hello");
-    assert_eq!(stuck.expect("an answer"), "1 Control 99 slow");
+    let (stuck, fast) = tokio::join!(stuck, fast);
+    assert_eq!(fast, "1 Control 70 hello");
+    assert_eq!(stuck.expect("a reply"), "1 Control 99 slow");
     assert_eq!(call(70, "").await, Err(CallError::Remote("nothing to echo".into())));
     // Raft's kinds are not the service's.
     assert_eq!(call(1, "x").await, Err(CallError::Remote("this node is starting".into())));
@@ -112,13 +112,13 @@ async fn a_missing_response_is_a_timeout() {
 #[tokio::test]
 async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
     let (one, two, echo) = pair().await;
-    let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
+    let (sender, mut replies) = one.forward(NodeId(2)).await.expect("connects");
     for number in 1..=1000_u64 {
         let sent = sender.send("batch ".into(), number.to_string().into()).await.expect("sent");
         assert_eq!(sent, number);
         if number % 100 == 0 {
             for expected in number - 99..=number {
-                let (id, body) = answers.next().await.expect("an answer");
+                let (id, body) = replies.next().await.expect("a reply");
                 assert_eq!((id, body), (expected, Bytes::from(format!("batch {expected}"))));
             }
         }
@@ -129,7 +129,7 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
     // An omitted response keeps the stream open.
     sender.send("omit".into(), Bytes::new()).await.expect("sent");
     sender.send("next".into(), Bytes::new()).await.expect("sent");
-    assert_eq!(answers.next().await, Some((1002, "next".into())));
+    assert_eq!(replies.next().await, Some((1002, "next".into())));
 
     // A dropped responder closes the stream.
     sender.send("hold".into(), Bytes::new()).await.expect("sent");
@@ -137,13 +137,13 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
         tokio::task::yield_now().await;
     }
     echo.held.lock().clear();
-    assert_eq!(answers.next().await, None);
+    assert_eq!(replies.next().await, None);
     assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 
     // So does the peer's shutdown.
-    let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects again");
+    let (sender, mut replies) = one.forward(NodeId(2)).await.expect("connects again");
     two.shutdown().await;
-    assert_eq!(answers.next().await, None);
+    assert_eq!(replies.next().await, None);
     assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 }
 
@@ -160,22 +160,22 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
     ];
     for (who, admin, control) in cases {
         let (other, _) = node(who, TransportOptions::default()).await;
-        let answer = other.call_addr(&addr, 70, "hi".into(), TEST_TIMEOUT).await;
-        assert_eq!(answer.is_ok(), admin, "{who:?}: {answer:?}");
+        let reply = other.call_addr(&addr, 70, "hi".into(), TEST_TIMEOUT).await;
+        assert_eq!(reply.is_ok(), admin, "{who:?}: {reply:?}");
         other.set_advertised_address(NodeId(1), &addr);
-        let answer = other.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
-        match (control, answer) {
-            (None, answer) => assert!(answer.is_ok(), "{who:?}: {answer:?}"),
+        let reply = other.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
+        match (control, reply) {
+            (None, reply) => assert!(reply.is_ok(), "{who:?}: {reply:?}"),
             (Some(part), Err(CallError::Rejected { reason, .. })) => {
                 assert!(reason.contains(part), "{who:?}: {reason}")
             }
-            (_, answer) => panic!("{who:?}: {answer:?}"),
+            (_, reply) => panic!("{who:?}: {reply:?}"),
         }
     }
     let (other, _) = node(identity(2), TransportOptions::default()).await;
     other.set_advertised_address(NodeId(5), &addr);
-    let answer = other.call(NodeId(5), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
-    assert!(matches!(answer, Err(CallError::Rejected { .. })), "the wrong node answered: {answer:?}");
+    let reply = other.call(NodeId(5), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
+    assert!(matches!(reply, Err(CallError::Rejected { .. })), "the wrong node answered: {reply:?}");
 }
 
 #[tokio::test]
@@ -189,8 +189,8 @@ async fn a_node_without_identity_remembers_members_that_know_the_secret() {
     for (id, secret) in [(2, "another secret"), (3, "the secret")] {
         let (member, _) = node(identity(id), with(secret)).await;
         member.set_advertised_address(NodeId(1), &blank.local_addr().to_string());
-        let answer = member.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
-        assert!(matches!(answer, Err(CallError::Rejected { .. })), "{answer:?}");
+        let reply = member.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
+        assert!(matches!(reply, Err(CallError::Rejected { .. })), "{reply:?}");
     }
     let recorded = async {
         while blank.visits().is_empty() {
@@ -236,8 +236,8 @@ async fn addresses_that_reach_another_node_are_skipped() {
     for stranger in [identity(3), PeerIdentity { cluster: 78, ..identity(2) }] {
         let place = impostor(stranger).await;
         one.set_advertised_address(NodeId(2), &place);
-        let answer = call().await;
-        assert!(matches!(answer, Err(CallError::Rejected { .. })), "{stranger:?}: {answer:?}");
+        let reply = call().await;
+        assert!(matches!(reply, Err(CallError::Rejected { .. })), "{stranger:?}: {reply:?}");
         let member = NodeInfo { number: 2, peer: here.clone(), ..NodeInfo::default() };
         one.set_member(NodeId(2), &member);
         assert_eq!(one.address_of(NodeId(2)), Some(place), "what a node says of itself counts for more");
@@ -266,8 +266,8 @@ async fn an_unresponsive_peer_is_disconnected() {
     });
     let (one, _) = node(identity(1), options).await;
     one.set_advertised_address(NodeId(2), &addr.to_string());
-    let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
-    assert_eq!(answers.next().await, None);
+    let (sender, mut replies) = one.forward(NodeId(2)).await.expect("connects");
+    assert_eq!(replies.next().await, None);
     assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 }
 
@@ -278,11 +278,11 @@ async fn keepalives_keep_an_idle_connection_open() {
     let (one, _) = node(identity(1), options.clone()).await;
     let (two, _) = node(identity(2), options).await;
     one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
-    let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
-    let idle = tokio::time::timeout(idle_timeout * 3, answers.next()).await;
+    let (sender, mut replies) = one.forward(NodeId(2)).await.expect("connects");
+    let idle = tokio::time::timeout(idle_timeout * 3, replies.next()).await;
     assert!(idle.is_err(), "the connection was closed although both sides live");
     sender.send("still ".into(), "there".into()).await.expect("sent");
-    assert_eq!(answers.next().await, Some((1, "still there".into())));
+    assert_eq!(replies.next().await, Some((1, "still there".into())));
 }
 
 /// Returns options with a certificate of `ca` for `host`. `both` also allows plaintext.
@@ -340,11 +340,11 @@ async fn tls_is_enforced_and_failures_name_their_cause() {
         let (two, _) = node(identity(2), two.expect("options")).await;
         one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
         two.set_advertised_address(NodeId(1), &one.local_addr().to_string());
-        let answer = one.call(NodeId(2), Channel::Control, 70, "hello".into(), TEST_TIMEOUT).await;
+        let reply = one.call(NodeId(2), Channel::Control, 70, "hello".into(), TEST_TIMEOUT).await;
         match refusal {
-            None => assert_eq!(answer.expect(case), "1 Control 70 hello", "{case}"),
+            None => assert_eq!(reply.expect(case), "1 Control 70 hello", "{case}"),
             Some(reason) => {
-                let error = answer.expect_err(case).to_string();
+                let error = reply.expect_err(case).to_string();
                 assert!(error.contains(reason), "{case}: {error}");
                 assert_eq!(one.connect_error(NodeId(2)), Some(error), "{case}");
             }

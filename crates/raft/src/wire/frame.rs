@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_survive_any_cut_of_the_stream() {
+    async fn frames_survive_any_split_of_the_stream() {
         let body = vec![Bytes::from_static(b"head"), Bytes::new(), Bytes::from(vec![7; 100_000])];
         let frame = Frame { class: Class::Request, kind: 9, id: 42, body };
         for step in [1, 19, 20, 21, 4096] {
@@ -342,7 +342,7 @@ mod tests {
         assert_eq!((received.id, received.body.len()), (7, 100));
 
         // The connection stays open, but idle.
-        let _near = writing.await.expect("no panic");
+        let _writer = writing.await.expect("no panic");
         let silent = reader.next().await.expect_err("nothing comes");
         assert_eq!(silent.kind(), io::ErrorKind::TimedOut);
     }

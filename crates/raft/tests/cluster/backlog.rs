@@ -98,7 +98,7 @@ async fn a_leader_whose_disk_alone_is_slow_transfers_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_at_its_limit_takes_no_entries_and_answers_heartbeats() {
+async fn a_follower_at_its_limit_accepts_heartbeats_but_no_entries() {
     for acknowledges_memory in [false, true] {
         let (disk, executor) = disk_that_can_hang();
         let cluster = cluster_with(3, executor, acknowledges_memory).await;

@@ -315,8 +315,8 @@ async fn with_a_lease_holder() -> (Cluster, u64, u64, tokio::time::Instant, Dura
     assert_eq!(raft.lease_read(), None, "it has requested no lease yet");
     let requested_at = tokio::time::Instant::now();
     let promise = raft.promise().expect("it follows the leader");
-    let answer = cluster.node(leader).raft.lease(Some((NodeId(reader), promise))).await;
-    let (index, lease) = answer.expect("its promise makes the quorum");
+    let response = cluster.node(leader).raft.lease(Some((NodeId(reader), promise))).await;
+    let (index, lease) = response.expect("its promise makes the quorum");
     let lease = lease.expect("nothing speaks against it");
     raft.hold_lease(lease, requested_at);
     if let Some(alone) = raft.lease_read() {

@@ -27,15 +27,15 @@ async fn a_snapshot_is_durable_before_it_is_reported_and_a_restart_starts_from_i
     assert_eq!(node.raft.metrics().snapshots.written, 0);
     let covered = node.raft.snapshot().await.expect("there is room");
     assert!(covered >= applied);
-    let figures = node.raft.metrics().snapshots;
-    assert_eq!((figures.written, figures.is_running, figures.has_failed), (1, false, false));
+    let stats = node.raft.metrics().snapshots;
+    assert_eq!((stats.written, stats.is_running, stats.has_failed), (1, false, false));
     cluster.leader().await.propose(300, 50).await;
     cluster.agree(350).await;
     cluster.kill(follower).await;
     cluster.boot(follower).await;
     cluster.agree(350).await;
     assert_eq!(cluster.node(follower).seen().installs, 1);
-    assert_eq!(cluster.node(follower).raft.metrics().snapshots.newest_ms, figures.newest_ms);
+    assert_eq!(cluster.node(follower).raft.metrics().snapshots.newest_ms, stats.newest_ms);
     cluster.shutdown().await;
 }
 

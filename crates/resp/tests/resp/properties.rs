@@ -147,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn mutated_requests_cause_no_harm(
+    fn mutated_requests_decode_within_bounds(
         all in prop::collection::vec(args(), 1..4),
         changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..5),
         cuts in prop::collection::vec(any::<usize>(), 0..4),
@@ -168,7 +168,7 @@ proptest! {
 
     /// A request reserves a constant or a multiple of the bytes received, whatever length it declares.
     #[test]
-    fn memory_follows_arrival(args in 1..1_048_576_u32, length in 0..536_870_912_u32, arrived in 0..20_000_usize) {
+    fn reserved_memory_is_bounded_by_the_bytes_received(args in 1..1_048_576_u32, length in 0..536_870_912_u32, arrived in 0..20_000_usize) {
         let mut buf = BytesMut::from(format!("*{args}\r\n${length}\r\n").as_bytes());
         buf.extend_from_slice(&vec![b'1'; arrived]);
         let mut decoder = Decoder::new(Limits::default());
@@ -212,7 +212,7 @@ proptest! {
     }
 
     #[test]
-    fn mutated_replies_cause_no_harm(
+    fn mutated_replies_decode_consistently(
         value in value(),
         changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..5),
         cuts in prop::collection::vec(any::<usize>(), 0..4),
@@ -233,21 +233,21 @@ proptest! {
     }
 
     #[test]
-    fn noise_causes_no_harm(noise in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(noise in prop::collection::vec(any::<u8>(), 0..200)) {
         requests(LIMITS, &noise, &[]);
         values(&noise, &[]);
         let _ = (parse_i64(&noise), parse_u64(&noise), parse_f64(&noise));
     }
 
     #[test]
-    fn integers_are_read_in_their_one_form(value in any::<i64>(), text in "[-+0-9 ]{0,21}") {
+    fn only_canonical_integers_are_parsed(value in any::<i64>(), text in "[-+0-9 ]{0,21}") {
         prop_assert_eq!(parse_i64(&format_integer(value)), Some(value));
         let strict = text.parse::<i64>().ok().filter(|value| value.to_string() == text);
         prop_assert_eq!(parse_i64(text.as_bytes()), strict);
     }
 
     #[test]
-    fn doubles_survive_their_text(bits in any::<u64>(), scaled in -1e9..1e9_f64) {
+    fn doubles_round_trip_through_text(bits in any::<u64>(), scaled in -1e9..1e9_f64) {
         for value in [f64::from_bits(bits), scaled] {
             if !value.is_nan() {
                 let text = format_double(value);
@@ -259,7 +259,7 @@ proptest! {
 
     /// Hexadecimal, against the exact decimal of the same 64-bit integer, which the standard library rounds.
     #[test]
-    fn hexadecimal_doubles_are_rounded_rightly(mantissa in any::<u64>(), exponent in 0..60_u32) {
+    fn hexadecimal_doubles_are_rounded_correctly(mantissa in any::<u64>(), exponent in 0..60_u32) {
         let text = format!("{:#x}p{exponent}", mantissa);
         let exact = u128::from(mantissa) << exponent;
         prop_assert_eq!(parse_f64(text.as_bytes()), exact.to_string().parse().ok());

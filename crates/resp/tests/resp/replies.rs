@@ -68,7 +68,7 @@ fn downgraded_in_resp2() {
 }
 
 #[test]
-fn headers_put_in_later() {
+fn deferred_headers_are_inserted() {
     check(
         |r| {
             r.ok();

@@ -130,7 +130,7 @@ fn inline_requests() {
 }
 
 #[test]
-fn lines_without_end() {
+fn unterminated_lines_are_bounded() {
     let long = |start: &[u8]| [start, &vec![b'A'; 70_000]].concat();
     check(long(b""), &[], Some(b"too big inline request"));
     check(long(b"*"), &[], Some(b"too big mbulk count string"));
@@ -203,7 +203,7 @@ fn arguments_are_slices_of_the_buffer() {
 
 /// A declared length reserves at most 1 MiB. Later reservations follow the bytes received.
 #[test]
-fn big_arguments_are_not_allocated_on_announcement() {
+fn a_declared_length_is_not_allocated_in_advance() {
     let mut decoder = Decoder::new(Limits::default());
     let mut buf = BytesMut::from("*1\r\n$536870912\r\n");
     assert_eq!(decoder.decode(&mut buf), Ok(None));
@@ -222,7 +222,7 @@ fn big_arguments_are_not_allocated_on_announcement() {
 }
 
 #[test]
-fn many_announced_arguments_are_not_allocated() {
+fn a_declared_argument_count_is_not_allocated_in_advance() {
     let mut decoder = Decoder::new(Limits::default());
     let mut buf = BytesMut::from("*1048576\r\n$1\r\na\r\n");
     assert_eq!(decoder.decode(&mut buf), Ok(None));

@@ -64,7 +64,7 @@ fn every_type() {
 }
 
 #[test]
-fn attributes_belong_to_the_reply_behind_them() {
+fn attributes_belong_to_the_following_reply() {
     let attributes = || vec![(Value::Simple("ttl".into()), Value::Integer(3))];
     let about = |value| Value::Attributed { attributes: attributes(), value: Box::new(value) };
     check(b"|1\r\n+ttl\r\n:3\r\n+OK\r\n", about(Value::Simple("OK".into())));
@@ -147,7 +147,7 @@ fn several_replies_in_one_buffer() {
 }
 
 #[test]
-fn views() {
+fn typed_accessors() {
     assert_eq!(Value::Simple("OK".into()).as_str(), Some("OK"));
     assert_eq!(bulk("x").as_bytes(), Some(&b"x"[..]));
     assert_eq!(Value::Bulk(b"\xff"[..].into()).as_str(), None);

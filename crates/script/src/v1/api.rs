@@ -15,7 +15,7 @@ use crate::v1::raise;
 /// The version of Redis that scripts may rely on.
 const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
 
-/// Whether a script has asked for RESP3.
+/// Whether a script has selected RESP3.
 pub(crate) type SharedProtocol = Rc<Cell<bool>>;
 
 /// Makes `redis`.

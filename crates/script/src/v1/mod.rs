@@ -39,7 +39,7 @@ thread_local! {
 }
 
 fn with_machine<R>(work: impl FnOnce(&mut Machine) -> R) -> R {
-    MACHINE.with_borrow_mut(|slot| work(slot.get_or_insert_with(Machine::new)))
+    MACHINE.with_borrow_mut(|machine| work(machine.get_or_insert_with(Machine::new)))
 }
 
 /// Checks that a script compiles, and caches it for its first run.

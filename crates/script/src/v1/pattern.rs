@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_explodes_runs_out_of_steps() {
+    fn exponential_backtracking_runs_out_of_steps() {
         let subject = "a".repeat(60);
         assert_eq!(find(&subject, &format!("{}b", "a-".repeat(28))), Err(MatchError::Steps));
     }

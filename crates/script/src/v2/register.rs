@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_of_earlier_runs_decide_nothing() {
+    fn duplicate_detection_ignores_the_names_of_earlier_runs() {
         let mut names = Names::default();
         for run in ["abc", "abc", "cba", "cbcbd", "c", "cbdd", "aab", "abab"] {
             let mut seen = BTreeSet::new();

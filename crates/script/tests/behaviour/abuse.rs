@@ -398,7 +398,7 @@ fn run_generated_scripts(runtime: Runtime) {
         if last - first == 1 {
             eprintln!("{code}");
         }
-        std::fs::write(&note, seed.to_string()).expect("a folder for temporary files");
+        std::fs::write(&note, seed.to_string()).expect("a directory for temporary files");
         let begun = Instant::now();
         let used = behaviour(runtime, &code);
         assert!(begun.elapsed() < HANG_TIMEOUT, "seed {seed} takes {:?}", begun.elapsed());

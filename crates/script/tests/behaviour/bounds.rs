@@ -25,7 +25,7 @@ fn endless_scripts_end() {
 
 /// Each would end with a reply, some after minutes, if an instruction counted as one however much it has to do.
 #[test]
-fn long_work_in_few_instructions_counts() {
+fn long_work_in_few_instructions_is_charged() {
     let begin = "local s = ('x'):rep(4e6) local long = s .. 'y' ";
     for code in [
         "for i = 1, 100 do local t = s:sub(2) end",
@@ -85,7 +85,7 @@ fn adversarial_keys_do_not_slow_tables_down() {
 
 /// The hash functions are public, so thousands of colliding keys can be computed. Each lookup traverses them all.
 #[test]
-fn keys_that_were_chosen_to_collide_count() {
+fn colliding_keys_are_charged() {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let invert = |x: u64, _| x.wrapping_mul(2_u64.wrapping_sub(FACTOR.wrapping_mul(x)));
     let inverse = (0..6).fold(FACTOR, invert);
@@ -105,7 +105,7 @@ fn keys_that_were_chosen_to_collide_count() {
 }
 
 #[test]
-fn looking_for_something_in_an_emptied_table_counts() {
+fn traversing_an_emptied_table_is_charged() {
     let fill = "local t = {} for i = 1, 3e4 do t[i + 0.5] = 1 end for i = 1, 3e4 do t[i + 0.5] = nil end";
     for code in ["next(t)", "table.maxn(t)", "for _ in pairs(t) do end"] {
         assert_eq!(run(&format!("{fill} for i = 1, 1e5 do {code} end return 1")), STEPS, "{code}");
@@ -113,7 +113,7 @@ fn looking_for_something_in_an_emptied_table_counts() {
 }
 
 #[test]
-fn greedy_scripts_end() {
+fn scripts_that_exceed_the_memory_limit_end() {
     for code in [
         "local s = 'x' while true do s = s .. s end",
         "local s = ('x'):rep(1000) while true do local ok = pcall(function() s = s .. s end) end",
@@ -126,7 +126,7 @@ fn greedy_scripts_end() {
 
 /// Lua's memory limit does not cover copies of a string. These scripts would allocate 420 GB.
 #[test]
-fn a_string_counts_as_often_as_it_is_copied_and_before() {
+fn each_copy_of_a_string_is_charged_before_it_is_made() {
     let fill = "local s, t = ('x'):rep(6e7), {} for i = 1, 7000 do t[i] = s end";
     for code in [
         "table.sort(t)",
@@ -148,7 +148,7 @@ fn data_growth_counts_as_steps() {
 }
 
 #[test]
-fn a_command_runs_once_however_often_its_script_is_tried() {
+fn commands_and_log_lines_of_an_aborted_script_run_once() {
     let host = &mut Echo::default();
     let code = "for i = 1, 3 do redis.call('OK') redis.log(2, 'line ' .. i) end while true do end";
     assert_eq!(run_within(LIMITS, host, code, &[], &[]), STEPS);

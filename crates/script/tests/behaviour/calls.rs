@@ -121,7 +121,7 @@ fn propagated_command_errors_are_reported_to_the_host() {
 }
 
 #[test]
-fn keys_and_arguments_arrive() {
+fn keys_and_arguments_are_passed() {
     let host = &mut Echo::default();
     let code = "return {KEYS[1], KEYS[2], ARGV[1], #KEYS, #ARGV}";
     assert_eq!(run_on(host, code, &[b"k1", b"k\0"], &[b"a"]), "*5 $2 k1 $2 k\0 $1 a :2 :1");

@@ -6,8 +6,8 @@ use quorate_script::Limits;
 use super::{Echo, run_within};
 
 /// Reads the clock, and counts the reads until it advances, because it moves in steps of 1000 instructions.
-const MEASURE: &str = "local clock, asked = os.clock(), 0 while os.clock() == clock do asked = asked + 1 end
- return string.format('%.0f + %d', clock * 1e8, asked)";
+const MEASURE: &str = "local clock, reads = os.clock(), 0 while os.clock() == clock do reads = reads + 1 end
+ return string.format('%.0f + %d', clock * 1e8, reads)";
 
 #[test]
 fn step_counts_are_frozen() {

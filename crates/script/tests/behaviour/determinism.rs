@@ -54,7 +54,7 @@ fn each_script_is_the_same_on_every_fresh_machine() {
 
 /// Instructions are counted in thousands, and the remainder must not carry over to the next script.
 #[test]
-fn the_clock_does_not_show_how_much_ran_before() {
+fn os_clock_does_not_depend_on_earlier_scripts() {
     let clock = "for i = 1, 700 do end return tostring(os.clock())";
     let alone = fresh(clock);
     for before in ["return 1", "for i = 1, 400 do end", "for i = 1, 777 do end", "while true do end"] {
@@ -67,7 +67,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_ran_before_does_not_show(order in prop::collection::vec(0_usize..SCRIPTS.len(), 2..10)) {
+    fn results_do_not_depend_on_earlier_scripts(order in prop::collection::vec(0_usize..SCRIPTS.len(), 2..10)) {
         for index in order {
             prop_assert_eq!(run(SCRIPTS[index]), fresh(SCRIPTS[index]), "{}", SCRIPTS[index]);
         }

@@ -48,7 +48,7 @@ fn loading_lists_the_functions() {
 }
 
 #[test]
-fn functions_run_and_keep_nothing() {
+fn functions_keep_no_state_between_calls() {
     for _ in 0..2 {
         assert_eq!(call(CODE, "one", &[b"k"], &[b"a"]), "*4 :1 $1 k $1 a $1 x");
     }
@@ -88,7 +88,7 @@ fn invalid_libraries_are_rejected() {
         ),
         ("#!lua name=a\nwhile true do end", "Error registering functions: FUNCTION LOAD timeout"),
     ] {
-        let told = load(code).expect_err(code).to_string();
-        assert!(told.replace("ERR ", "") == error, "{code}: {told}");
+        let message = load(code).expect_err(code).to_string();
+        assert!(message.replace("ERR ", "") == error, "{code}: {message}");
     }
 }

@@ -22,12 +22,12 @@ fn json() {
         ("return cjson.decode('[0.5]')[1] * 4", ":2"),
         ("return #cjson.decode('[]')", ":0"),
     ]);
-    let told = super::run("return select(2, pcall(cjson.decode, '{\"a\":}'))");
-    assert!(told.ends_with("Expected value but found T_OBJ_END at character 6"), "{told}");
-    let told = super::run("return select(2, pcall(cjson.encode, {[1]=1,[100]=1}))");
-    assert!(told.ends_with("Cannot serialise table: excessively sparse array"), "{told}");
-    let told = super::run("local t = {} t.t = t return select(2, pcall(cjson.encode, t))");
-    assert!(told.ends_with("Cannot serialise, excessive nesting (1001)"), "{told}");
+    let message = super::run("return select(2, pcall(cjson.decode, '{\"a\":}'))");
+    assert!(message.ends_with("Expected value but found T_OBJ_END at character 6"), "{message}");
+    let message = super::run("return select(2, pcall(cjson.encode, {[1]=1,[100]=1}))");
+    assert!(message.ends_with("Cannot serialise table: excessively sparse array"), "{message}");
+    let message = super::run("local t = {} t.t = t return select(2, pcall(cjson.encode, t))");
+    assert!(message.ends_with("Cannot serialise, excessive nesting (1001)"), "{message}");
     check(&[
         ("cjson.encode_sparse_array(true) return cjson.encode({[1]=1,[100]=1})", "$15 {\"1\":1,\"100\":1}"),
         ("return select(1, cjson.encode_sparse_array())", "_"),
@@ -52,10 +52,10 @@ fn messagepack() {
         ("return cmsgpack.unpack(cmsgpack.pack(0.1)) == 0.1", ":1"),
         ("local t = {} t[1] = t return #cmsgpack.pack(t)", ":17"),
     ]);
-    let told = super::run("return select(2, pcall(cmsgpack.unpack, '\\146\\1'))");
-    assert!(told.ends_with("Missing bytes in input."), "{told}");
-    let told = super::run("return select(2, pcall(cmsgpack.unpack, '\\193'))");
-    assert!(told.ends_with("Bad data format in input."), "{told}");
+    let message = super::run("return select(2, pcall(cmsgpack.unpack, '\\146\\1'))");
+    assert!(message.ends_with("Missing bytes in input."), "{message}");
+    let message = super::run("return select(2, pcall(cmsgpack.unpack, '\\193'))");
+    assert!(message.ends_with("Bad data format in input."), "{message}");
 }
 
 #[test]
@@ -77,10 +77,10 @@ fn structs_and_bits() {
         ("return {bit.tohex(255), bit.tohex(255, 2), bit.tohex(-1, -4)}", "*3 $8 000000ff $2 ff $4 FFFF"),
         ("return bit.bswap(0x78563412)", ":305419896"),
     ]);
-    let told = super::run("return select(2, pcall(struct.unpack, 'i4', 'ab'))");
-    assert!(told.ends_with("(data string too short)"), "{told}");
-    let told = super::run("return select(2, pcall(struct.pack, 'Q', 1))");
-    assert!(told.ends_with("(invalid format option 'Q')"), "{told}");
+    let message = super::run("return select(2, pcall(struct.unpack, 'i4', 'ab'))");
+    assert!(message.ends_with("(data string too short)"), "{message}");
+    let message = super::run("return select(2, pcall(struct.pack, 'Q', 1))");
+    assert!(message.ends_with("(invalid format option 'Q')"), "{message}");
 }
 
 #[test]

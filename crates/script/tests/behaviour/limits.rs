@@ -40,7 +40,7 @@ fn nothing_catches_an_abort() {
 
 /// Each would end with a reply, some after minutes, if an instruction counted as one step whatever it does.
 #[test]
-fn long_work_in_few_instructions_counts() {
+fn long_work_in_few_instructions_is_charged() {
     let setup = "local s = ('x'):rep(1e5) local long, t = s .. 'y', {} for i = 1, 7000 do t[i] = i end";
     for work in [
         "s:sub(2)",
@@ -104,7 +104,7 @@ fn long_work_in_few_instructions_counts() {
 }
 
 #[test]
-fn greedy_scripts_are_aborted() {
+fn scripts_that_exceed_the_memory_limit_are_aborted() {
     let limits = Limits { memory_bytes_max: 2 << 20, ..Limits::RUN };
     let setup = "local s, t = ('x'):rep(1e5), {} for i = 1, 100 do t[i] = s end";
     for work in [

@@ -10,7 +10,7 @@ fn run(runtime: Runtime, code: &str) -> String {
 }
 
 #[test]
-fn traversals_visit_what_they_visit_in_v1() {
+fn traversals_match_v1() {
     const TABLES: [&str; 4] = [
         "t = {10, 20, nil, 40, b = 1, a = 1, [''] = 1, ['a\\0'] = 1, ['\\255'] = 1, [-1] = 1, [2.5] = 1, [1 / 0] = 1}",
         "t = {[true] = 1, [false] = 1, [cjson.null] = 1, [type] = 1, x = 1, [0] = 1}",

@@ -40,7 +40,7 @@ const WORK: &[&str] = &[
 ];
 
 #[test]
-fn what_fits_a_budget_on_an_older_runtime_fits_it() {
+fn scripts_that_fit_a_budget_on_an_older_runtime_still_fit() {
     for work in WORK {
         let code = format!(
             "local list, map, s, text = {{}}, {{}}, 'a', ('x'):rep(50)

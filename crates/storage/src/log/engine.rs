@@ -39,7 +39,7 @@ pub(crate) trait LogEngine: Send {
     /// # Errors
     /// [`Error::DiskFull`]: nothing was written and the engine is unchanged. After any other error the state on disk is
     /// unknown, and the caller must not write again.
-    fn write(&mut self, group: &[&Record]) -> Result<(), Error>;
+    fn write(&mut self, commit_group: &[&Record]) -> Result<(), Error>;
     /// The reading side.
     fn reader(&self) -> Arc<dyn LogReader>;
     /// The free-space accounting.

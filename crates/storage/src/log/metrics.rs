@@ -10,7 +10,7 @@ pub struct LogMetrics {
     /// Successful fsyncs.
     pub syncs: AtomicU64,
     /// Commit groups written.
-    pub groups: AtomicU64,
+    pub commit_groups: AtomicU64,
     /// Commit groups that failed because the disk was full.
     pub disk_full: AtomicU64,
     /// Latency of the write and fsync of each commit group.

@@ -54,8 +54,8 @@ const SEGMENT_BYTES_MAX: u64 = 16 << 30;
 pub(super) struct Segments {
     index: Arc<RwLock<Index>>,
     pool: SegmentPool,
-    /// Number of the last group.
-    group: u64,
+    /// Sequence number of the last commit group.
+    sequence: u64,
     vote: Option<Vote>,
     committed: Option<LogId>,
     reserve_bytes: u64,
@@ -90,7 +90,7 @@ impl Segments {
         let engine = Self {
             index: Arc::new(RwLock::new(index)),
             pool,
-            group: found.group,
+            sequence: found.sequence,
             vote: found.recovery.vote,
             committed: found.recovery.committed,
             reserve_bytes: RESERVE_BYTES_MAX.min(segment_bytes / 8),
@@ -128,9 +128,9 @@ impl Segments {
             let last = index.segments.back().ok_or_else(|| Error::NotFound("log segment".into()))?;
             (Arc::clone(&last.file), last.path.clone(), last.end, last.salt)
         };
-        let encoded = EncodedCommitGroup::encode(records, self.group + 1, salt);
+        let encoded = EncodedCommitGroup::encode(records, self.sequence + 1, salt);
         // A copy-on-write file system can report a full disk even for this overwrite. A partial write is harmless: the
-        // next group reuses this offset and group number, so any leftover records carry a number that is already
+        // next commit group reuses this offset and group number, so any leftover records carry a number that is already
         // complete.
         let append =
             if Mutation::Unsynced.is_on() { <dyn File>::write_at } else { <dyn File>::append_durably };
@@ -139,7 +139,7 @@ impl Segments {
         Ok(encoded)
     }
 
-    /// Applies a durable group to the index, and retires the segments that it purges.
+    /// Applies a durable commit group to the index, and retires the segments that it purges.
     fn update_index(&mut self, records: &[&Record], encoded: &EncodedCommitGroup) -> Result<(), Error> {
         let mut index = self.index.write();
         let start = index.segments.back().map_or(0, |last| last.end);
@@ -170,25 +170,25 @@ impl Segments {
 }
 
 impl LogEngine for Segments {
-    fn write(&mut self, group: &[&Record]) -> Result<(), Error> {
+    fn write(&mut self, commit_group: &[&Record]) -> Result<(), Error> {
         let (mut vote, mut committed) = (self.vote, self.committed);
-        for record in group {
+        for record in commit_group {
             match record {
                 Record::Vote(new) => vote = Some(*new),
                 Record::Committed(new) => committed = Some(*new),
                 Record::Entry(_) | Record::Truncate(_) | Record::Purge(_) => {}
             }
         }
-        let mut records = group.to_vec();
+        let mut records = commit_group.to_vec();
         let carried = [vote.map(Record::Vote), committed.map(Record::Committed)];
-        if group.iter().any(|record| matches!(record, Record::Purge(_))) {
+        if commit_group.iter().any(|record| matches!(record, Record::Purge(_))) {
             records.extend(carried.iter().flatten());
         }
         let bytes = records.iter().map(|record| record_bytes(record)).sum();
-        let has_entries = group.iter().any(|record| matches!(record, Record::Entry(_)));
+        let has_entries = commit_group.iter().any(|record| matches!(record, Record::Entry(_)));
         self.ensure_space(bytes, has_entries)?;
         let encoded = self.write_and_sync(&records)?;
-        self.group += 1;
+        self.sequence += 1;
         (self.vote, self.committed) = (vote, committed);
         self.update_index(&records, &encoded)
     }

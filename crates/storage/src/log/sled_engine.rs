@@ -8,13 +8,14 @@
 //! | `v` | vote: term, node, committed (8 each) |
 //! | `c`, `p` | committed and purged position: term, node, index (8 each) |
 //!
-//! A group is one atomic batch of [`SledStore`].
+//! A commit group is one atomic batch of [`SledStore`].
 //!
 //! Removing keys takes space and returns none to the file system. So while free space is short, a purge rewrites the
 //! database without the purged entries. If that does not fit or is not worth it yet, the purge is deferred: a restart
 //! then finds the purged entries again, which is harmless.
 //!
-//! After an I/O error the database is reopened, checked against what was acknowledged, and the group is written again.
+//! After an I/O error the database is reopened, checked against what was acknowledged, and the commit group is written
+//! again.
 
 use std::{ops::Range, path::Path, sync::Arc};
 
@@ -60,7 +61,7 @@ pub(super) struct SledEngine {
     overdraft_bytes: u64,
 }
 
-/// The net effect of a group.
+/// The net effect of a commit group.
 #[derive(Default)]
 struct Update<'a> {
     vote: Option<Vote>,
@@ -72,9 +73,9 @@ struct Update<'a> {
 }
 
 impl<'a> Update<'a> {
-    fn of(group: &[&'a Record], purged: Option<LogId>) -> Self {
+    fn of(commit_group: &[&'a Record], purged: Option<LogId>) -> Self {
         let mut update = Self { purged, ..Self::default() };
-        for record in group {
+        for record in commit_group {
             match record {
                 Record::Entry(entry) => update.entries.push(entry),
                 Record::Vote(vote) => update.vote = Some(*vote),
@@ -133,10 +134,10 @@ impl SledEngine {
         Ok((engine, recovery))
     }
 
-    fn try_write(&mut self, group: &[&Record]) -> Result<(), Error> {
+    fn try_write(&mut self, commit_group: &[&Record]) -> Result<(), Error> {
         self.manage_ballast()?;
         self.repair()?;
-        let update = Update::of(group, self.view.purged());
+        let update = Update::of(commit_group, self.view.purged());
         self.admit(update.entry_bytes())?;
         let end = self.view.indexes().end;
         let kept_end = update.cut.map_or(end, |cut| cut.min(end));
@@ -272,13 +273,13 @@ impl SledEngine {
 }
 
 impl LogEngine for SledEngine {
-    fn write(&mut self, group: &[&Record]) -> Result<(), Error> {
+    fn write(&mut self, commit_group: &[&Record]) -> Result<(), Error> {
         let was_healthy = self.failed.is_none();
-        match self.try_write(group) {
+        match self.try_write(commit_group) {
             // Reopen at once: a failed database may fail reads as well.
             Err(error) if was_healthy && self.failed.is_some() => {
                 tracing::warn!(%error, "a write to the sled log failed; reopening the database");
-                self.try_write(group)
+                self.try_write(commit_group)
             }
             result => result,
         }

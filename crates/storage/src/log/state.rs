@@ -27,7 +27,7 @@ pub(super) struct Operation {
 
 pub(super) struct State {
     pub(super) queue: VecDeque<Operation>,
-    /// Bytes of queued operations and of the group being written.
+    /// Bytes of queued operations and of the commit group being written.
     pub(super) unsynced_bytes: u64,
     pub(super) view: LogView,
     pub(super) vote: Option<Vote>,
@@ -190,13 +190,13 @@ impl State {
         taken
     }
 
-    /// Advances `durable_end` past a written group, except for entries that a queued truncation removes: other entries
-    /// may have replaced those.
-    pub(super) fn advance_durable(&mut self, group: &[&Record]) {
+    /// Advances `durable_end` past a written commit group, except for entries that a queued truncation removes: other
+    /// entries may have replaced those.
+    pub(super) fn advance_durable(&mut self, commit_group: &[&Record]) {
         let next = |id: &LogId| id.index.saturating_add(1);
         let queued = self.queue.iter().flat_map(|operation| operation.records.first());
         let cuts = queued.filter(|record| matches!(record, Record::Truncate(_)));
-        for record in group.iter().copied().chain(cuts) {
+        for record in commit_group.iter().copied().chain(cuts) {
             match record {
                 Record::Entry(entry) => {
                     (self.durable_end, self.last_written) = (next(&entry.id), Some(entry.id));
@@ -213,17 +213,17 @@ impl State {
     }
 
     /// Takes the queued operations for one commit group, in order.
-    pub(super) fn take_group(&mut self, bytes_max: usize) -> Vec<Operation> {
-        let mut group = Vec::new();
+    pub(super) fn take_commit_group(&mut self, bytes_max: usize) -> Vec<Operation> {
+        let mut operations = Vec::new();
         let mut bytes = 0;
         while let Some(operation) = self.queue.front() {
-            if !group.is_empty() && bytes + operation.bytes > bytes_max {
+            if !operations.is_empty() && bytes + operation.bytes > bytes_max {
                 break;
             }
             bytes += operation.bytes;
-            group.extend(self.queue.pop_front());
+            operations.extend(self.queue.pop_front());
         }
-        group
+        operations
     }
 
     /// Takes the operations that may overtake an append that waits for free space: all before it, votes, and purges.
@@ -254,9 +254,10 @@ impl State {
         ahead
     }
 
-    /// After a disk-full failure, takes the group's appends and all queued ones. Only durable entries stay readable.
-    pub(super) fn take_failed_appends(&mut self, group: &mut Vec<Operation>) -> Vec<Operation> {
-        let mut failed: Vec<Operation> = group.extract_if(.., |operation| operation.is_append).collect();
+    /// After a disk-full failure, takes the commit group's appends and all queued ones. Only durable entries stay
+    /// readable.
+    pub(super) fn take_failed_appends(&mut self, operations: &mut Vec<Operation>) -> Vec<Operation> {
+        let mut failed: Vec<Operation> = operations.extract_if(.., |operation| operation.is_append).collect();
         let queued = std::mem::take(&mut self.queue);
         for operation in queued {
             if operation.is_append {

@@ -62,7 +62,7 @@ impl Handle {
             durable_end: recovery.view.indexes().end,
             last_written: recovery.view.last(),
             vote: recovery.vote,
-            // The committed position is saved with any group, so it may be ahead of the last durable entry.
+            // The committed position is saved with any commit group, so it may be ahead of the last durable entry.
             committed: recovery.committed.filter(|committed| recovery.view.has(*committed)),
             view: recovery.view,
             committed_unsaved: false,
@@ -353,12 +353,12 @@ impl Shared {
         let Some(mut engine) = state.engine.take() else { return };
         loop {
             self.pace(state);
-            let group = state.take_group(self.options.group_bytes_max);
-            let saves_committed = state.committed_unsaved && (!group.is_empty() || state.closing);
-            if group.is_empty() && !saves_committed {
+            let operations = state.take_commit_group(self.options.commit_group_bytes_max);
+            let saves_committed = state.committed_unsaved && (!operations.is_empty() || state.closing);
+            if operations.is_empty() && !saves_committed {
                 break;
             }
-            if !self.write_group(state, engine.as_mut(), group) {
+            if !self.write_commit_group(state, engine.as_mut(), operations) {
                 break;
             }
         }
@@ -381,25 +381,25 @@ impl Shared {
 
     /// Writes and fsyncs one commit group, then runs its callbacks. Returns false if the queue must wait for free
     /// space.
-    fn write_group(
+    fn write_commit_group(
         &self,
         state: &mut MutexGuard<'_, State>,
         engine: &mut dyn LogEngine,
-        group: Vec<Operation>,
+        operations: Vec<Operation>,
     ) -> bool {
         if let Some(reason) = state.poisoned.clone() {
             // Otherwise a closing log would retry saving the committed position forever.
             state.committed_unsaved = false;
-            self.finish(state, group, Err(Arc::new(Error::Poisoned { reason })));
+            self.finish(state, operations, Err(Arc::new(Error::Poisoned { reason })));
             return true;
         }
         let committed = std::mem::take(&mut state.committed_unsaved).then_some(state.committed).flatten();
         let committed = committed.map(Record::Committed);
         let records: Vec<&Record> =
-            group.iter().flat_map(|operation| &operation.records).chain(&committed).collect();
+            operations.iter().flat_map(|operation| &operation.records).chain(&committed).collect();
         if records.is_empty() {
             // Everything before is durable, and there is nothing to write.
-            self.finish(state, group, Ok(()));
+            self.finish(state, operations, Ok(()));
             return true;
         }
         let started = Instant::now();
@@ -409,23 +409,23 @@ impl Shared {
         match result {
             Ok(()) => {
                 self.metrics.syncs.fetch_add(1, Relaxed);
-                self.metrics.groups.fetch_add(1, Relaxed);
+                self.metrics.commit_groups.fetch_add(1, Relaxed);
                 state.advance_durable(&records);
                 state.evict(self.options.recent_bytes_max);
                 state.assert_invariants();
                 let has_caught_up = self.waits_for_space() && state.queue.is_empty();
-                if has_caught_up || group.iter().any(|operation| operation.is_append) {
+                if has_caught_up || operations.iter().any(|operation| operation.is_append) {
                     state.disk_full = false;
                 }
-                self.finish(state, group, Ok(()));
+                self.finish(state, operations, Ok(()));
                 true
             }
             Err(error @ Error::DiskFull { .. }) => {
                 state.committed_unsaved |= committed.is_some();
-                self.on_disk_full(state, engine, group, error)
+                self.on_disk_full(state, engine, operations, error)
             }
             Err(error) => {
-                self.poison(state, group, error);
+                self.poison(state, operations, error);
                 true
             }
         }
@@ -435,12 +435,12 @@ impl Shared {
         self.options.when_full == WhenFull::Wait && !matches!(self.executor, Executor::Inline)
     }
 
-    /// Handles a group that did not fit on the disk. Returns false if the group now waits in the queue.
+    /// Handles a commit group that did not fit on the disk. Returns false if the group now waits in the queue.
     fn on_disk_full(
         &self,
         state: &mut MutexGuard<'_, State>,
         engine: &mut dyn LogEngine,
-        mut group: Vec<Operation>,
+        mut operations: Vec<Operation>,
         error: Error,
     ) -> bool {
         let waits = self.waits_for_space() && !state.closing;
@@ -449,45 +449,45 @@ impl Shared {
             // Usually a snapshot is about to free space. The caller knows whether it is, and warns if not.
             tracing::debug!(%error, waits, "a log write failed: no free disk space");
         }
-        let has_appends = group.iter().any(|operation| operation.is_append);
+        let has_appends = operations.iter().any(|operation| operation.is_append);
         if waits {
-            for operation in group.into_iter().rev() {
+            for operation in operations.into_iter().rev() {
                 state.queue.push_front(operation);
             }
             let ahead = if has_appends { state.take_overtaking() } else { Vec::new() };
-            return !ahead.is_empty() && self.write_group(state, engine, ahead);
+            return !ahead.is_empty() && self.write_commit_group(state, engine, ahead);
         }
         if !has_appends {
             // Even the reserve for votes and purges is used up. The view may be ahead of the disk, so a restart is
             // needed.
-            self.poison(state, group, error);
+            self.poison(state, operations, error);
             return true;
         }
-        let failed = state.take_failed_appends(&mut group);
+        let failed = state.take_failed_appends(&mut operations);
         run_callbacks(state, failed, &Err(Arc::new(error)));
-        for operation in group.into_iter().rev() {
+        for operation in operations.into_iter().rev() {
             state.queue.push_front(operation);
         }
         true
     }
 
-    fn poison(&self, state: &mut MutexGuard<'_, State>, group: Vec<Operation>, error: Error) {
+    fn poison(&self, state: &mut MutexGuard<'_, State>, operations: Vec<Operation>, error: Error) {
         tracing::error!(%error, "cannot write the log; it is unusable until a restart. Check the disk");
         state.poisoned = Some(error.to_string());
         let queued = state.queue.drain(..);
-        let group = group.into_iter().chain(queued).collect();
-        self.finish(state, group, Err(Arc::new(error)));
+        let operations = operations.into_iter().chain(queued).collect();
+        self.finish(state, operations, Err(Arc::new(error)));
     }
 
     fn finish(
         &self,
         state: &mut MutexGuard<'_, State>,
-        group: Vec<Operation>,
+        operations: Vec<Operation>,
         result: Result<(), Arc<Error>>,
     ) {
-        let bytes: usize = group.iter().map(|operation| operation.bytes).sum();
+        let bytes: usize = operations.iter().map(|operation| operation.bytes).sum();
         state.unsynced_bytes = state.unsynced_bytes.saturating_sub(bytes as u64);
-        run_callbacks(state, group, &result);
+        run_callbacks(state, operations, &result);
     }
 }
 

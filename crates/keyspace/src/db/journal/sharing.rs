@@ -20,11 +20,11 @@ const ROOT_BYTES: usize = 1024;
 /// The items of a bucket or of a tree node, on average.
 const NODE_ITEMS: usize = 48;
 /// The bytes of each item in its node: of a block, a member, a field, a member with its score, and a pending entry.
-const BLOCK_SLOT_BYTES: usize = 24;
-const MEMBER_SLOT_BYTES: usize = 36;
-const FIELD_SLOT_BYTES: usize = 62;
-const SCORE_SLOT_BYTES: usize = 80;
-const PENDING_SLOT_BYTES: usize = 70;
+const BLOCK_ITEM_BYTES: usize = 24;
+const MEMBER_ITEM_BYTES: usize = 36;
+const FIELD_ITEM_BYTES: usize = 62;
+const SCORE_ITEM_BYTES: usize = 80;
+const PENDING_ITEM_BYTES: usize = 70;
 /// The most that a change of a group copies apart from its pending entries: a node of consumers.
 const GROUP_BYTES_MAX: usize = 4096;
 /// The elements of a table from which the size of its buckets is estimated.
@@ -180,7 +180,7 @@ impl Parts {
             (Value::Hash(hash), Scope::At(Place::Expiries(names))) if hash.first_expiry().is_some() => {
                 let nodes = hash.len().div_ceil(NODE_ITEMS) as u64;
                 for name in names.iter().filter(|name| hash.contains(name)) {
-                    self.charge(Part::Expiries(seed.hash(name) % nodes), NODE_ITEMS * SCORE_SLOT_BYTES);
+                    self.charge(Part::Expiries(seed.hash(name) % nodes), NODE_ITEMS * SCORE_ITEM_BYTES);
                 }
             }
             (table, Scope::At(Place::Random(count))) => self.change_unplaced(table, count),
@@ -196,7 +196,7 @@ impl Parts {
     }
 
     fn charge_block(&mut self, at: usize, bytes: usize) {
-        self.charge(Part::Node(at / NODE_ITEMS), NODE_ITEMS * BLOCK_SLOT_BYTES);
+        self.charge(Part::Node(at / NODE_ITEMS), NODE_ITEMS * BLOCK_ITEM_BYTES);
         self.charge(Part::Block(at), bytes);
     }
 
@@ -264,11 +264,11 @@ impl Parts {
 
     fn change_pending(&mut self, stream: &StreamValue, group: &Group, id: StreamId, count: usize) {
         let (index, len) = (stream.group_index(group.name()), group.pending_len());
-        let consumers_bytes = group.weight().saturating_sub(len * PENDING_SLOT_BYTES);
+        let consumers_bytes = group.weight().saturating_sub(len * PENDING_ITEM_BYTES);
         self.charge(Part::Group(index), consumers_bytes.min(GROUP_BYTES_MAX));
         let first = group.pending_rank(id).min(len.saturating_sub(1));
         for node in first / NODE_ITEMS..first.saturating_add(count).min(len).div_ceil(NODE_ITEMS) {
-            self.charge(Part::Pending(index, node), NODE_ITEMS.min(len) * PENDING_SLOT_BYTES);
+            self.charge(Part::Pending(index, node), NODE_ITEMS.min(len) * PENDING_ITEM_BYTES);
         }
     }
 
@@ -295,24 +295,24 @@ impl Parts {
 /// Estimates a table's number of buckets, and the bytes that a change copies with one of them.
 fn buckets(table: &Value) -> (usize, usize) {
     let copied = |len: usize| if len <= UNSHARED_BYTES_MAX { Blob::heap_bytes(len) } else { 0 };
-    let (len, slot_bytes, sampled_bytes): (_, _, usize) = match table {
+    let (len, item_bytes, sampled_bytes): (_, _, usize) = match table {
         Value::Hash(hash) => {
             let sample = hash.iter().take(SAMPLED_ELEMENTS);
             // Expiries are in a tree beside the buckets.
-            let slot_bytes = FIELD_SLOT_BYTES + hash.first_expiry().map_or(0, |_| SCORE_SLOT_BYTES);
+            let item_bytes = FIELD_ITEM_BYTES + hash.first_expiry().map_or(0, |_| SCORE_ITEM_BYTES);
             (
                 hash.len(),
-                slot_bytes,
+                item_bytes,
                 sample.map(|(field, value)| copied(field.len()) + copied(value.len())).sum(),
             )
         }
         Value::Set(set) => {
             let sample = set.iter().take(SAMPLED_ELEMENTS);
-            (set.len(), MEMBER_SLOT_BYTES, sample.map(|member| copied(member.with_text(<[u8]>::len))).sum())
+            (set.len(), MEMBER_ITEM_BYTES, sample.map(|member| copied(member.with_text(<[u8]>::len))).sum())
         }
-        Value::SortedSet(set) => (set.len(), SCORE_SLOT_BYTES, 0),
+        Value::SortedSet(set) => (set.len(), SCORE_ITEM_BYTES, 0),
         Value::String(_) | Value::List(_) | Value::Stream(_) => (0, 0, 0),
     };
-    let element_bytes = slot_bytes + sampled_bytes / SAMPLED_ELEMENTS.min(len).max(1);
+    let element_bytes = item_bytes + sampled_bytes / SAMPLED_ELEMENTS.min(len).max(1);
     (len.div_ceil(NODE_ITEMS).max(1), NODE_ITEMS.min(len) * element_bytes)
 }

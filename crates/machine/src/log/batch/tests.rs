@@ -133,9 +133,9 @@ fn corrupt_bytes_are_errors_and_never_panic() {
         }
     }
     for position in 0..whole.len() {
-        let mut damaged = whole.clone();
-        damaged[position] ^= 0xff;
-        if let Ok(EntryData::Batch { requests, .. }) = EntryData::decode(&damaged) {
+        let mut corrupted = whole.clone();
+        corrupted[position] ^= 0xff;
+        if let Ok(EntryData::Batch { requests, .. }) = EntryData::decode(&corrupted) {
             assert!(requests.count() <= whole.len());
         }
     }

@@ -61,7 +61,7 @@ fn a_served_client_changes_its_destination() {
 }
 
 #[test]
-fn a_long_or_sweeping_run_has_no_result() {
+fn a_dry_run_of_long_or_keyspace_wide_work_has_no_result() {
     let long = [
         // Each of these would write `k` when it is applied.
         "EVAL for/i=1,1e6/do/end;redis.call('set','k',1) 0",

@@ -1,4 +1,4 @@
-//! Ends the backoffs towards a peer that has connected, so that a restarted node hears from its leader at once.
+//! Ends the backoffs towards a peer that has connected, so that a restarted node is contacted by its leader at once.
 //!
 //! The transport and openraft each back off from an unreachable peer, and their pauses would add up to a second.
 

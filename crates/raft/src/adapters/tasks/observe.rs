@@ -61,7 +61,7 @@ pub(crate) async fn publish_leadership(
                     transport.set_member(*node, info);
                 }
                 let has_left = |peer| known.nodes.contains_key(&peer) && !seen.nodes.contains_key(&peer);
-                raft.replication.outflow.close_streams(has_left);
+                raft.replication.traffic.close_streams(has_left);
                 *known = Arc::new(seen);
             }
             is_new

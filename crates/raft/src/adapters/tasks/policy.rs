@@ -248,7 +248,7 @@ impl Policy {
         }
         // openraft has postponed the purge.
         for follower in abandoned {
-            self.raft.replication.outflow.close_streams(|peer| peer == follower);
+            self.raft.replication.traffic.close_streams(|peer| peer == follower);
         }
         Ok(())
     }

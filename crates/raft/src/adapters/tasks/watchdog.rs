@@ -107,14 +107,14 @@ impl Watchdog {
     fn view(&self) -> View {
         // A connection that stalls again and again breaks within every such window.
         let window = self.transport.idle_timeout() * 2;
-        let is_flowing = |voter| self.raft.replication.outflow.is_flowing(voter, window);
+        let is_flowing = |voter| self.raft.replication.traffic.is_flowing(voter, window);
         View::new(&self.raft.current_metrics(), &self.members(), self.raft.options.election_max, is_flowing)
     }
 
     /// Withholds all messages from the responsive voters, until the stall has ended or they have had time to elect.
     async fn suspend(&self, stall: Stall, is_repeated: bool) {
         let (options, before) = (&self.raft.options, self.view());
-        let _suspension = self.raft.replication.outflow.suspend(&before.responsive);
+        let _suspension = self.raft.replication.traffic.suspend(&before.responsive);
         let can_elect = self.members().is_quorum(&before.responsive);
         let factor = if is_repeated && can_elect { REPEATED_SUSPENSION_FACTOR } else { SUSPENSION_FACTOR };
         let deadline = Instant::now() + options.election_max * factor;

@@ -49,7 +49,7 @@ fn a_failed_sync_drops_the_pages_for_good() {
 }
 
 #[test]
-fn power_goes_off_at_the_counted_change() {
+fn a_scheduled_power_cut_happens_after_the_given_number_of_changes() {
     let disk = SimDisk::new(1);
     let file = disk.create("a").unwrap();
     disk.cut_power_after(1);

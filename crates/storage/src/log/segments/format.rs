@@ -24,9 +24,9 @@
 //! | 4 | 4 | length of the body |
 //! | 8 | 4 | the segment's salt |
 //! | 12 | 1 | kind: 1 entry, 2 vote, 3 committed, 4 truncate, 5 purge |
-//! | 13 | 1 | flags: bit 0 marks the last record of its group |
+//! | 13 | 1 | flags: bit 0 marks the last record of its commit group |
 //! | 14 | 2 | zero |
-//! | 16 | 8 | group number, one more than the group before |
+//! | 16 | 8 | sequence number of its commit group, one more than that of the previous one |
 //! | 24 | | body |
 //!
 //! Bodies: *log id* is term, node, index (8 bytes each). Entry: log id, entry kind (1), zero (7), payload.
@@ -53,8 +53,9 @@ pub(super) const SEGMENT_HEADER_BYTES: u64 = 512;
 pub(super) const RECORD_HEADER_BYTES: usize = 24;
 pub(super) const ENTRY_HEADER_BYTES: usize = 32;
 const MAGIC: &[u8; 8] = b"QRLOGSEG";
-const LAST_OF_GROUP: u8 = 1;
-/// Payloads up to this size are copied into the group's buffer. Larger ones are written in place, by vectored I/O.
+const ENDS_COMMIT_GROUP: u8 = 1;
+/// Payloads up to this size are copied into the commit group's buffer. Larger ones are written in place, by vectored
+/// I/O.
 const COPIED_BYTES_MAX: usize = 4096;
 
 const KIND_ENTRY: u8 = 1;
@@ -112,7 +113,7 @@ impl SegmentHeader {
 pub(super) struct EncodedCommitGroup {
     scratch: Vec<u8>,
     parts: Vec<Part>,
-    /// Index of each entry, and the offset of its record within the group.
+    /// Index of each entry, and the offset of its record within the commit group.
     pub(super) entries: Vec<(u64, u64)>,
     pub(super) bytes: u64,
 }
@@ -137,7 +138,7 @@ const fn padded(bytes: u64) -> u64 {
 }
 
 impl EncodedCommitGroup {
-    pub(super) fn encode(records: &[&Record], group: u64, salt: u32) -> Self {
+    pub(super) fn encode(records: &[&Record], sequence: u64, salt: u32) -> Self {
         let bytes = records.iter().map(|record| record_bytes(record)).sum();
         let copied = records.iter().map(|record| match record {
             Record::Entry(entry) if entry.payload.len() > COPIED_BYTES_MAX => 64,
@@ -154,14 +155,14 @@ impl EncodedCommitGroup {
             if let Record::Entry(entry) = record {
                 encoder.entries.push((entry.id.index, offset));
             }
-            let flags = if position + 1 == records.len() { LAST_OF_GROUP } else { 0 };
-            encoder.push(record, flags, group, salt);
+            let flags = if position + 1 == records.len() { ENDS_COMMIT_GROUP } else { 0 };
+            encoder.push(record, flags, sequence, salt);
             offset += record_bytes(record);
         }
         encoder
     }
 
-    fn push(&mut self, record: &Record, flags: u8, group: u64, salt: u32) {
+    fn push(&mut self, record: &Record, flags: u8, sequence: u64, salt: u32) {
         let mut body = Vec::with_capacity(ENTRY_HEADER_BYTES);
         let (kind, payload) = match record {
             Record::Entry(entry) => {
@@ -195,7 +196,7 @@ impl EncodedCommitGroup {
         let body_bytes = (body.len() + payload_bytes) as u32;
         let fields =
             body_bytes.to_le_bytes().into_iter().chain(salt.to_le_bytes()).chain([kind, flags, 0, 0]);
-        for (to, from) in header.iter_mut().zip(fields.chain(group.to_le_bytes())) {
+        for (to, from) in header.iter_mut().zip(fields.chain(sequence.to_le_bytes())) {
             *to = from;
         }
         let mut crc = Crc::new();
@@ -223,7 +224,7 @@ impl EncodedCommitGroup {
         }
     }
 
-    /// Adds the scratch bytes from `start` to the group, merging them with the previous part if adjacent.
+    /// Adds the scratch bytes from `start` to the commit group, merging them with the previous part if adjacent.
     fn extend_scratch_part(&mut self, start: usize) {
         let end = self.scratch.len();
         match self.parts.last_mut() {
@@ -232,7 +233,7 @@ impl EncodedCommitGroup {
         }
     }
 
-    /// The group's bytes in order.
+    /// The commit group's bytes in order.
     pub(super) fn slices(&self) -> Vec<IoSlice<'_>> {
         let parts = self.parts.iter().map(|part| match part {
             Part::Scratch(range) => IoSlice::new(self.scratch.get(range.clone()).unwrap_or_default()),
@@ -249,8 +250,9 @@ pub(super) struct RecordHeader {
     pub(super) body_bytes: u32,
     pub(super) salt: u32,
     pub(super) kind: u8,
-    pub(super) is_last_of_group: bool,
-    pub(super) group: u64,
+    pub(super) ends_commit_group: bool,
+    /// The number of its commit group.
+    pub(super) sequence: u64,
 }
 
 impl RecordHeader {
@@ -261,8 +263,8 @@ impl RecordHeader {
             body_bytes: u32_at(bytes, 4)?,
             salt: u32_at(bytes, 8)?,
             kind: *bytes.get(12)?,
-            is_last_of_group: bytes.get(13)? & LAST_OF_GROUP != 0,
-            group: u64_at(bytes, 16)?,
+            ends_commit_group: bytes.get(13)? & ENDS_COMMIT_GROUP != 0,
+            sequence: u64_at(bytes, 16)?,
         })
     }
 

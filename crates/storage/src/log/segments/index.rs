@@ -1,8 +1,8 @@
 //! The in-memory index from log index to segment offset (4 bytes per entry), and the segment reader.
 //!
-//! The writer updates the index after a group is durable. Readers copy the offsets they need and read the file without
-//! a lock. If the segment is recycled during a read, its salt changes, the record fails to verify, and the reader
-//! retries.
+//! The writer updates the index after a commit group is durable. Readers copy the offsets they need and read the file
+//! without a lock. If the segment is recycled during a read, its salt changes, the record fails to verify, and the
+//! reader retries.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
@@ -25,7 +25,7 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn File>,
     pub(super) salt: u32,
     pub(super) file_bytes: u64,
-    /// Where the next group goes.
+    /// Where the next commit group goes.
     pub(super) end: u64,
     first: u64,
     /// Offsets of the records of entries `first..`, divided by 8.

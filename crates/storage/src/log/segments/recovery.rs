@@ -5,11 +5,11 @@
 //! fsync never returned, so the group was never acknowledged, and it is discarded. A record of *g+2* or later proves
 //! that durable data is missing before it. That is corruption, and is reported.
 //!
-//! An incomplete *last* group is discarded whether it is torn or corrupt. [`super::tail`] distinguishes the two, and a
-//! corrupt one is recorded as a [`CorruptTail`].
+//! An incomplete *last* commit group is discarded whether it is torn or corrupt. [`super::tail`] distinguishes the two,
+//! and a corrupt one is recorded as a [`CorruptTail`].
 //!
-//! Nothing is written until all segments are checked. Then the last complete group is rewritten and fsynced, and so is
-//! the directory: their fsync may have failed or never run, so they may exist only in the page cache.
+//! Nothing is written until all segments are checked. Then the last complete commit group is rewritten and fsynced, and
+//! so is the directory: their fsync may have failed or never run, so they may exist only in the page cache.
 
 use std::{io::IoSlice, ops::Range, sync::Arc};
 
@@ -36,15 +36,15 @@ use crate::{
 pub(super) struct RecoveredSegments {
     pub(super) index: Index,
     pub(super) recovery: Recovery,
-    /// Number of the last complete group.
-    pub(super) group: u64,
+    /// Sequence number of the last complete commit group.
+    pub(super) sequence: u64,
     /// A preallocated segment that is still empty.
     pub(super) ready: Option<Segment>,
     /// Purged segments.
     pub(super) retired: Vec<Segment>,
 }
 
-/// Where a segment's complete groups end.
+/// Where a segment's complete commit groups end.
 struct End {
     offset: u64,
     /// Where the first torn record begins.
@@ -98,18 +98,18 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<RecoveredSegments, Error> {
 struct Replay {
     index: Index,
     recovery: Recovery,
-    /// The last complete group. `None` until the first one is read, if the log's beginning was purged.
-    group: Option<u64>,
+    /// The last complete commit group. `None` until the first one is read, if the log's beginning was purged.
+    sequence: Option<u64>,
     /// Entries before this index are missing, so a purge must cover them.
     missing_before: u64,
-    /// Number of the segment with the last purge, whose group repeats vote and committed position; 0 for none.
+    /// Number of the segment with the last purge, whose commit group repeats vote and committed position; 0 for none.
     purge_segment: u64,
     /// Segments after the end.
     after: Vec<Segment>,
-    /// Ranges of a discarded group, to be zeroed so that they are not found again.
+    /// Ranges of a discarded commit group, to be zeroed so that they are not found again.
     wipes: Vec<Wipe>,
-    /// Segment number and extent of the last complete group.
-    last_group: Option<(u64, Range<u64>)>,
+    /// Segment number and extent of the last complete commit group.
+    last_commit_group: Option<(u64, Range<u64>)>,
     corrupt_tail: Option<CorruptTail>,
 }
 
@@ -122,16 +122,16 @@ struct Wipe {
 
 impl Replay {
     fn new(chain: &[u64]) -> Self {
-        let group = (chain.first() == Some(&1)).then_some(0);
+        let sequence = (chain.first() == Some(&1)).then_some(0);
         Self {
             index: Index::default(),
             recovery: Recovery::default(),
-            group,
+            sequence,
             missing_before: 0,
             purge_segment: 0,
             after: Vec::new(),
             wipes: Vec::new(),
-            last_group: None,
+            last_commit_group: None,
             corrupt_tail: None,
         }
     }
@@ -157,43 +157,46 @@ impl Replay {
         Ok(())
     }
 
-    /// Returns whether the first of these segments that begins with a record begins with the next group.
+    /// Returns whether the first of these segments that begins with a record begins with the next commit group.
     ///
-    /// A segment stays empty if its first group was torn or found no space, and the group that replaced it was too large.
+    /// A segment stays empty if its first commit group was torn or found no space, and the group that replaced it was
+    /// too large.
     fn continues_in(&self, disk: &dyn Disk, later: &[u64]) -> Result<bool, Error> {
         for number in later {
             if let Some(first) = Scanner::open(disk, *number)?.record_at(SEGMENT_HEADER_BYTES)? {
-                return Ok(self.group.is_none() || first.header.group == self.next_group());
+                return Ok(self.sequence.is_none() || first.header.sequence == self.next_sequence());
             }
         }
         Ok(false)
     }
 
-    fn next_group(&self) -> u64 {
-        self.group.map_or(0, |group| group.saturating_add(1))
+    fn next_sequence(&self) -> u64 {
+        self.sequence.map_or(0, |sequence| sequence.saturating_add(1))
     }
 
-    /// Applies the complete groups of a segment.
+    /// Applies the complete commit groups of a segment.
     fn replay_segment(&mut self, scanner: &mut Scanner) -> Result<End, Error> {
         let mut end = End { offset: SEGMENT_HEADER_BYTES, torn_at: SEGMENT_HEADER_BYTES };
-        let mut group: Vec<Scanned> = Vec::new();
+        let mut records: Vec<Scanned> = Vec::new();
         while let Some(record) = scanner.record_at(end.torn_at)? {
-            let number =
-                group.first().map(|first| first.header.group).or(self.group.map(|_| self.next_group()));
-            if number.is_some_and(|number| number != record.header.group) {
+            let number = records
+                .first()
+                .map(|first| first.header.sequence)
+                .or(self.sequence.map(|_| self.next_sequence()));
+            if number.is_some_and(|number| number != record.header.sequence) {
                 break;
             }
-            group.push(record);
+            records.push(record);
             end.torn_at = record.end();
-            if record.header.is_last_of_group {
+            if record.header.ends_commit_group {
                 if let Some(segment) = self.index.segments.back_mut() {
                     segment.end = record.end();
                 }
-                for record in group.drain(..) {
+                for record in records.drain(..) {
                     self.apply(&record, &scanner.segment.path)?;
                 }
-                self.last_group = Some((scanner.segment.number, end.offset..record.end()));
-                self.group = Some(record.header.group);
+                self.last_commit_group = Some((scanner.segment.number, end.offset..record.end()));
+                self.sequence = Some(record.header.sequence);
                 end.offset = record.end();
             }
         }
@@ -235,17 +238,17 @@ impl Replay {
         Ok(())
     }
 
-    /// Fails if a record of a group after the next one lies at or beyond `start`. Returns where the records of the next
-    /// group end.
+    /// Fails if a record of a commit group after the next one lies at or beyond `start`. Returns where the records of
+    /// the next group end.
     fn reject_later_records(&self, scanner: &mut Scanner, start: u64, end: &End) -> Result<u64, Error> {
         let (mut at, mut last) = (start, start);
         while let Some(record) = scanner.next_record(at)? {
-            // Without a complete group, no record can belong to a torn one.
-            if self.group.is_none() || record.header.group > self.next_group() {
+            // Without a complete commit group, no record can belong to a torn one.
+            if self.sequence.is_none() || record.header.sequence > self.next_sequence() {
                 let reason = format!(
                     "commit group {} is missing, but group {} is at byte {} of {}",
-                    self.next_group(),
-                    record.header.group,
+                    self.next_sequence(),
+                    record.header.sequence,
                     record.start,
                     scanner.segment.path
                 );
@@ -253,7 +256,7 @@ impl Replay {
                 return Err(Error::corrupt(path, end.torn_at, reason));
             }
             at = record.end();
-            if record.header.group == self.next_group() {
+            if record.header.sequence == self.next_sequence() {
                 last = at.min(scanner.segment.file_bytes);
             }
         }
@@ -261,7 +264,7 @@ impl Replay {
     }
 
     /// Checks a segment from `start`, which is at or beyond the end of the log. Verifies that no durable data follows,
-    /// distinguishes a corrupt group from a torn one, and records the range to wipe.
+    /// distinguishes a corrupt commit group from a torn one, and records the range to wipe.
     fn check_tail(&mut self, scanner: &mut Scanner, start: u64, end: &End) -> Result<(), Error> {
         let mut wipe_end = self.reject_later_records(scanner, start, end)?;
         if !scanner.is_recycled()? {
@@ -269,7 +272,7 @@ impl Replay {
             wipe_end = scanner.used_end(wipe_end..u64::MAX)?;
         }
         if self.corrupt_tail.is_none() && !Mutation::CorruptAsTorn.is_on() {
-            let mut tail = Tail { scanner, start, group: self.next_group() };
+            let mut tail = Tail { scanner, start, sequence: self.next_sequence() };
             self.corrupt_tail = tail.corruption(self.recovery.view.last(), self.recovery.vote)?;
             // In a recycled segment nothing else would remove the header of a corrupt record.
             if let Some(corrupt) = &self.corrupt_tail {
@@ -286,7 +289,7 @@ impl Replay {
         let view = &self.recovery.view;
         let next = view.purged().map(|purged| purged.index.saturating_add(1));
         let starts_at = if view.len() > 0 { view.indexes().start } else { 0 };
-        if self.group.is_none() || next.is_none_or(|next| next < self.missing_before || next < starts_at) {
+        if self.sequence.is_none() || next.is_none_or(|next| next < self.missing_before || next < starts_at) {
             let reason = format!("the segment is missing, although entries were purged only before {next:?}");
             return Err(Error::corrupt(segment_path(first - 1), 0, reason));
         }
@@ -294,8 +297,8 @@ impl Replay {
     }
 
     fn finish(mut self, disk: &dyn Disk) -> Result<RecoveredSegments, Error> {
-        if let Some((number, group)) = self.last_group {
-            rewrite_group(disk, number, group)?;
+        if let Some((number, extent)) = self.last_commit_group {
+            rewrite_commit_group(disk, number, extent)?;
         }
         if let Some(CorruptTail { file, offset, .. }) = &self.corrupt_tail {
             tracing::error!(
@@ -322,25 +325,26 @@ impl Replay {
         Ok(RecoveredSegments {
             index: self.index,
             recovery: self.recovery,
-            group: self.group.unwrap_or(0),
+            sequence: self.sequence.unwrap_or(0),
             ready,
             retired,
         })
     }
 }
 
-/// Rewrites and fsyncs a group. An fsync alone is not enough: after a failed one, the kernel marks the pages clean.
-fn rewrite_group(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Error> {
+/// Rewrites and fsyncs a commit group. An fsync alone is not enough: after a failed one, the kernel marks the pages
+/// clean.
+fn rewrite_commit_group(disk: &dyn Disk, number: u64, extent: Range<u64>) -> Result<(), Error> {
     let mut scanner = Scanner::open(disk, number)?;
     let segment = scanner.segment.clone();
     let io = |error| Error::io("write and fsync", segment.path.as_str(), error);
-    for start in group.clone().step_by(BUFFER_BYTES as usize) {
-        segment.file.write_at(start, &[IoSlice::new(scanner.bytes(start..group.end)?)]).map_err(io)?;
+    for start in extent.clone().step_by(BUFFER_BYTES as usize) {
+        segment.file.write_at(start, &[IoSlice::new(scanner.bytes(start..extent.end)?)]).map_err(io)?;
     }
     segment.file.sync_data().map_err(io)?;
-    // The kernel may have dropped such pages since they were checked. The next start then finds the group torn.
-    let (mut scanner, mut at) = (Scanner::of(segment.clone()), group.start);
-    while at < group.end {
+    // The kernel may have dropped such pages since they were checked. The next start then finds the commit group torn.
+    let (mut scanner, mut at) = (Scanner::of(segment.clone()), extent.start);
+    while at < extent.end {
         let changed = || {
             io(std::io::Error::other(
                 "the last commit group changed while it was being read; restart the node",
@@ -357,7 +361,7 @@ impl Wipe {
         Some(Self { file: Arc::clone(&segment.file), path: segment.path.clone(), start, bytes })
     }
 
-    /// Zeroes the records of the discarded group, because its number will be reused.
+    /// Zeroes the records of the discarded commit group, because its number will be reused.
     fn run(&self) -> Result<(), Error> {
         let io = |error| Error::io("wipe", self.path.as_str(), error);
         let zeros = vec![0; 1 << 16];

@@ -1,12 +1,12 @@
 //! Distinguishes a torn write from corruption in the last commit group (`docs/decisions/0032`).
 //!
-//! A torn group was never reported as durable, and is dropped. A corrupt one may have been acknowledged, so consensus
-//! needs an upper bound on its contents.
+//! A torn commit group was never reported as durable, and is dropped. A corrupt one may have been acknowledged, so
+//! consensus needs an upper bound on its contents.
 //!
 //! A device writes each sector atomically. After a torn write, the first invalid record therefore overlaps a sector
 //! that still has its previous content. The record is corrupt if no such sector can exist:
 //! - in a new segment, the previous content is zeros, and none of the record's sectors is blank;
-//! - in a recycled segment, the record lies within one sector, and that sector has a header of this group;
+//! - in a recycled segment, the record lies within one sector, and that sector has a header of this commit group;
 //! - in any segment, the checksum shows that exactly one byte is wrong, in a sector that was written.
 //!
 //! Invariants: this module never writes. No entry is repaired from its checksum, because the match may be accidental.
@@ -42,27 +42,28 @@ const ENTRY_RECORD_BYTES_MIN: u64 = (RECORD_HEADER_BYTES + ENTRY_HEADER_BYTES) a
 /// The CRC-32C polynomial, reflected.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// The incomplete group after the last complete one.
+/// The incomplete commit group after the last complete one.
 pub(super) struct Tail<'a> {
     pub(super) scanner: &'a mut Scanner,
-    /// Where the group begins.
+    /// Where the commit group begins.
     pub(super) start: u64,
-    pub(super) group: u64,
+    pub(super) sequence: u64,
 }
 
-/// Bytes of the group that are not a valid record.
+/// Bytes of the commit group that are not a valid record.
 struct InvalidRange {
     range: Range<u64>,
     /// The range is known to be exactly one record.
     is_one_record: bool,
-    /// A valid record of the group begins where the range ends.
+    /// A valid record of the commit group begins where the range ends.
     is_followed: bool,
     /// The one byte that is wrong, by its offset and its wrong bits.
     flip: Option<(u64, u8)>,
 }
 
 impl Tail<'_> {
-    /// Returns a bound on the group's contents if it is corrupt. `last` and `vote` describe the log before the group.
+    /// Returns a bound on the commit group's contents if it is corrupt. `last` and `vote` describe the log before the
+    /// group.
     pub(super) fn corruption(
         &mut self,
         mut last: Option<LogId>,
@@ -71,11 +72,14 @@ impl Tail<'_> {
         let (mut at, mut first) = (self.start, None);
         loop {
             let record = if let Some(valid) = self.scanner.record_at(at)? {
-                if valid.header.group != self.group {
+                if valid.header.sequence != self.sequence {
                     break;
                 }
-                at =
-                    if valid.header.is_last_of_group { self.scanner.segment.file_bytes } else { valid.end() };
+                at = if valid.header.ends_commit_group {
+                    self.scanner.segment.file_bytes
+                } else {
+                    valid.end()
+                };
                 valid.decode(&self.scanner.segment.path).ok()
             } else {
                 let Some(invalid) = self.invalid_range_at(at)? else { break };
@@ -106,12 +110,14 @@ impl Tail<'_> {
     /// The extent of the invalid record at `at`; `None` if nothing suggests that one was written there.
     fn invalid_range_at(&mut self, at: u64) -> Result<Option<InvalidRange>, Error> {
         let Some(mut header) = self.scanner.header_at(at)? else { return Ok(None) };
-        let (has_salt, has_group) = (header.salt == self.scanner.segment.salt, header.group == self.group);
-        let flip = if has_salt || has_group { self.find_flip(at, &mut header)? } else { None };
+        let (has_salt, has_sequence) =
+            (header.salt == self.scanner.segment.salt, header.sequence == self.sequence);
+        let flip = if has_salt || has_sequence { self.find_flip(at, &mut header)? } else { None };
         let claimed_end = at + header.record_bytes();
-        let next_valid = self.scanner.next_record(at + 8)?.filter(|next| next.header.group == self.group);
+        let next_valid =
+            self.scanner.next_record(at + 8)?.filter(|next| next.header.sequence == self.sequence);
         let limit = next_valid.map_or(self.scanner.segment.file_bytes, |next| next.start);
-        let is_ours = has_salt && has_group;
+        let is_ours = has_salt && has_sequence;
         let is_one_record = (is_ours || flip.is_some()) && claimed_end <= limit;
         let end = if is_one_record {
             claimed_end
@@ -155,16 +161,17 @@ impl Tail<'_> {
         }
         let sector = sector_of(start);
         if end <= sector.end {
-            let (salt, group) = (self.scanner.segment.salt, self.group);
+            let (salt, sequence) = (self.scanner.segment.salt, self.sequence);
             let is_ours =
-                self.scanner.header_at(start)?.is_some_and(|it| it.salt == salt && it.group == group);
+                self.scanner.header_at(start)?.is_some_and(|it| it.salt == salt && it.sequence == sequence);
             if is_ours || next_record_proves(&sector) {
                 return Ok(false);
             }
         }
-        // Versions before 0.3.0 do not mark recycled segments. Stale bytes after the group reveal them.
+        // Versions before 0.3.0 do not mark recycled segments. Stale bytes after the commit group reveal them.
         let mut group_end = end;
-        while let Some(next) = self.scanner.next_record(group_end)?.filter(|it| it.header.group == self.group)
+        while let Some(next) =
+            self.scanner.next_record(group_end)?.filter(|it| it.header.sequence == self.sequence)
         {
             group_end = next.end();
         }

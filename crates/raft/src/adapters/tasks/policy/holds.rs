@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_gives_way_before_the_log_is_exhausted() {
+    fn a_hold_is_released_before_the_log_runs_out_of_space() {
         let usage = Usage {
             free_bytes: 500,
             reserved_bytes: 400,

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_left_behind_keeps_its_reserve() {
+    fn a_lagging_node_keeps_its_reserve() {
         let (mut lender, now) = (Lender::default(), Instant::now());
         lender.update(&Usage { is_behind: true, unsynced_bytes: 600, ..waiting() }, true, true, now);
         assert_eq!(lender.kept_bytes(900, 0), 900);

@@ -21,7 +21,7 @@ use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Default)]
-pub(crate) struct Outflow {
+pub(crate) struct PeerTraffic {
     peers: Mutex<BTreeMap<NodeId, Arc<Activity>>>,
     resumed: Notify,
     /// Ends the append stream to each peer.
@@ -63,7 +63,7 @@ impl Drop for InFlight {
     }
 }
 
-impl Outflow {
+impl PeerTraffic {
     pub(super) fn to(&self, peer: NodeId) -> Arc<Activity> {
         Arc::clone(self.peers.lock().entry(peer).or_default())
     }
@@ -114,7 +114,7 @@ impl Outflow {
 
 /// Ends a suspension when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Suspension<'a>(&'a Outflow);
+pub(crate) struct Suspension<'a>(&'a PeerTraffic);
 
 impl Drop for Suspension<'_> {
     fn drop(&mut self) {
