@@ -5,9 +5,7 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use quorate_commands::{
-    Args, EventClasses, Events, Read, ReplyTime, Route, State, WriteContext, read, resolve, write,
-};
+use quorate_commands::{Args, EventClasses, Events, Read, Route, State, WriteContext, read, resolve, write};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
@@ -50,26 +48,10 @@ impl Node {
         let args = Args::new(args);
         let command = resolve(args).expect("a known command");
         self.version.0 += 1;
-        let (db, now) = (DbIndex::ZERO, NOW);
         if matches!(command.route, Route::Read(_)) {
-            let context = Read {
-                state: &self.state,
-                db,
-                now,
-                reply_time: ReplyTime::new(now, now),
-                seed: 0,
-                node: None,
-                lookups: None,
-                user: None,
-                memory_limit: None,
-                used: None,
-                accesses: None,
-            };
-            read(&context, command, args, &mut self.reply);
+            read(&Read::new(&self.state, DbIndex::ZERO, NOW), command, args, &mut self.reply);
         } else {
-            let (version, rng, bytes_max, events) =
-                (self.version, &mut self.rng, usize::MAX, &mut self.events);
-            let context = WriteContext { db, now, version, rng, bytes_max, events, node: None, user: None };
+            let context = WriteContext::new(NOW, self.version, &mut self.rng, &mut self.events);
             write(&mut self.state, context, command, args, &mut self.reply);
         }
         black_box(self.reply.as_bytes());

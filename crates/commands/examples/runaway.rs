@@ -11,7 +11,7 @@ use quorate_commands::{
     Args, EventClasses, Events, FEATURE_LEVEL_MAX, Flag, Group, Route, State, WriteContext, all_commands,
     resolve, write,
 };
-use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+use quorate_keyspace::{Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
 const DEFAULT_STEPS: u64 = 100_000_000;
@@ -60,16 +60,8 @@ impl Machine {
         let (args, now, mut reply) = (Args::new(&words), Millis(1), Reply::new(Protocol::Resp2));
         self.version.0 += 1;
         self.state.begin(now, FEATURE_LEVEL_MAX);
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now,
-            version: self.version,
-            rng: &mut Rng::from_u64(self.version.0),
-            bytes_max: usize::MAX,
-            events: &mut Events::new(EventClasses::default()),
-            node: None,
-            user: None,
-        };
+        let (rng, events) = (&mut Rng::from_u64(self.version.0), &mut Events::new(EventClasses::default()));
+        let context = WriteContext::new(now, self.version, rng, events);
         write(&mut self.state, context, resolve(args).expect("a known command"), args, &mut reply);
         String::from_utf8_lossy(reply.as_bytes()).into_owned()
     }

@@ -64,6 +64,11 @@ impl<'a> Args<'a> {
         self.get(i).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     }
 
+    /// Returns the value that `choices` has for the keyword at `i`, or a syntax error.
+    pub(crate) fn choice<T: Copy>(self, i: usize, choices: &[(&str, T)]) -> Result<T, Error> {
+        choices.iter().find(|(word, _)| self.is(i, word)).map(|(_, value)| *value).ok_or(Error::Syntax)
+    }
+
     /// Argument `i` as an integer.
     pub fn integer(self, i: usize) -> Result<i64, Error> {
         parse_i64(self.0[i]).ok_or(Error::NotInteger)
@@ -93,6 +98,31 @@ impl Index<usize> for Args<'_> {
 
     fn index(&self, i: usize) -> &[u8] {
         self.0[i]
+    }
+}
+
+/// The arguments of `LMPOP`, `ZMPOP` and their blocking forms.
+pub(crate) struct MultiPop<E> {
+    /// Which arguments are keys.
+    pub(crate) keys: Range<usize>,
+    pub(crate) end: E,
+    pub(crate) count: usize,
+}
+
+impl<E: Copy> MultiPop<E> {
+    /// Parses `numkeys key [key ...] end [COUNT count]` from argument `at` on.
+    pub(crate) fn parse(args: Args<'_>, at: usize, ends: &[(&str, E)]) -> Result<MultiPop<E>, Error> {
+        let positive = |i: usize, text: &'static str| {
+            args.positive(i).ok().filter(|number| *number > 0).ok_or(Error::text(text))
+        };
+        let end_at = positive(at, "ERR numkeys should be greater than 0")?.saturating_add(at + 1);
+        let end = args.choice(end_at, ends)?;
+        let (mut count, mut next) = (1, end_at + 1);
+        if args.is(next, "COUNT") && next + 1 < args.len() {
+            count = positive(next + 1, "ERR count should be greater than 0")?;
+            next += 2;
+        }
+        if next < args.len() { Err(Error::Syntax) } else { Ok(MultiPop { keys: at + 1..end_at, end, count }) }
     }
 }
 

@@ -158,20 +158,7 @@ pub fn write_or_block(
     let WriteContext { db, now, version, rng, bytes_max, events, node, user } = context;
     if let Route::Read(_) = command.route {
         // A read may see the local node, because it affects only the reply.
-        let reply_time = ReplyTime::new(now, now);
-        let read = Read {
-            state,
-            db,
-            now,
-            reply_time,
-            seed: rng.next_u64(),
-            node,
-            lookups: None,
-            user,
-            memory_limit: None,
-            used: None,
-            accesses: None,
-        };
+        let read = Read { seed: rng.next_u64(), node, user, ..Read::new(state, db, now) };
         self::read(&read, command, args, reply);
         return None;
     }
@@ -213,7 +200,33 @@ pub(crate) fn check_option_level(state: &State, command: &str, option: &str) -> 
     if is_known { Ok(()) } else { Err(Error::TooNew(format!("{command} … {option}"))) }
 }
 
+impl<'a> WriteContext<'a> {
+    /// Returns the context of a write to database 0, without a memory limit, a node or a user.
+    pub fn new(now: Millis, version: Version, rng: &'a mut Rng, events: &'a mut Events) -> WriteContext<'a> {
+        let (db, bytes_max) = (DbIndex::ZERO, usize::MAX);
+        WriteContext { db, now, version, rng, bytes_max, events, node: None, user: None }
+    }
+}
+
 impl<'a> Read<'a> {
+    /// Returns the context of a read at `now`, with seed 0, and without a node or a user.
+    #[inline]
+    pub fn new(state: &'a State, db: DbIndex, now: Millis) -> Read<'a> {
+        Read {
+            state,
+            db,
+            now,
+            reply_time: ReplyTime::new(now, now),
+            seed: 0,
+            node: None,
+            lookups: None,
+            user: None,
+            memory_limit: None,
+            used: None,
+            accesses: None,
+        }
+    }
+
     /// The connection's database.
     pub fn db(&self) -> &'a Db {
         self.state.keyspace.db(self.db)
@@ -240,7 +253,7 @@ impl<'a> Read<'a> {
 
     /// The string at a key, if there is one.
     pub fn string(&self, key: &[u8]) -> Result<Option<&'a StringValue>, Error> {
-        self.get(key).map(as_string).transpose()
+        typed(self.get(key), Value::as_string)
     }
 
     /// Returns a random number generator for this read.
@@ -263,19 +276,7 @@ impl<'a> Read<'a> {
 impl Write<'_> {
     /// Returns a read-only view.
     pub fn as_read(&self) -> Read<'_> {
-        Read {
-            state: self.state,
-            db: self.db,
-            now: self.now,
-            reply_time: ReplyTime::new(self.now, self.now),
-            seed: 0,
-            node: None,
-            lookups: None,
-            user: self.user,
-            memory_limit: None,
-            used: None,
-            accesses: self.accesses,
-        }
+        Read { user: self.user, accesses: self.accesses, ..Read::new(self.state, self.db, self.now) }
     }
 
     /// Runs a nested command, as scripts do, with the same database, time, version and random number generator. The
@@ -374,7 +375,7 @@ impl Write<'_> {
 
     /// The string at a key, if there is one.
     pub fn string(&self, key: &[u8]) -> Result<Option<&StringValue>, Error> {
-        self.get(key).map(as_string).transpose()
+        typed(self.get(key), Value::as_string)
     }
 
     /// Stores a value, replacing any existing one.
@@ -490,7 +491,11 @@ impl Write<'_> {
     }
 }
 
-/// Returns an entry's string, or `WRONGTYPE`.
-pub(crate) fn as_string(entry: &Entry) -> Result<&StringValue, Error> {
-    entry.value().as_string().ok_or(Error::WrongType)
+/// Returns the value of an entry if `as_type` accepts it, and otherwise `WRONGTYPE`.
+#[inline]
+pub(crate) fn typed<T>(
+    entry: Option<&Entry>,
+    as_type: impl FnOnce(&Value) -> Option<&T>,
+) -> Result<Option<&T>, Error> {
+    entry.map(|entry| as_type(entry.value()).ok_or(Error::WrongType)).transpose()
 }

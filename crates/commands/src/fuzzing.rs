@@ -38,16 +38,9 @@ impl Machine {
         match resolve(args) {
             Err(error) => reply.error(&error.to_string()),
             Ok(command) if matches!(command.route, Route::Read(_) | Route::Write(_)) => {
-                let context = WriteContext {
-                    db: DbIndex::ZERO,
-                    now,
-                    version: self.version,
-                    rng: &mut Rng::from_u64(self.version.0),
-                    bytes_max: usize::MAX,
-                    events: &mut Events::new(EventClasses::parse(b"KEA").expect("classes")),
-                    node: None,
-                    user: None,
-                };
+                let rng = &mut Rng::from_u64(self.version.0);
+                let events = &mut Events::new(EventClasses::parse(b"KEA").expect("classes"));
+                let context = WriteContext::new(now, self.version, rng, events);
                 write(&mut self.state, context, command, args, &mut reply);
                 // As in Redis, a failing script keeps its earlier writes.
                 if reply.as_bytes().starts_with(b"-") && !command.runs_script {

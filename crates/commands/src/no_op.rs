@@ -47,16 +47,8 @@ pub(crate) fn if_missing(read: &Read<'_>, command: &Command, args: Args<'_>, rep
     }
     EMPTY.with_borrow_mut(|empty| {
         empty.feature_level = read.state.feature_level;
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now: read.now,
-            version: Version(1),
-            rng: &mut Rng::from_u64(0),
-            bytes_max: usize::MAX,
-            events: &mut Events::new(EventClasses::default()),
-            node: None,
-            user: None,
-        };
+        let (rng, events) = (&mut Rng::from_u64(0), &mut Events::new(EventClasses::default()));
+        let context = WriteContext::new(read.now, Version(1), rng, events);
         write(empty, context, command, args, reply);
         assert!(empty.keyspace.db(DbIndex::ZERO).is_empty(), "{} creates no key by itself", command.name);
     });

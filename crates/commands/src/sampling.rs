@@ -7,39 +7,71 @@ use std::collections::BTreeSet;
 use quorate_keyspace::Rng;
 use quorate_resp::Reply;
 
-use crate::Error;
+use crate::items::write_header;
+use crate::{Args, Error, Read};
 
 /// The largest sample with replacement: as many elements as a request may have arguments.
-pub(crate) const PICKS_MAX: u64 = 1024 * 1024;
+const PICKS_MAX: u64 = 1024 * 1024;
 
-/// Samples `count` of `len` elements with replacement. Calls `begin` with the count, then `write` with each rank.
-///
-/// The count and the reply size are limited, because the stored data bounds neither.
-pub(crate) fn with_replacement(
-    len: usize,
-    count: u64,
-    rng: &mut Rng,
-    (reply, reply_bytes_max): (&mut Reply, usize),
-    begin: impl FnOnce(usize, &mut Reply),
-    mut write: impl FnMut(usize, &mut Reply),
-) -> Result<(), Error> {
-    if count > PICKS_MAX {
-        return Err(Error::OutOfRange);
-    }
-    let start = reply.len();
-    begin(count as usize, reply);
-    for _ in 0..count {
-        write(rng.index(len), reply);
-        if reply.len() - start > reply_bytes_max {
-            reply.truncate(start);
-            return Err(Error::OutOfRange);
-        }
-    }
-    Ok(())
+/// A requested sample.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sample {
+    /// The number of elements. If it is negative, they are drawn with replacement.
+    pub(crate) count: i64,
+    /// Whether each element comes with its value or score.
+    pub(crate) has_pairs: bool,
 }
 
-/// Calls `take` with `count` distinct elements out of `len`. `all` iterates over them, and `at` finds one by rank.
-pub(crate) fn without_replacement<T>(
+impl Sample {
+    /// Parses `count [option]` after the key. The option requests pairs.
+    pub(crate) fn parse(args: Args<'_>, option: &str) -> Result<Sample, Error> {
+        let (count, has_pairs) = (args.negatable_integer(2)?, args.len() > 3);
+        if args.len() > 4 || has_pairs && !args.is(3, option) {
+            return Err(Error::Syntax);
+        }
+        if has_pairs && count.unsigned_abs() > i64::MAX as u64 / 2 {
+            return Err(Error::OutOfRange);
+        }
+        Ok(Sample { count, has_pairs })
+    }
+
+    /// Replies with a sample of `len` elements. `all` iterates over them, and `at` finds one by rank.
+    ///
+    /// With replacement, the count and the reply size are limited, because the stored data bounds neither.
+    pub(crate) fn reply<T>(
+        self,
+        read: &Read<'_>,
+        len: usize,
+        all: impl Iterator<Item = T>,
+        at: impl Fn(usize) -> T,
+        write: impl Fn(T, &mut Reply),
+        reply: &mut Reply,
+    ) -> Result<(), Error> {
+        let (mut rng, picks) = (read.rng(), self.count.unsigned_abs());
+        if self.count >= 0 {
+            let count = usize::try_from(picks).unwrap_or(usize::MAX).min(len);
+            write_header(count, self.has_pairs, reply);
+            without_replacement(len, count, &mut rng, all, at, |element| write(element, reply));
+            return Ok(());
+        }
+        if picks > PICKS_MAX {
+            return Err(Error::OutOfRange);
+        }
+        let (start, reply_bytes_max) = (reply.len(), read.state.settings.proto_max_bulk_len());
+        write_header(picks as usize, self.has_pairs, reply);
+        for _ in 0..picks {
+            write(at(rng.index(len)), reply);
+            if reply.len() - start > reply_bytes_max {
+                reply.truncate(start);
+                return Err(Error::OutOfRange);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Calls `take` with `count` distinct elements out of `len`.
+fn without_replacement<T>(
     len: usize,
     count: usize,
     rng: &mut Rng,
@@ -69,7 +101,7 @@ pub(crate) fn without_replacement<T>(
 }
 
 /// Draws `count` distinct numbers below `len` with Floyd's algorithm, which needs no retries.
-pub(crate) fn distinct_ranks(len: u64, count: u64, rng: &mut Rng) -> BTreeSet<u64> {
+fn distinct_ranks(len: u64, count: u64, rng: &mut Rng) -> BTreeSet<u64> {
     let mut ranks = BTreeSet::new();
     for top in len - count..len {
         let drawn = rng.below(top + 1);

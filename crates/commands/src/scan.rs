@@ -4,7 +4,7 @@
 //! `COUNT` bounds the work of a call, regardless of how many elements pass `MATCH` and `TYPE`.
 
 use quorate_keyspace::CursorFormat;
-use quorate_resp::{Deferred, Reply};
+use quorate_resp::{Deferred, Reply, parse_u64};
 
 use crate::args::c_string;
 use crate::{Args, Error, Read, State, glob};
@@ -84,26 +84,10 @@ pub(crate) fn cursor_format(read: &Read<'_>) -> CursorFormat {
 /// Reads a cursor as Redis does, with C's `strtoul`: an empty one is 0, a sign is accepted, and a negative
 /// number counts back from the largest.
 pub(crate) fn parse_cursor(bytes: &[u8]) -> Result<u64, Error> {
-    let bytes = c_string(bytes);
-    let (negative, digits) = match bytes {
-        [b'-', digits @ ..] => (true, digits),
-        [b'+', digits @ ..] => (false, digits),
-        digits => (false, digits),
-    };
-    if digits.is_empty() {
-        return if bytes.is_empty() { Ok(0) } else { Err(Error::InvalidCursor) };
+    match c_string(bytes) {
+        [] => Ok(0),
+        text => parse_u64(text).ok_or(Error::InvalidCursor),
     }
-    let mut number: u64 = 0;
-    for digit in digits {
-        if !digit.is_ascii_digit() {
-            return Err(Error::InvalidCursor);
-        }
-        number = number
-            .checked_mul(10)
-            .and_then(|number| number.checked_add(u64::from(digit - b'0')))
-            .ok_or(Error::InvalidCursor)?;
-    }
-    Ok(if negative { number.wrapping_neg() } else { number })
 }
 
 /// Buffers a call's elements until the next cursor is known.

@@ -11,7 +11,7 @@ use quorate_commands::{
     User, WriteContext, all_commands, resolve, write,
 };
 use quorate_conformance::random::{Draw, seeded};
-use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+use quorate_keyspace::{Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
 const NOW: Millis = Millis(1_700_000_000_000);
@@ -31,16 +31,8 @@ fn bytes(request: &[impl AsRef<str>]) -> Vec<&[u8]> {
 fn run(state: &mut State, user: Option<&User>, request: &[impl AsRef<str>]) -> String {
     let request = bytes(request);
     let (args, mut reply) = (Args::new(&request), Reply::new(Protocol::Resp3));
-    let context = WriteContext {
-        db: DbIndex::ZERO,
-        now: NOW,
-        version: Version(1),
-        rng: &mut Rng::from_u64(1),
-        bytes_max: usize::MAX,
-        events: &mut Events::new(EventClasses::parse(b"").expect("no classes")),
-        node: None,
-        user,
-    };
+    let (rng, events) = (&mut Rng::from_u64(1), &mut Events::new(EventClasses::NONE));
+    let context = WriteContext { user, ..WriteContext::new(NOW, Version(1), rng, events) };
     write(state, context, resolve(args).expect("a valid arity"), args, &mut reply);
     String::from_utf8_lossy(reply.as_bytes()).into_owned()
 }

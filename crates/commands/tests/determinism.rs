@@ -93,16 +93,7 @@ impl Machine {
             }
             let node = (!is_write).then_some(&self.node as &dyn LocalNode);
             let now = self.state.clock;
-            let context = WriteContext {
-                db: *db,
-                now,
-                version,
-                rng,
-                bytes_max: usize::MAX,
-                events: &mut events,
-                node,
-                user: None,
-            };
+            let context = WriteContext { db: *db, node, ..WriteContext::new(now, version, rng, &mut events) };
             if is_write || self.serves_reads {
                 write(&mut self.state, context, command, args, reply);
             }

@@ -24,16 +24,9 @@ impl Node {
         let mut reply = Reply::new(Protocol::Resp3);
         let Ok(command) = resolve(args) else { return Vec::new() };
         self.version += 1;
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now: self.state.clock,
-            version: Version(self.version),
-            rng: &mut Rng::from_u64(self.version),
-            bytes_max: usize::MAX,
-            events: &mut Events::new(EventClasses::parse(b"KEA").expect("classes")),
-            node: None,
-            user: None,
-        };
+        let rng = &mut Rng::from_u64(self.version);
+        let events = &mut Events::new(EventClasses::parse(b"KEA").expect("classes"));
+        let context = WriteContext::new(self.state.clock, Version(self.version), rng, events);
         write(&mut self.state, context, command, args, &mut reply);
         reply.as_bytes().to_vec()
     }

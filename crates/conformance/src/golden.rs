@@ -24,8 +24,7 @@ use std::fmt::Write as _;
 
 use bytes::BytesMut;
 use quorate_commands::{
-    Args, Event, EventClasses, Events, PubsubEvent, Read, ReplyTime, Route, State, WriteContext, read,
-    resolve, write,
+    Args, Event, EventClasses, Events, PubsubEvent, Read, Route, State, WriteContext, read, resolve, write,
 };
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
@@ -281,34 +280,12 @@ impl Local {
         match resolve(args) {
             Err(error) => reply.error(&error.to_string()),
             Ok(command) if matches!(command.route, Route::Read(_)) => {
-                let (state, shown) = (&self.state, ReplyTime::new(now, now));
-                let context = Read {
-                    state,
-                    db,
-                    now,
-                    reply_time: shown,
-                    seed,
-                    node: None,
-                    lookups: None,
-                    user: None,
-                    memory_limit: None,
-                    used: None,
-                    accesses: None,
-                };
+                let context = Read { seed, ..Read::new(&self.state, db, now) };
                 read(&context, command, args, &mut reply);
             }
             Ok(command) => {
                 let rng = &mut Rng::from_u64(seed);
-                let context = WriteContext {
-                    db,
-                    now,
-                    version: self.version,
-                    rng,
-                    bytes_max: usize::MAX,
-                    events: &mut events,
-                    node: None,
-                    user: None,
-                };
+                let context = WriteContext { db, ..WriteContext::new(now, self.version, rng, &mut events) };
                 write(&mut self.state, context, command, args, &mut reply);
             }
         }

@@ -3,7 +3,7 @@
 //! Used by the tests and benchmarks of memory accounting and of stalls.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, resolve, write};
-use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+use quorate_keyspace::{Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
 /// A state, with the context needed to apply requests to it.
@@ -47,10 +47,7 @@ impl Measured {
         let Ok(command) = resolve(args) else { return false };
         self.version.0 += 1 << 20;
         self.reply.truncate(0);
-        let (db, now, version) = (DbIndex::ZERO, Measured::NOW, self.version);
-        let (rng, events) = (&mut self.rng, &mut self.events);
-        let (bytes_max, node, user) = (usize::MAX, None, None);
-        let context = WriteContext { db, now, version, rng, bytes_max, events, node, user };
+        let context = WriteContext::new(Measured::NOW, self.version, &mut self.rng, &mut self.events);
         write(&mut self.state, context, command, args, &mut self.reply);
         !self.reply.as_bytes().starts_with(b"-")
     }

@@ -89,7 +89,7 @@ impl ApplyTrace {
 }
 
 pub(crate) fn last_crash(disk: &dyn Disk) -> Option<Crash> {
-    let bytes = disk::read_all(disk.open(PATH).ok()?.as_ref()).ok()?;
+    let bytes = disk::read(disk, PATH).ok()?;
     match codec::decode::<StoredV1>(KIND, &bytes, PATH).ok()? {
         (1, index, count) => Some(Crash { step: Step::Entry(index), count }),
         (2, index, count) => Some(Crash { step: Step::Snapshot(index), count }),

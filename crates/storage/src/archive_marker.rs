@@ -28,7 +28,7 @@ impl ArchiveMarker {
     /// Returns whether the marker names this cluster and location.
     #[must_use]
     pub fn names(&self, cluster: u128, location: &str) -> bool {
-        let bytes = self.disk.open(PATH).and_then(|file| disk::read_all(file.as_ref())).unwrap_or_default();
+        let bytes = disk::read(self.disk.as_ref(), PATH).unwrap_or_default();
         codec::decode::<MarkerV1>(KIND, &bytes, PATH).is_ok_and(|stored| stored == to_v1(cluster, location))
     }
 

@@ -5,8 +5,6 @@
 //!
 //! Invariant: the file is durable before the corrupt commit group is overwritten.
 
-use std::io;
-
 use crate::{
     codec::{self, Kind, LogIdV1, VoteV1},
     disk::{self, Disk},
@@ -35,11 +33,7 @@ pub struct CorruptTail {
 
 impl CorruptTail {
     pub(crate) fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
-        match disk.open(PATH).and_then(|file| disk::read_all(file.as_ref())) {
-            Ok(bytes) => Self::decode(&bytes).map(Some),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::io("read", PATH, error)),
-        }
+        disk::read_if_exists(disk, PATH)?.map(|bytes| Self::decode(&bytes)).transpose()
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, Error> {

@@ -106,6 +106,19 @@ pub(crate) fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
     read_exact_at(file, 0, bytes)
 }
 
+/// The whole content of the file at `path`.
+pub(crate) fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
+    read_all(disk.open(path)?.as_ref())
+}
+
+/// As [`read`], for a file that may not exist.
+pub(crate) fn read_if_exists(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, crate::Error> {
+    match read(disk, path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).map_err(|error| crate::Error::io("read", path, error)),
+    }
+}
+
 /// Atomically replaces a file: after a crash it holds the old or the new content, never a mixture.
 pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result<()> {
     let temporary = format!("{path}.tmp");

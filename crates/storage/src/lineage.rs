@@ -35,11 +35,8 @@ impl Lineage {
     /// # Errors
     /// The file is unreadable or corrupt.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
-        match disk.open(PATH).and_then(|file| disk::read_all(file.as_ref())) {
-            Ok(bytes) => Ok(Some(Self::from_v1(codec::decode(KIND, &bytes, PATH)?))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::io("read", PATH, error)),
-        }
+        let Some(bytes) = disk::read_if_exists(disk, PATH)? else { return Ok(None) };
+        Ok(Some(Self::from_v1(codec::decode(KIND, &bytes, PATH)?)))
     }
 
     /// Durably replaces the lineage of a data directory, or removes it.

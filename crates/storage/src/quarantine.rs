@@ -106,8 +106,7 @@ impl DataDir {
     /// A file cannot be deleted.
     pub fn free_retired(disk: &dyn Disk) -> Result<(), Error> {
         for aside in (1..=QUARANTINES_MAX).map(|n| format!("aside-{n}")) {
-            let reason =
-                disk.open(&format!("{aside}/{REASON}")).and_then(|file| disk::read_all(file.as_ref()));
+            let reason = disk::read(disk, &format!("{aside}/{REASON}"));
             if !reason.is_ok_and(|reason| reason == RETIRED.as_bytes()) {
                 continue;
             }

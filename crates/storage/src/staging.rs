@@ -184,10 +184,7 @@ impl Staging {
     }
 
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, Error> {
-        match self.disk.open(path).and_then(|file| disk::read_all(file.as_ref())) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => read.map(Some).map_err(|error| Error::io("read", path, error)),
-        }
+        disk::read_if_exists(self.disk.as_ref(), path)
     }
 
     fn unstage(&self) -> io::Result<()> {

@@ -32,11 +32,7 @@ impl UnsyncedMarker {
     /// # Errors
     /// It is unknown whether the file exists, or it is corrupt.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, Error> {
-        let content = match disk.open(Self::PATH).and_then(|file| disk::read_all(file.as_ref())) {
-            Ok(content) => Some(content),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(Error::io("read", Self::PATH, error)),
-        };
+        let content = disk::read_if_exists(disk.as_ref(), Self::PATH)?;
         let frame = content.as_deref().filter(|content| !content.is_empty());
         let stored = frame.map(|frame| codec::decode(KIND, frame, Self::PATH)).transpose()?;
         let forced_election = stored.map(|(term, node)| LeaderId { term, node });

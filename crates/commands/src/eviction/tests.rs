@@ -38,16 +38,8 @@ impl Node {
         for (i, request) in requests.iter().enumerate() {
             let words: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
             let command = resolve(Args::new(&words)).expect("a good request");
-            let context = WriteContext {
-                db: DbIndex::ZERO,
-                now: self.state.clock,
-                version: Version(self.index << 20 | i as u64),
-                rng: &mut rng,
-                bytes_max: usize::MAX,
-                events: &mut self.events,
-                node: None,
-                user: None,
-            };
+            let version = Version(self.index << 20 | i as u64);
+            let context = WriteContext::new(self.state.clock, version, &mut rng, &mut self.events);
             let mut reply = Reply::new(Protocol::Resp2);
             assert!(matches!(command.route, Route::Write(_)), "{request}");
             write(&mut self.state, context, command, Args::new(&words), &mut reply);

@@ -32,16 +32,14 @@ pub(crate) fn hexists(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
 
 /// `HLEN key`
 pub(crate) fn hlen(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let fields = read.hash(&args[1])?.map_or(0, LiveHash::len);
-    reply.integer(fields as i64);
+    reply.count(read.hash(&args[1])?.map_or(0, LiveHash::len));
     Ok(())
 }
 
 /// `HSTRLEN key field`
 pub(crate) fn hstrlen(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let hash = read.hash(&args[1])?;
-    let bytes = hash.and_then(|hash| hash.get(&args[2])).map_or(0, <[u8]>::len);
-    reply.integer(bytes as i64);
+    reply.count(hash.and_then(|hash| hash.get(&args[2])).map_or(0, <[u8]>::len));
     Ok(())
 }
 
@@ -61,34 +59,21 @@ pub(crate) fn hgetall(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
 
 /// `HKEYS key`
 pub(crate) fn hkeys(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let Some(hash) = read.hash(&args[1])? else {
-        reply.array(0);
-        return Ok(());
-    };
-    reply.array(hash.len());
-    for (field, _) in hash.iter() {
-        reply.bulk(field);
-    }
+    let hash = read.hash(&args[1])?;
+    reply.array(hash.map_or(0, LiveHash::len));
+    hash.into_iter().flat_map(LiveHash::iter).for_each(|(field, _)| reply.bulk(field));
     Ok(())
 }
 
 /// `HVALS key`
 pub(crate) fn hvals(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let Some(hash) = read.hash(&args[1])? else {
-        reply.array(0);
-        return Ok(());
-    };
-    reply.array(hash.len());
-    for (_, value) in hash.iter() {
-        reply.bulk(value);
-    }
+    let hash = read.hash(&args[1])?;
+    reply.array(hash.map_or(0, LiveHash::len));
+    hash.into_iter().flat_map(LiveHash::iter).for_each(|(_, value)| reply.bulk(value));
     Ok(())
 }
 
 /// Writes the value of a field, or null.
 pub(super) fn write_field(hash: Option<LiveHash<'_>>, field: &[u8], reply: &mut Reply) {
-    match hash.and_then(|hash| hash.get(field)) {
-        Some(value) => reply.bulk(value),
-        None => reply.null(),
-    }
+    reply.bulk_or_null(hash.and_then(|hash| hash.get(field)));
 }

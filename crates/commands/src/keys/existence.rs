@@ -36,8 +36,7 @@ pub(crate) fn del(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
 ///
 /// A key given twice counts twice.
 pub(crate) fn exists(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let found = args.from(1).iter().filter(|key| read.peek(key).is_some()).count();
-    reply.integer(found as i64);
+    reply.count(args.from(1).iter().filter(|key| read.peek(key).is_some()).count());
     Ok(())
 }
 

@@ -8,10 +8,7 @@ use crate::{Args, Error, Read};
 
 /// `OBJECT ENCODING key`
 pub(crate) fn object_encoding(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    match read.peek(&args[2]) {
-        Some(entry) => reply.bulk(entry.value().encoding_name().as_bytes()),
-        None => reply.null(),
-    }
+    reply.bulk_or_null(read.peek(&args[2]).map(|entry| entry.value().encoding_name().as_bytes()));
     Ok(())
 }
 

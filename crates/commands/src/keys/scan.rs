@@ -37,9 +37,6 @@ pub(crate) fn scan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
 
 /// `RANDOMKEY`
 pub(crate) fn randomkey(read: &Read<'_>, _: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    match read.db().random(&mut read.rng(), read.now) {
-        Some(key) => reply.bulk(key),
-        None => reply.null(),
-    }
+    reply.bulk_or_null(read.db().random(&mut read.rng(), read.now).map(|key| &**key));
     Ok(())
 }

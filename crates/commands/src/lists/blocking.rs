@@ -6,8 +6,8 @@ use quorate_keyspace::{End, Millis};
 use quorate_resp::Reply;
 
 use super::moving::move_element;
-use super::popping::MultiPop;
-use super::{end, list_mut};
+use super::{ENDS, list_mut};
+use crate::args::MultiPop;
 use crate::blocking::{BlockType, parse_timeout};
 use crate::{Args, Error, EventClass, Write};
 
@@ -23,7 +23,7 @@ pub(crate) fn brpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 
 /// `BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]`
 pub(crate) fn blmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let MultiPop { keys, end, count } = MultiPop::parse(args, 2)?;
+    let MultiPop { keys, end, count } = MultiPop::parse(args, 2, ENDS)?;
     let timeout_millis = parse_timeout(args, 1)?;
     write.declare_blocking(timeout_millis);
     if !write.pop_first_list(&args.as_slice()[keys.clone()], end, count, reply)?
@@ -36,7 +36,7 @@ pub(crate) fn blmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 
 /// `BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout`
 pub(crate) fn blmove(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let (from, to) = (end(args, 3)?, end(args, 4)?);
+    let (from, to) = (args.choice(3, ENDS)?, args.choice(4, ENDS)?);
     let timeout_millis = parse_timeout(args, 5)?;
     move_or_block(write, args, (from, to), timeout_millis, reply)
 }

@@ -10,14 +10,10 @@ pub(crate) mod popping;
 pub(crate) mod pushing;
 pub(crate) mod reading;
 
-use quorate_keyspace::{End, Entry, Item, ListLimit, ListValue};
+use quorate_keyspace::{End, Entry, Item, ListLimit, ListValue, Value};
 
-use crate::{Args, Error, Read, Write};
-
-/// Returns an entry's list, or `WRONGTYPE`.
-fn as_list(entry: &Entry) -> Result<&ListValue, Error> {
-    entry.value().as_list().ok_or(Error::WrongType)
-}
+use crate::context::typed;
+use crate::{Error, Read, Write};
 
 /// Returns the list of an entry whose type has been checked.
 fn list_mut(entry: &mut Entry) -> &mut ListValue {
@@ -27,14 +23,14 @@ fn list_mut(entry: &mut Entry) -> &mut ListValue {
 impl<'a> Read<'a> {
     /// The list at a key, if there is one.
     fn list(&self, key: &[u8]) -> Result<Option<&'a ListValue>, Error> {
-        self.get(key).map(as_list).transpose()
+        typed(self.get(key), Value::as_list)
     }
 }
 
 impl Write<'_> {
     /// The list at a key, if there is one.
     fn list(&self, key: &[u8]) -> Result<Option<&ListValue>, Error> {
-        self.get(key).map(as_list).transpose()
+        typed(self.get(key), Value::as_list)
     }
 
     /// Returns the size limit of one listpack.
@@ -50,16 +46,8 @@ fn items_from(list: &ListValue, end: End) -> impl Iterator<Item = Item<'_>> {
     forward.into_iter().flatten().chain(backward.into_iter().flatten())
 }
 
-/// Parses argument `i` as `LEFT` or `RIGHT`.
-fn end(args: Args<'_>, i: usize) -> Result<End, Error> {
-    if args.is(i, "LEFT") {
-        Ok(End::Head)
-    } else if args.is(i, "RIGHT") {
-        Ok(End::Tail)
-    } else {
-        Err(Error::Syntax)
-    }
-}
+/// The keywords for the ends of a list.
+const ENDS: &[(&str, End)] = &[("LEFT", End::Head), ("RIGHT", End::Tail)];
 
 /// The event of a push at this end.
 fn push_event(end: End) -> &'static str {

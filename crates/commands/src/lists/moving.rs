@@ -3,13 +3,13 @@
 use quorate_keyspace::{End, Place};
 use quorate_resp::Reply;
 
-use super::{end, list_mut, pop_event};
+use super::{ENDS, list_mut, pop_event};
 use crate::blocking::Popped;
 use crate::{Args, Error, EventClass, Write};
 
 /// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`
 pub(crate) fn lmove(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let (from, to) = (end(args, 3)?, end(args, 4)?);
+    let (from, to) = (args.choice(3, ENDS)?, args.choice(4, ENDS)?);
     move_element(write, (&args[1], from), (&args[2], to), reply)
 }
 

@@ -1,11 +1,10 @@
 //! `LPOP`, `RPOP` and `LMPOP`.
 
-use std::ops::Range;
-
 use quorate_keyspace::{Blob, End, ListValue, Place, Value};
 use quorate_resp::Reply;
 
-use super::{end, list_mut, pop_event};
+use super::{ENDS, list_mut, pop_event};
+use crate::args::MultiPop;
 use crate::blocking::Popped;
 use crate::items::{item_bytes, write_item};
 use crate::{Args, Error, EventClass, Write};
@@ -22,48 +21,11 @@ pub(crate) fn rpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 
 /// `LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]`
 pub(crate) fn lmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let pops = MultiPop::parse(args, 1)?;
+    let pops = MultiPop::parse(args, 1, ENDS)?;
     if !write.pop_first_list(&args.as_slice()[pops.keys], pops.end, pops.count, reply)? {
         reply.null_array();
     }
     Ok(())
-}
-
-/// The arguments of `LMPOP` and `BLMPOP`.
-pub(super) struct MultiPop {
-    /// Which arguments are keys.
-    pub(super) keys: Range<usize>,
-    pub(super) end: End,
-    pub(super) count: usize,
-}
-
-impl MultiPop {
-    /// Parses the arguments starting at `numkeys`.
-    pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
-        let positive = |i: usize, text: &'static str| {
-            args.integer(i).ok().filter(|number| *number > 0).ok_or(Error::text(text))
-        };
-        let keys = positive(at, "ERR numkeys should be greater than 0")?;
-        let keys = usize::try_from(keys).unwrap_or(usize::MAX);
-        if keys > args.len() - (at + 2) {
-            return Err(Error::Syntax);
-        }
-        let options = at + 2 + keys;
-        let end = end(args, options - 1)?;
-        let count = match args.len() - options {
-            0 => 1,
-            2 if args.is(options, "COUNT") => positive(options + 1, "ERR count should be greater than 0")?,
-            _ => return Err(invalid_options(args, options)),
-        };
-        Ok(MultiPop { keys: at + 1..at + 1 + keys, end, count: usize::try_from(count).unwrap_or(usize::MAX) })
-    }
-}
-
-/// Returns the error for invalid trailing options.
-fn invalid_options(args: Args<'_>, i: usize) -> Error {
-    let count_is_bad =
-        args.is(i, "COUNT") && args.len() > i + 1 && !args.integer(i + 1).is_ok_and(|count| count > 0);
-    if count_is_bad { Error::text("ERR count should be greater than 0") } else { Error::Syntax }
 }
 
 fn pop(

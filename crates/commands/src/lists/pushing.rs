@@ -28,13 +28,7 @@ pub(crate) fn rpushx(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 
 /// `LINSERT key BEFORE|AFTER pivot element`
 pub(crate) fn linsert(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let behind = if args.is(2, "AFTER") {
-        1
-    } else if args.is(2, "BEFORE") {
-        0
-    } else {
-        return Err(Error::Syntax);
-    };
+    let behind: usize = args.choice(2, &[("AFTER", 1), ("BEFORE", 0)])?;
     let (key, element) = (&args[1], &args[4]);
     let Some(list) = write.list(key)? else {
         reply.integer(0);

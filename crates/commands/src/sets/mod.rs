@@ -9,14 +9,10 @@ pub(crate) mod reading;
 pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, SetValue};
+use quorate_keyspace::{Entry, SetValue, Value};
 
+use crate::context::typed;
 use crate::{Error, Read, Write};
-
-/// Returns an entry's set, or `WRONGTYPE`.
-fn as_set(entry: &Entry) -> Result<&SetValue, Error> {
-    entry.value().as_set().ok_or(Error::WrongType)
-}
 
 /// Returns the set of an entry whose type has been checked.
 fn set_mut(entry: &mut Entry) -> &mut SetValue {
@@ -26,13 +22,13 @@ fn set_mut(entry: &mut Entry) -> &mut SetValue {
 impl<'a> Read<'a> {
     /// The set at a key, if there is one.
     fn set(&self, key: &[u8]) -> Result<Option<&'a SetValue>, Error> {
-        self.get(key).map(as_set).transpose()
+        typed(self.get(key), Value::as_set)
     }
 }
 
 impl Write<'_> {
     /// The set at a key, if there is one.
     fn set_at(&self, key: &[u8]) -> Result<Option<&SetValue>, Error> {
-        self.get(key).map(as_set).transpose()
+        typed(self.get(key), Value::as_set)
     }
 }

@@ -6,7 +6,8 @@ use quorate_resp::Reply;
 use super::reading::write_set;
 use super::set_mut;
 use crate::items::write_item;
-use crate::{Args, Error, EventClass, Read, Write, sampling};
+use crate::sampling::Sample;
+use crate::{Args, Error, EventClass, Read, Write};
 
 /// `SRANDMEMBER key [count]`
 pub(crate) fn srandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -20,34 +21,12 @@ pub(crate) fn srandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
         }
         return Ok(());
     }
-    let count = args.negatable_integer(2)?;
+    let sample = Sample { count: args.negatable_integer(2)?, has_pairs: false };
     let Some(set) = read.set(&args[1])? else {
         reply.array(0);
         return Ok(());
     };
-    let mut rng = read.rng();
-    if count < 0 {
-        let bounded = (reply, read.state.settings.proto_max_bulk_len());
-        return sampling::with_replacement(
-            set.len(),
-            count.unsigned_abs(),
-            &mut rng,
-            bounded,
-            |count, reply| reply.array(count),
-            |rank, reply| write_item(member_at(set, rank), reply),
-        );
-    }
-    let count = usize::try_from(count).unwrap_or(usize::MAX).min(set.len());
-    reply.array(count);
-    sampling::without_replacement(
-        set.len(),
-        count,
-        &mut rng,
-        set.iter(),
-        |rank| member_at(set, rank),
-        |member| write_item(member, reply),
-    );
-    Ok(())
+    sample.reply(read, set.len(), set.iter(), |rank| member_at(set, rank), write_item, reply)
 }
 
 /// `SPOP key [count]`

@@ -5,8 +5,9 @@ use std::ops::Range;
 use quorate_keyspace::{Millis, Value};
 use quorate_resp::Reply;
 
-use super::popping::{End, MultiPop, write_popped};
+use super::popping::{ENDS, End, write_popped};
 use super::sorted_set_mut;
+use crate::args::MultiPop;
 use crate::blocking::{BlockType, parse_timeout};
 use crate::{Args, Error, EventClass, Write};
 
@@ -22,7 +23,7 @@ pub(crate) fn bzpopmax(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 
 /// `BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]`
 pub(crate) fn bzmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let pops = MultiPop::parse(args, 2)?;
+    let pops = MultiPop::parse(args, 2, ENDS)?;
     let timeout_millis = parse_timeout(args, 1)?;
     write.declare_blocking(timeout_millis);
     if !pops.pop_first(write, args, reply)?

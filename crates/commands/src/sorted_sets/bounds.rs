@@ -55,18 +55,9 @@ impl ScoreRange {
 
     /// The ranks of the members in the range.
     pub(crate) fn ranks(&self, set: &SortedSetValue) -> Range<usize> {
-        let start =
-            set.partition_point(
-                |_, score| {
-                    if self.min.exclusive { score <= self.min.at } else { score < self.min.at }
-                },
-            );
-        let end =
-            set.partition_point(
-                |_, score| {
-                    if self.max.exclusive { score < self.max.at } else { score <= self.max.at }
-                },
-            );
+        let ScoreRange { min, max } = *self;
+        let start = set.partition_point(|_, at| if min.exclusive { at <= min.at } else { at < min.at });
+        let end = set.partition_point(|_, at| if max.exclusive { at < max.at } else { at <= max.at });
         start..end.max(start)
     }
 }

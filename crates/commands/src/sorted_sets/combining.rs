@@ -156,10 +156,10 @@ impl Query {
                 }
             } else if scored && left >= 2 && args.is(i, "AGGREGATE") {
                 i += 1;
-                query.aggregate = [("SUM", Aggregate::Sum), ("MIN", Aggregate::Min), ("MAX", Aggregate::Max)]
-                    .into_iter()
-                    .find_map(|(word, aggregate)| args.is(i, word).then_some(aggregate))
-                    .ok_or(Error::Syntax)?;
+                query.aggregate = args.choice(
+                    i,
+                    &[("SUM", Aggregate::Sum), ("MIN", Aggregate::Min), ("MAX", Aggregate::Max)],
+                )?;
             } else if purpose == Purpose::Reply && args.is(i, "WITHSCORES") {
                 query.with_scores = true;
             } else if purpose == Purpose::Count && left >= 2 && args.is(i, "LIMIT") {
@@ -291,20 +291,9 @@ impl Aggregate {
                 // Opposite infinities.
                 if sum.is_nan() { 0.0 } else { sum }
             }
-            Aggregate::Min => {
-                if other < score {
-                    other
-                } else {
-                    score
-                }
-            }
-            Aggregate::Max => {
-                if other > score {
-                    other
-                } else {
-                    score
-                }
-            }
+            Aggregate::Min if other < score => other,
+            Aggregate::Max if other > score => other,
+            Aggregate::Min | Aggregate::Max => score,
         }
     }
 }

@@ -18,12 +18,8 @@ pub(crate) mod writing;
 use quorate_keyspace::{Entry, Scope, SortedSetBuilder, SortedSetValue, Value};
 
 use crate::blocking::Popped;
+use crate::context::typed;
 use crate::{Error, EventClass, Read, Write};
-
-/// Returns an entry's sorted set, or `WRONGTYPE`.
-fn as_sorted_set(entry: &Entry) -> Result<&SortedSetValue, Error> {
-    entry.value().as_sorted_set().ok_or(Error::WrongType)
-}
 
 /// Returns the sorted set of an entry whose type has been checked.
 fn sorted_set_mut(entry: &mut Entry) -> &mut SortedSetValue {
@@ -33,14 +29,14 @@ fn sorted_set_mut(entry: &mut Entry) -> &mut SortedSetValue {
 impl<'a> Read<'a> {
     /// The sorted set at a key, if there is one.
     pub(crate) fn sorted_set(&self, key: &[u8]) -> Result<Option<&'a SortedSetValue>, Error> {
-        self.get(key).map(as_sorted_set).transpose()
+        typed(self.get(key), Value::as_sorted_set)
     }
 }
 
 impl Write<'_> {
     /// The sorted set at a key, if there is one.
     pub(crate) fn sorted_set(&self, key: &[u8]) -> Result<Option<&SortedSetValue>, Error> {
-        self.get(key).map(as_sorted_set).transpose()
+        typed(self.get(key), Value::as_sorted_set)
     }
 
     /// Builds a sorted set from these members.

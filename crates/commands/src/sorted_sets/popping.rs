@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use quorate_keyspace::SortedSetValue;
-use quorate_resp::{Protocol, Reply, parse_i64};
+use quorate_resp::{Protocol, Reply};
 
+use crate::args::MultiPop;
 use crate::{Args, Error, Write};
 
 /// Which end of a sorted set to take from.
@@ -13,6 +14,9 @@ pub(crate) enum End {
     Lowest,
     Highest,
 }
+
+/// The keywords for the ends of a sorted set.
+pub(super) const ENDS: &[(&str, End)] = &[("MIN", End::Lowest), ("MAX", End::Highest)];
 
 /// `ZPOPMIN key [count]`
 pub(crate) fn zpopmin(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -26,45 +30,14 @@ pub(crate) fn zpopmax(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
 
 /// `ZMPOP numkeys key [key ...] MIN | MAX [COUNT count]`
 pub(crate) fn zmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let pops = MultiPop::parse(args, 1)?;
+    let pops = MultiPop::parse(args, 1, ENDS)?;
     if !pops.pop_first(write, args, reply)? {
         reply.null_array();
     }
     Ok(())
 }
 
-/// The arguments of `ZMPOP` and `BZMPOP`.
-pub(super) struct MultiPop {
-    /// Which arguments are keys.
-    pub(super) keys: Range<usize>,
-    end: End,
-    count: usize,
-}
-
-impl MultiPop {
-    /// Parses the arguments starting at `numkeys`.
-    pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
-        let positive =
-            |i: usize| parse_i64(&args[i]).and_then(|n| usize::try_from(n).ok()).filter(|n| *n > 0);
-        let keys = positive(at).ok_or(Error::text("ERR numkeys should be greater than 0"))?;
-        let end_at = keys.checked_add(at + 1).filter(|end_at| *end_at < args.len()).ok_or(Error::Syntax)?;
-        let end = match () {
-            () if args.is(end_at, "MIN") => End::Lowest,
-            () if args.is(end_at, "MAX") => End::Highest,
-            () => return Err(Error::Syntax),
-        };
-        let mut count = None;
-        let mut i = end_at + 1;
-        while i < args.len() {
-            if count.is_some() || !args.is(i, "COUNT") || i + 1 >= args.len() {
-                return Err(Error::Syntax);
-            }
-            count = Some(positive(i + 1).ok_or(Error::text("ERR count should be greater than 0"))?);
-            i += 2;
-        }
-        Ok(MultiPop { keys: at + 1..end_at, end, count: count.unwrap_or(1) })
-    }
-
+impl MultiPop<End> {
     /// Pops from the first existing sorted set. Returns `false` if there is none.
     pub(super) fn pop_first(
         &self,
@@ -92,13 +65,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
     if args.len() > 3 {
         return Err(Error::Syntax);
     }
-    let count = match args.get(2) {
-        Some(count) => {
-            let count = parse_i64(count).and_then(|count| usize::try_from(count).ok());
-            Some(count.ok_or(Error::NotPositive)?)
-        }
-        None => None,
-    };
+    let count = args.get(2).map(|_| args.positive(2)).transpose()?;
     let key = &args[1];
     let Some(set) = write.sorted_set(key)? else {
         reply.array(0);

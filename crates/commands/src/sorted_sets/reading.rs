@@ -8,8 +8,7 @@ use crate::{Args, Error, Read};
 
 /// `ZCARD key`
 pub(crate) fn zcard(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let members = read.sorted_set(&args[1])?.map_or(0, SortedSetValue::len);
-    reply.integer(members as i64);
+    reply.count(read.sorted_set(&args[1])?.map_or(0, SortedSetValue::len));
     Ok(())
 }
 
@@ -41,16 +40,14 @@ pub(crate) fn zrevrank(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
 /// `ZCOUNT key min max`
 pub(crate) fn zcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let range = ScoreRange::parse(&args[2], &args[3])?;
-    let count = read.sorted_set(&args[1])?.map_or(0, |set| range.ranks(set).len());
-    reply.integer(count as i64);
+    reply.count(read.sorted_set(&args[1])?.map_or(0, |set| range.ranks(set).len()));
     Ok(())
 }
 
 /// `ZLEXCOUNT key min max`
 pub(crate) fn zlexcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let range = LexRange::parse(args.at(2), args.at(3))?;
-    let count = read.sorted_set(&args[1])?.map_or(0, |set| range.ranks(set, false).len());
-    reply.integer(count as i64);
+    reply.count(read.sorted_set(&args[1])?.map_or(0, |set| range.ranks(set, false).len()));
     Ok(())
 }
 

@@ -16,28 +16,24 @@ pub(crate) mod references;
 pub(crate) mod removal;
 
 use quorate_keyspace::{
-    Consumer, Entry, Group, Scope, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamValue, Value,
+    Consumer, Group, Scope, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamValue, Value,
 };
 use quorate_resp::Reply;
 
+use crate::context::typed;
 use crate::{Error, EventClass, Read, Write};
-
-/// Returns an entry's stream, or `WRONGTYPE`.
-fn as_stream(entry: &Entry) -> Result<&StreamValue, Error> {
-    entry.value().as_stream().ok_or(Error::WrongType)
-}
 
 impl<'a> Read<'a> {
     /// The stream at a key, if there is one.
     fn stream(&self, key: &[u8]) -> Result<Option<&'a StreamValue>, Error> {
-        self.get(key).map(as_stream).transpose()
+        typed(self.get(key), Value::as_stream)
     }
 }
 
 impl Write<'_> {
     /// The stream at a key, if there is one.
     fn stream(&self, key: &[u8]) -> Result<Option<&StreamValue>, Error> {
-        self.get(key).map(as_stream).transpose()
+        typed(self.get(key), Value::as_stream)
     }
 
     /// Edits an existing stream.

@@ -12,6 +12,33 @@ use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec
 const ROW: Command =
     Command { group: Group::Hash, categories: Categories::of(&[Category::Hash]), ..Command::ROW };
 
+/// `HSET` and `HMSET`.
+const SETS_FIELDS: Command = Command {
+    arity: -4,
+    flags: Flags::of(&[Write, DenyOom, Fast]),
+    keys: &[KeySpec::at(1, &[Rw, Update])],
+    since: "2.0.0",
+    cost: Cost::of(Given("fields")),
+    arguments: &[
+        Argument::key("key"),
+        Argument::block("field_value", &[Argument::new("field", String), Argument::new("value", String)])
+            .multiple(),
+    ],
+    ..ROW
+};
+
+/// A command that reads a whole hash.
+const READS_ALL: Command = Command {
+    arity: 2,
+    flags: Flags::of(&[Readonly]),
+    keys: &[KeySpec::at(1, &[Ro, Access])],
+    tips: &["nondeterministic_output_order"],
+    since: "2.0.0",
+    cost: Cost::of(Found("fields of the hash")),
+    arguments: &[Argument::key("key")],
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "hdel",
@@ -50,16 +77,9 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hgetall",
-        arity: 2,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
-        tips: &["nondeterministic_output_order"],
-        since: "2.0.0",
-        cost: Cost::of(Found("fields of the hash")),
         summary: "Returns all fields and values of a hash.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(reading::hgetall),
-        ..ROW
+        ..READS_ALL
     },
     Command {
         name: "hincrby",
@@ -93,16 +113,9 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hkeys",
-        arity: 2,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
-        tips: &["nondeterministic_output_order"],
-        since: "2.0.0",
-        cost: Cost::of(Found("fields of the hash")),
         summary: "Returns a hash's fields.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(reading::hkeys),
-        ..ROW
+        ..READS_ALL
     },
     Command {
         name: "hlen",
@@ -129,20 +142,10 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hmset",
-        arity: -4,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Update])],
-        since: "2.0.0",
         deprecated: Some(("4.0.0", "HSET")),
-        cost: Cost::of(Given("fields")),
         summary: "Sets several fields.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::block("field_value", &[Argument::new("field", String), Argument::new("value", String)])
-                .multiple(),
-        ],
         route: Route::Write(writing::hmset),
-        ..ROW
+        ..SETS_FIELDS
     },
     Command {
         name: "hrandfield",
@@ -185,19 +188,9 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hset",
-        arity: -4,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Update])],
-        since: "2.0.0",
-        cost: Cost::of(Given("fields")),
         summary: "Sets fields of a hash.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::block("field_value", &[Argument::new("field", String), Argument::new("value", String)])
-                .multiple(),
-        ],
         route: Route::Write(writing::hset),
-        ..ROW
+        ..SETS_FIELDS
     },
     Command {
         name: "hsetnx",
@@ -223,15 +216,8 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hvals",
-        arity: 2,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
-        tips: &["nondeterministic_output_order"],
-        since: "2.0.0",
-        cost: Cost::of(Found("fields of the hash")),
         summary: "Returns a hash's values.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(reading::hvals),
-        ..ROW
+        ..READS_ALL
     },
 ];

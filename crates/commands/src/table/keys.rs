@@ -18,6 +18,32 @@ use crate::{scripting, sort};
 const ROW: Command =
     Command { group: Group::Generic, categories: Categories::of(&[Category::Keyspace]), ..Command::ROW };
 
+/// `SORT` and `SORT_RO`.
+const SORTS: Command = Command {
+    needs_user: true,
+    arity: -2,
+    categories: Categories::of(&[Category::Set, Category::SortedSet, Category::List, Category::Dangerous]),
+    cost: Cost::of(Sum(&[
+        Found("elements"),
+        Product(&[Found("elements returned"), Log("elements returned")]),
+    ]))
+    .with(Work::Sorting),
+    ..ROW
+};
+
+/// A command that sets a key's expiry.
+const SETS_EXPIRY: Command =
+    Command { arity: -3, flags: Flags::of(&[Write, Fast]), keys: &[KeySpec::at(1, &[Rw, Update])], ..ROW };
+
+/// A command that reads a key's expiry.
+const READS_EXPIRY: Command = Command {
+    arity: 2,
+    flags: Flags::of(&[Readonly, Fast]),
+    keys: &[KeySpec::at(1, &[Ro, Access])],
+    arguments: &[Argument::key("key")],
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "copy",
@@ -75,36 +101,26 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "expire",
-        arity: -3,
-        flags: Flags::of(&[Write, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Update])],
         summary: "Sets a key's TTL in seconds.",
         arguments: &[Argument::key("key"), Argument::new("seconds", Integer), EXPIRY_CONDITION],
         route: Route::Write(expire::expire),
         no_op: Some(if_missing),
-        ..ROW
+        ..SETS_EXPIRY
     },
     Command {
         name: "expireat",
-        arity: -3,
-        flags: Flags::of(&[Write, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "1.2.0",
         summary: "Sets a key to expire at a Unix time in seconds.",
         arguments: &[Argument::key("key"), Argument::new("unix-time-seconds", UnixTime), EXPIRY_CONDITION],
         route: Route::Write(expire::expireat),
-        ..ROW
+        ..SETS_EXPIRY
     },
     Command {
         name: "expiretime",
-        arity: 2,
-        flags: Flags::of(&[Readonly, Fast]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "7.0.0",
         summary: "Returns the Unix time in seconds at which a key expires.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(ttl::expiretime),
-        ..ROW
+        ..READS_EXPIRY
     },
     Command {
         name: "keys",
@@ -198,21 +214,15 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "pexpire",
-        arity: -3,
-        flags: Flags::of(&[Write, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.6.0",
         summary: "Sets a key's TTL in milliseconds.",
         arguments: &[Argument::key("key"), Argument::new("milliseconds", Integer), EXPIRY_CONDITION],
         route: Route::Write(expire::pexpire),
         no_op: Some(if_missing),
-        ..ROW
+        ..SETS_EXPIRY
     },
     Command {
         name: "pexpireat",
-        arity: -3,
-        flags: Flags::of(&[Write, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.6.0",
         summary: "Sets a key to expire at a Unix time in milliseconds.",
         arguments: &[
@@ -221,30 +231,22 @@ pub(super) const COMMANDS: &[Command] = &[
             EXPIRY_CONDITION,
         ],
         route: Route::Write(expire::pexpireat),
-        ..ROW
+        ..SETS_EXPIRY
     },
     Command {
         name: "pexpiretime",
-        arity: 2,
-        flags: Flags::of(&[Readonly, Fast]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "7.0.0",
         summary: "Returns the Unix time in milliseconds at which a key expires.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(ttl::pexpiretime),
-        ..ROW
+        ..READS_EXPIRY
     },
     Command {
         name: "pttl",
-        arity: 2,
-        flags: Flags::of(&[Readonly, Fast]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "2.6.0",
         summary: "Returns the milliseconds until a key expires.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(ttl::pttl),
-        ..ROW
+        ..READS_EXPIRY
     },
     Command {
         name: "randomkey",
@@ -320,25 +322,12 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sort",
-        needs_user: true,
-        arity: -2,
         flags: Flags::of(&[Write, DenyOom, MovableKeys]),
-        categories: Categories::of(&[
-            Category::Set,
-            Category::SortedSet,
-            Category::List,
-            Category::Dangerous,
-        ]),
         keys: &[
             KeySpec::at(1, &[Ro, Access]),
             KeySpec::unknown(&[Ro, Access]),
             KeySpec::unknown(&[Ow, Update]),
         ],
-        cost: Cost::of(Sum(&[
-            Found("elements"),
-            Product(&[Found("elements returned"), Log("elements returned")]),
-        ]))
-        .with(Work::Sorting),
         summary: "Sorts the elements of a list, set or sorted set, and can store the result.",
         arguments: &[
             Argument::key("key"),
@@ -358,26 +347,13 @@ pub(super) const COMMANDS: &[Command] = &[
         own_key: Some(sort::destination),
         parsed_keys: Some(destination_of_sort),
         route: Route::Write(sort::sort),
-        ..ROW
+        ..SORTS
     },
     Command {
         name: "sort_ro",
-        needs_user: true,
-        arity: -2,
         flags: Flags::of(&[Readonly, MovableKeys]),
-        categories: Categories::of(&[
-            Category::Set,
-            Category::SortedSet,
-            Category::List,
-            Category::Dangerous,
-        ]),
         keys: &[KeySpec::at(1, &[Ro, Access]), KeySpec::unknown(&[Ro, Access])],
         since: "7.0.0",
-        cost: Cost::of(Sum(&[
-            Found("elements"),
-            Product(&[Found("elements returned"), Log("elements returned")]),
-        ]))
-        .with(Work::Sorting),
         summary: "Sorts the elements of a list, set or sorted set.",
         arguments: &[
             Argument::key("key"),
@@ -394,7 +370,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::word("sorting", "ALPHA").optional(),
         ],
         route: Route::Read(sort::sort_ro),
-        ..ROW
+        ..SORTS
     },
     Command {
         name: "touch",
@@ -411,14 +387,10 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "ttl",
-        arity: 2,
-        flags: Flags::of(&[Readonly, Fast]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         summary: "Returns the seconds until a key expires.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(ttl::ttl),
-        ..ROW
+        ..READS_EXPIRY
     },
     Command {
         name: "type",

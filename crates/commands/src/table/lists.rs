@@ -12,6 +12,28 @@ use crate::{Argument, BlockMode, Categories, Category, Command, Cost, Flags, Gro
 const ROW: Command =
     Command { group: Group::List, categories: Categories::of(&[Category::List]), ..Command::ROW };
 
+/// `BLPOP` and `BRPOP`.
+const BLOCKING_POP: Command = Command {
+    arity: -3,
+    flags: Flags::of(&[Write, Blocking]),
+    keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
+    since: "2.0.0",
+    cost: Cost::of(Given("keys")),
+    arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
+    waits: BlockMode::Always,
+    ..ROW
+};
+
+/// A push at either end.
+const PUSH: Command = Command {
+    arity: -3,
+    flags: Flags::of(&[Write, DenyOom, Fast]),
+    keys: &[KeySpec::at(1, &[Rw, Insert])],
+    cost: Cost::of(Given("elements")),
+    arguments: &[Argument::key("key"), Argument::new("element", String).multiple()],
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "blmove",
@@ -55,29 +77,15 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "blpop",
-        arity: -3,
-        flags: Flags::of(&[Write, Blocking]),
-        keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
-        since: "2.0.0",
-        cost: Cost::of(Given("keys")),
         summary: "Pops the head of the first non-empty list; blocks while all are empty.",
-        arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: BlockMode::Always,
         route: Route::Write(blocking::blpop),
-        ..ROW
+        ..BLOCKING_POP
     },
     Command {
         name: "brpop",
-        arity: -3,
-        flags: Flags::of(&[Write, Blocking]),
-        keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
-        since: "2.0.0",
-        cost: Cost::of(Given("keys")),
         summary: "Pops the tail of the first non-empty list; blocks while all are empty.",
-        arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: BlockMode::Always,
         route: Route::Write(blocking::brpop),
-        ..ROW
+        ..BLOCKING_POP
     },
     Command {
         name: "brpoplpush",
@@ -207,26 +215,16 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "lpush",
-        arity: -3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Insert])],
-        cost: Cost::of(Given("elements")),
         summary: "Pushes elements onto the head of a list.",
-        arguments: &[Argument::key("key"), Argument::new("element", String).multiple()],
         route: Route::Write(pushing::lpush),
-        ..ROW
+        ..PUSH
     },
     Command {
         name: "lpushx",
-        arity: -3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Insert])],
         since: "2.2.0",
-        cost: Cost::of(Given("elements")),
         summary: "Pushes elements onto the head of an existing list.",
-        arguments: &[Argument::key("key"), Argument::new("element", String).multiple()],
         route: Route::Write(pushing::lpushx),
-        ..ROW
+        ..PUSH
     },
     Command {
         name: "lrange",
@@ -300,25 +298,15 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "rpush",
-        arity: -3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Insert])],
-        cost: Cost::of(Given("elements")),
         summary: "Pushes elements onto the tail of a list.",
-        arguments: &[Argument::key("key"), Argument::new("element", String).multiple()],
         route: Route::Write(pushing::rpush),
-        ..ROW
+        ..PUSH
     },
     Command {
         name: "rpushx",
-        arity: -3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Insert])],
         since: "2.2.0",
-        cost: Cost::of(Given("elements")),
         summary: "Pushes elements onto the tail of an existing list.",
-        arguments: &[Argument::key("key"), Argument::new("element", String).multiple()],
         route: Route::Write(pushing::rpushx),
-        ..ROW
+        ..PUSH
     },
 ];

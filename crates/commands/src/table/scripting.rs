@@ -17,87 +17,75 @@ const ROW: Command =
 
 const FLUSH_TYPE: &[Argument] = &[Argument::word("async", "ASYNC"), Argument::word("sync", "SYNC")];
 
+/// A script or function that may write.
+const RUNS: Command = Command {
+    needs_user: true,
+    runs_script: true,
+    arity: -3,
+    flags: Flags::of(&[NoScript, Stale, SkipMonitor, MayReplicate, NoMandatoryKeys, MovableKeys]),
+    keys: &[KeySpec::counted(2, &[Rw, Access, Update])],
+    ..ROW
+};
+
+/// A read-only script or function.
+const RUNS_READ_ONLY: Command = Command {
+    needs_user: true,
+    runs_script: true,
+    arity: -3,
+    flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
+    keys: &[KeySpec::counted(2, &[Ro, Access])],
+    since: "7.0.0",
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "eval",
-        needs_user: true,
-        runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
-        arity: -3,
-        flags: Flags::of(&[NoScript, Stale, SkipMonitor, MayReplicate, NoMandatoryKeys, MovableKeys]),
-        keys: &[KeySpec::counted(2, &[Rw, Access, Update])],
         since: "2.6.0",
         summary: "Runs a Lua script.",
         route: Route::Write(scripting::eval),
         no_op: Some(scripting::trial::eval),
-        ..ROW
+        ..RUNS
     },
     Command {
         name: "eval_ro",
-        needs_user: true,
-        runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
-        arity: -3,
-        flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
-        keys: &[KeySpec::counted(2, &[Ro, Access])],
-        since: "7.0.0",
         summary: "Runs a read-only Lua script.",
         route: Route::Read(scripting::eval_ro),
-        ..ROW
+        ..RUNS_READ_ONLY
     },
     Command {
         name: "evalsha",
-        needs_user: true,
-        runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
-        arity: -3,
-        flags: Flags::of(&[NoScript, Stale, SkipMonitor, MayReplicate, NoMandatoryKeys, MovableKeys]),
-        keys: &[KeySpec::counted(2, &[Rw, Access, Update])],
         since: "2.6.0",
         summary: "Runs a cached Lua script.",
         route: Route::Write(scripting::evalsha),
         no_op: Some(scripting::trial::evalsha),
-        ..ROW
+        ..RUNS
     },
     Command {
         name: "evalsha_ro",
-        needs_user: true,
-        runs_script: true,
         cost: Cost::of(Program("script")).with(Work::Values),
-        arity: -3,
-        flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
-        keys: &[KeySpec::counted(2, &[Ro, Access])],
-        since: "7.0.0",
         summary: "Runs a cached read-only Lua script.",
         route: Route::Read(scripting::evalsha_ro),
-        ..ROW
+        ..RUNS_READ_ONLY
     },
     Command {
         name: "fcall",
-        needs_user: true,
-        runs_script: true,
         cost: Cost::of(Program("function")).with(Work::Values),
-        arity: -3,
-        flags: Flags::of(&[NoScript, Stale, SkipMonitor, MayReplicate, NoMandatoryKeys, MovableKeys]),
-        keys: &[KeySpec::counted(2, &[Rw, Access, Update])],
         since: "7.0.0",
         summary: "Runs a function.",
         route: Route::Write(scripting::fcall),
         no_op: Some(scripting::trial::fcall),
-        ..ROW
+        ..RUNS
     },
     Command {
         name: "fcall_ro",
-        needs_user: true,
-        runs_script: true,
         cost: Cost::of(Program("function")).with(Work::Values),
-        arity: -3,
-        flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
-        keys: &[KeySpec::counted(2, &[Ro, Access])],
-        since: "7.0.0",
         summary: "Runs a read-only function.",
         route: Route::Read(scripting::fcall_ro),
-        ..ROW
+        ..RUNS_READ_ONLY
     },
     Command {
         name: "function",

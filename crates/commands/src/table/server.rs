@@ -18,6 +18,36 @@ use crate::{
 
 const ROW: Command = Command { group: Group::Server, ..Command::ROW };
 
+/// `FLUSHALL` and `FLUSHDB`.
+const FLUSH: Command = Command {
+    flags: Flags::of(&[Write]),
+    categories: Categories::of(&[Category::Keyspace, Category::Dangerous]),
+    tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+    cost: Cost::of(Constant),
+    arguments: &[Argument::one_of(
+        "async",
+        &[Argument::word("async", "ASYNC"), Argument::word("sync", "SYNC")],
+    )
+    .optional()],
+    ..ROW
+};
+
+/// `REPLICAOF` and its old name.
+const REPLICAOF: Command = Command {
+    arity: 3,
+    flags: Flags::of(&[Admin, NoScript, Stale, NoAsyncLoading]),
+    summary: "A node cannot replicate from Redis; use quorate import.",
+    arguments: &[Argument::one_of(
+        "args",
+        &[
+            Argument::block("host-port", &[Argument::new("host", String), Argument::new("port", Integer)]),
+            Argument::block("no-one", &[Argument::word("no", "NO"), Argument::word("one", "ONE")]),
+        ],
+    )],
+    route: Route::immediate(ImmediateCommand::Replicaof),
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "bgrewriteaof",
@@ -77,33 +107,15 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "flushall",
-        flags: Flags::of(&[Write]),
-        categories: Categories::of(&[Category::Keyspace, Category::Dangerous]),
-        tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        cost: Cost::of(Constant),
         summary: "Removes all keys of all databases.",
-        arguments: &[Argument::one_of(
-            "async",
-            &[Argument::word("async", "ASYNC"), Argument::word("sync", "SYNC")],
-        )
-        .optional()],
         route: Route::Write(database::flushall),
-        ..ROW
+        ..FLUSH
     },
     Command {
         name: "flushdb",
-        flags: Flags::of(&[Write]),
-        categories: Categories::of(&[Category::Keyspace, Category::Dangerous]),
-        tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        cost: Cost::of(Constant),
         summary: "Removes all keys of a database.",
-        arguments: &[Argument::one_of(
-            "async",
-            &[Argument::word("async", "ASYNC"), Argument::word("sync", "SYNC")],
-        )
-        .optional()],
         route: Route::Write(database::flushdb),
-        ..ROW
+        ..FLUSH
     },
     Command {
         name: "info",
@@ -170,25 +182,7 @@ pub(super) const COMMANDS: &[Command] = &[
         route: Route::Session(Replconf),
         ..ROW
     },
-    Command {
-        name: "replicaof",
-        arity: 3,
-        flags: Flags::of(&[Admin, NoScript, Stale, NoAsyncLoading]),
-        since: "5.0.0",
-        summary: "A node cannot replicate from Redis; use quorate import.",
-        arguments: &[Argument::one_of(
-            "args",
-            &[
-                Argument::block(
-                    "host-port",
-                    &[Argument::new("host", String), Argument::new("port", Integer)],
-                ),
-                Argument::block("no-one", &[Argument::word("no", "NO"), Argument::word("one", "ONE")]),
-            ],
-        )],
-        route: Route::immediate(ImmediateCommand::Replicaof),
-        ..ROW
-    },
+    Command { name: "replicaof", since: "5.0.0", ..REPLICAOF },
     Command {
         name: "restore-asking",
         arity: -4,
@@ -246,25 +240,7 @@ pub(super) const COMMANDS: &[Command] = &[
         route: Route::Session(Shutdown),
         ..ROW
     },
-    Command {
-        name: "slaveof",
-        arity: 3,
-        flags: Flags::of(&[Admin, NoScript, Stale, NoAsyncLoading]),
-        deprecated: Some(("5.0.0", "REPLICAOF")),
-        summary: "A node cannot replicate from Redis; use quorate import.",
-        arguments: &[Argument::one_of(
-            "args",
-            &[
-                Argument::block(
-                    "host-port",
-                    &[Argument::new("host", String), Argument::new("port", Integer)],
-                ),
-                Argument::block("no-one", &[Argument::word("no", "NO"), Argument::word("one", "ONE")]),
-            ],
-        )],
-        route: Route::immediate(ImmediateCommand::Replicaof),
-        ..ROW
-    },
+    Command { name: "slaveof", deprecated: Some(("5.0.0", "REPLICAOF")), ..REPLICAOF },
     Command {
         name: "swapdb",
         arity: 3,

@@ -12,6 +12,16 @@ use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec
 const ROW: Command =
     Command { group: Group::Set, categories: Categories::of(&[Category::Set]), ..Command::ROW };
 
+/// A command that combines sets and returns the result.
+const COMBINES: Command = Command {
+    arity: -2,
+    flags: Flags::of(&[Readonly]),
+    keys: &[KeySpec::range(1, -1, 1, &[Ro, Access])],
+    tips: &["nondeterministic_output_order"],
+    arguments: &[Argument::key("key").multiple()],
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "sadd",
@@ -36,15 +46,10 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sdiff",
-        arity: -2,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::range(1, -1, 1, &[Ro, Access])],
-        tips: &["nondeterministic_output_order"],
         cost: Cost::of(Found("members of all sets")).with(Work::Values),
         summary: "Returns the members of the first set that are in none of the others.",
-        arguments: &[Argument::key("key").multiple()],
         route: Route::Read(algebra::sdiff),
-        ..ROW
+        ..COMBINES
     },
     Command {
         name: "sdiffstore",
@@ -59,16 +64,11 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sinter",
-        arity: -2,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::range(1, -1, 1, &[Ro, Access])],
-        tips: &["nondeterministic_output_order"],
         cost: Cost::of(Product(&[Found("members of the smallest set"), Given("sets")]))
             .with(Work::SmallestValue),
         summary: "Returns the intersection of sets.",
-        arguments: &[Argument::key("key").multiple()],
         route: Route::Read(algebra::sinter),
-        ..ROW
+        ..COMBINES
     },
     Command {
         name: "sintercard",
@@ -204,15 +204,10 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "sunion",
-        arity: -2,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::range(1, -1, 1, &[Ro, Access])],
-        tips: &["nondeterministic_output_order"],
         cost: Cost::of(Found("members of all sets")).with(Work::Values),
         summary: "Returns the union of sets.",
-        arguments: &[Argument::key("key").multiple()],
         route: Route::Read(algebra::sunion),
-        ..ROW
+        ..COMBINES
     },
     Command {
         name: "sunionstore",

@@ -43,6 +43,95 @@ const UNION: Cost = Cost::of(Sum(&[
 ]))
 .with(Work::Values);
 
+/// `BZPOPMIN` and `BZPOPMAX`.
+const BLOCKING_POP: Command = Command {
+    arity: -3,
+    flags: Flags::of(&[Write, Blocking, Fast]),
+    keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
+    since: "5.0.0",
+    cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
+    arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
+    waits: BlockMode::Always,
+    ..ROW
+};
+
+/// `ZPOPMIN` and `ZPOPMAX`.
+const POP: Command = Command {
+    arity: -2,
+    flags: Flags::of(&[Write, Fast]),
+    keys: &[KeySpec::at(1, &[Rw, Access, Delete])],
+    since: "5.0.0",
+    cost: Cost::of(POPPED),
+    arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
+    no_op: Some(if_missing),
+    ..ROW
+};
+
+/// `ZINTER` and `ZUNION`.
+const COMBINES: Command = Command {
+    arity: -3,
+    flags: Flags::of(&[Readonly, MovableKeys]),
+    keys: &[KeySpec::counted(1, &[Ro, Access])],
+    since: "6.2.0",
+    arguments: &[
+        Argument::new("numkeys", Integer),
+        Argument::key("key").multiple(),
+        WEIGHTS,
+        AGGREGATE,
+        Argument::word("withscores", "WITHSCORES").optional(),
+    ],
+    ..ROW
+};
+
+/// `ZINTERSTORE` and `ZUNIONSTORE`.
+const STORES: Command = Command {
+    arity: -4,
+    flags: Flags::of(&[Write, DenyOom, MovableKeys]),
+    keys: &[KeySpec::at(1, &[Ow, Update]), KeySpec::counted(2, &[Ro, Access])],
+    since: "2.0.0",
+    arguments: &[
+        Argument::key("destination"),
+        Argument::new("numkeys", Integer),
+        Argument::key("key").spec(1).multiple(),
+        WEIGHTS,
+        AGGREGATE,
+    ],
+    ..ROW
+};
+
+/// `ZRANK` and `ZREVRANK`.
+const RANK: Command = Command {
+    arity: -3,
+    flags: Flags::of(&[Readonly, Fast]),
+    keys: &[KeySpec::at(1, &[Ro, Access])],
+    since: "2.0.0",
+    cost: Cost::of(Log("members of the set")),
+    arguments: &[
+        Argument::key("key"),
+        Argument::new("member", String),
+        Argument::word("withscore", "WITHSCORE").optional(),
+    ],
+    ..ROW
+};
+
+/// A command that returns a range of members.
+const READS_RANGE: Command = Command {
+    arity: -4,
+    flags: Flags::of(&[Readonly]),
+    keys: &[KeySpec::at(1, &[Ro, Access])],
+    cost: RANGE,
+    ..ROW
+};
+
+/// A command that removes a range of members.
+const REMOVES_RANGE: Command = Command {
+    arity: 4,
+    flags: Flags::of(&[Write]),
+    keys: &[KeySpec::at(1, &[Rw, Delete])],
+    cost: REMOVAL,
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "bzmpop",
@@ -65,29 +154,15 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "bzpopmax",
-        arity: -3,
-        flags: Flags::of(&[Write, Blocking, Fast]),
-        keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
-        since: "5.0.0",
-        cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
         summary: "Pops the member with the highest score; blocks until there is one.",
-        arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: BlockMode::Always,
         route: Route::Write(blocking::bzpopmax),
-        ..ROW
+        ..BLOCKING_POP
     },
     Command {
         name: "bzpopmin",
-        arity: -3,
-        flags: Flags::of(&[Write, Blocking, Fast]),
-        keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
-        since: "5.0.0",
-        cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
         summary: "Pops the member with the lowest score; blocks until there is one.",
-        arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: BlockMode::Always,
         route: Route::Write(blocking::bzpopmin),
-        ..ROW
+        ..BLOCKING_POP
     },
     Command {
         name: "zadd",
@@ -184,22 +259,11 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zinter",
-        arity: -3,
-        flags: Flags::of(&[Readonly, MovableKeys]),
-        keys: &[KeySpec::counted(1, &[Ro, Access])],
-        since: "6.2.0",
         cost: Cost::of(Sum(&[Product(&[Found("members of the smallest set"), Given("sets")]), LEFT]))
             .with(Work::SmallestValue),
         summary: "Returns the intersection of sorted sets.",
-        arguments: &[
-            Argument::new("numkeys", Integer),
-            Argument::key("key").multiple(),
-            WEIGHTS,
-            AGGREGATE,
-            Argument::word("withscores", "WITHSCORES").optional(),
-        ],
         route: Route::Read(combining::zinter),
-        ..ROW
+        ..COMBINES
     },
     Command {
         name: "zintercard",
@@ -220,22 +284,11 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zinterstore",
-        arity: -4,
-        flags: Flags::of(&[Write, DenyOom, MovableKeys]),
-        keys: &[KeySpec::at(1, &[Ow, Update]), KeySpec::counted(2, &[Ro, Access])],
-        since: "2.0.0",
         cost: Cost::of(Sum(&[Product(&[Found("members of the smallest set"), Given("sets")]), LEFT]))
             .with(Work::Values),
         summary: "Stores the intersection of sorted sets.",
-        arguments: &[
-            Argument::key("destination"),
-            Argument::new("numkeys", Integer),
-            Argument::key("key").spec(1).multiple(),
-            WEIGHTS,
-            AGGREGATE,
-        ],
         route: Route::Write(combining::zinterstore),
-        ..ROW
+        ..STORES
     },
     Command {
         name: "zlexcount",
@@ -281,29 +334,15 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zpopmax",
-        arity: -2,
-        flags: Flags::of(&[Write, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Delete])],
-        since: "5.0.0",
-        cost: Cost::of(POPPED),
         summary: "Pops the members with the highest scores.",
-        arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::zpopmax),
-        no_op: Some(if_missing),
-        ..ROW
+        ..POP
     },
     Command {
         name: "zpopmin",
-        arity: -2,
-        flags: Flags::of(&[Write, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Delete])],
-        since: "5.0.0",
-        cost: Cost::of(POPPED),
         summary: "Pops the members with the lowest scores.",
-        arguments: &[Argument::key("key"), Argument::new("count", Integer).optional()],
         route: Route::Write(popping::zpopmin),
-        no_op: Some(if_missing),
-        ..ROW
+        ..POP
     },
     Command {
         name: "zrandmember",
@@ -327,11 +366,7 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zrange",
-        arity: -4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "1.2.0",
-        cost: RANGE,
         summary: "Returns a range of members by rank, score or lexicographic order.",
         arguments: &[
             Argument::key("key"),
@@ -343,29 +378,21 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::word("withscores", "WITHSCORES").optional(),
         ],
         route: Route::Read(range::zrange),
-        ..ROW
+        ..READS_RANGE
     },
     Command {
         name: "zrangebylex",
-        arity: -4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "2.8.9",
         deprecated: Some(("6.2.0", "ZRANGE with BYLEX")),
-        cost: RANGE,
         summary: "Returns a lexicographic range of members.",
         arguments: &[Argument::key("key"), Argument::new("min", String), Argument::new("max", String), LIMIT],
         route: Route::Read(range::zrangebylex),
-        ..ROW
+        ..READS_RANGE
     },
     Command {
         name: "zrangebyscore",
-        arity: -4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "1.0.5",
         deprecated: Some(("6.2.0", "ZRANGE with BYSCORE")),
-        cost: RANGE,
         summary: "Returns the members within a range of scores.",
         arguments: &[
             Argument::key("key"),
@@ -375,7 +402,7 @@ pub(super) const COMMANDS: &[Command] = &[
             LIMIT,
         ],
         route: Route::Read(range::zrangebyscore),
-        ..ROW
+        ..READS_RANGE
     },
     Command {
         name: "zrangestore",
@@ -399,19 +426,9 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zrank",
-        arity: -3,
-        flags: Flags::of(&[Readonly, Fast]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
-        since: "2.0.0",
-        cost: Cost::of(Log("members of the set")),
         summary: "Returns a member's rank, lowest score first.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::new("member", String),
-            Argument::word("withscore", "WITHSCORE").optional(),
-        ],
         route: Route::Read(reading::zrank),
-        ..ROW
+        ..RANK
     },
     Command {
         name: "zrem",
@@ -428,49 +445,33 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zremrangebylex",
-        arity: 4,
-        flags: Flags::of(&[Write]),
-        keys: &[KeySpec::at(1, &[Rw, Delete])],
         since: "2.8.9",
-        cost: REMOVAL,
         summary: "Removes a lexicographic range of members.",
         arguments: &[Argument::key("key"), Argument::new("min", String), Argument::new("max", String)],
         route: Route::Write(removing::zremrangebylex),
-        ..ROW
+        ..REMOVES_RANGE
     },
     Command {
         name: "zremrangebyrank",
-        arity: 4,
-        flags: Flags::of(&[Write]),
-        keys: &[KeySpec::at(1, &[Rw, Delete])],
         since: "2.0.0",
-        cost: REMOVAL,
         summary: "Removes a range of members by rank.",
         arguments: &[Argument::key("key"), Argument::new("start", Integer), Argument::new("stop", Integer)],
         route: Route::Write(removing::zremrangebyrank),
-        ..ROW
+        ..REMOVES_RANGE
     },
     Command {
         name: "zremrangebyscore",
-        arity: 4,
-        flags: Flags::of(&[Write]),
-        keys: &[KeySpec::at(1, &[Rw, Delete])],
         since: "1.2.0",
-        cost: REMOVAL,
         summary: "Removes the members within a range of scores.",
         arguments: &[Argument::key("key"), Argument::new("min", Double), Argument::new("max", Double)],
         route: Route::Write(removing::zremrangebyscore),
         no_op: Some(if_missing),
-        ..ROW
+        ..REMOVES_RANGE
     },
     Command {
         name: "zrevrange",
-        arity: -4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "1.2.0",
         deprecated: Some(("6.2.0", "ZRANGE with REV")),
-        cost: RANGE,
         summary: "Returns a range of members by rank, highest score first.",
         arguments: &[
             Argument::key("key"),
@@ -479,29 +480,21 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::word("withscores", "WITHSCORES").optional(),
         ],
         route: Route::Read(range::zrevrange),
-        ..ROW
+        ..READS_RANGE
     },
     Command {
         name: "zrevrangebylex",
-        arity: -4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "2.8.9",
         deprecated: Some(("6.2.0", "ZRANGE with REV and BYLEX")),
-        cost: RANGE,
         summary: "Returns a lexicographic range of members in reverse order.",
         arguments: &[Argument::key("key"), Argument::new("max", String), Argument::new("min", String), LIMIT],
         route: Route::Read(range::zrevrangebylex),
-        ..ROW
+        ..READS_RANGE
     },
     Command {
         name: "zrevrangebyscore",
-        arity: -4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "2.2.0",
         deprecated: Some(("6.2.0", "ZRANGE with REV and BYSCORE")),
-        cost: RANGE,
         summary: "Returns the members within a range of scores, highest first.",
         arguments: &[
             Argument::key("key"),
@@ -511,23 +504,13 @@ pub(super) const COMMANDS: &[Command] = &[
             LIMIT,
         ],
         route: Route::Read(range::zrevrangebyscore),
-        ..ROW
+        ..READS_RANGE
     },
     Command {
         name: "zrevrank",
-        arity: -3,
-        flags: Flags::of(&[Readonly, Fast]),
-        keys: &[KeySpec::at(1, &[Ro, Access])],
-        since: "2.0.0",
-        cost: Cost::of(Log("members of the set")),
         summary: "Returns a member's rank, highest score first.",
-        arguments: &[
-            Argument::key("key"),
-            Argument::new("member", String),
-            Argument::word("withscore", "WITHSCORE").optional(),
-        ],
         route: Route::Read(reading::zrevrank),
-        ..ROW
+        ..RANK
     },
     Command {
         name: "zscan",
@@ -561,38 +544,16 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "zunion",
-        arity: -3,
-        flags: Flags::of(&[Readonly, MovableKeys]),
-        keys: &[KeySpec::counted(1, &[Ro, Access])],
-        since: "6.2.0",
         cost: UNION,
         summary: "Returns the union of sorted sets.",
-        arguments: &[
-            Argument::new("numkeys", Integer),
-            Argument::key("key").multiple(),
-            WEIGHTS,
-            AGGREGATE,
-            Argument::word("withscores", "WITHSCORES").optional(),
-        ],
         route: Route::Read(combining::zunion),
-        ..ROW
+        ..COMBINES
     },
     Command {
         name: "zunionstore",
-        arity: -4,
-        flags: Flags::of(&[Write, DenyOom, MovableKeys]),
-        keys: &[KeySpec::at(1, &[Ow, Update]), KeySpec::counted(2, &[Ro, Access])],
-        since: "2.0.0",
         cost: UNION,
         summary: "Stores the union of sorted sets.",
-        arguments: &[
-            Argument::key("destination"),
-            Argument::new("numkeys", Integer),
-            Argument::key("key").spec(1).multiple(),
-            WEIGHTS,
-            AGGREGATE,
-        ],
         route: Route::Write(combining::zunionstore),
-        ..ROW
+        ..STORES
     },
 ];

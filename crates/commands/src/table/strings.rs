@@ -19,6 +19,25 @@ const IFDNE: Argument = Argument::new("ifdne-digest", String).token("IFDNE");
 const ROW: Command =
     Command { group: Group::String, categories: Categories::of(&[Category::String]), ..Command::ROW };
 
+/// `MSET` and `MSETNX`.
+const MULTI_SET: Command = Command {
+    arity: -3,
+    flags: Flags::of(&[Write, DenyOom]),
+    since: "1.0.1",
+    cost: Cost::of(Given("keys")),
+    arguments: &[
+        Argument::block("key_value", &[Argument::key("key"), Argument::new("value", String)]).multiple()
+    ],
+    ..ROW
+};
+
+/// A command that adds to a number.
+const INCREMENT: Command = Command {
+    flags: Flags::of(&[Write, DenyOom, Fast]),
+    keys: &[KeySpec::at(1, &[Rw, Access, Update])],
+    ..ROW
+};
+
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "append",
@@ -35,22 +54,18 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "decr",
         arity: 2,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         summary: "Decrements the integer at a key; a missing key counts as 0.",
         arguments: &[Argument::key("key")],
         route: Route::Write(increment::decr),
-        ..ROW
+        ..INCREMENT
     },
     Command {
         name: "decrby",
         arity: 3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         summary: "Subtracts a number from the integer at a key.",
         arguments: &[Argument::key("key"), Argument::new("decrement", Integer)],
         route: Route::Write(increment::decrby),
-        ..ROW
+        ..INCREMENT
     },
     Command {
         name: "delex",
@@ -152,33 +167,27 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "incr",
         arity: 2,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         summary: "Increments the integer at a key; a missing key counts as 0.",
         arguments: &[Argument::key("key")],
         route: Route::Write(increment::incr),
-        ..ROW
+        ..INCREMENT
     },
     Command {
         name: "incrby",
         arity: 3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         summary: "Adds a number to the integer at a key.",
         arguments: &[Argument::key("key"), Argument::new("increment", Integer)],
         route: Route::Write(increment::incrby),
-        ..ROW
+        ..INCREMENT
     },
     Command {
         name: "incrbyfloat",
         arity: 3,
-        flags: Flags::of(&[Write, DenyOom, Fast]),
-        keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         since: "2.6.0",
         summary: "Adds a floating point number to the number at a key.",
         arguments: &[Argument::key("key"), Argument::new("increment", Double)],
         route: Route::Write(increment::incrbyfloat),
-        ..ROW
+        ..INCREMENT
     },
     Command {
         name: "lcs",
@@ -214,18 +223,11 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "mset",
-        arity: -3,
-        flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::range(1, -1, 2, &[Ow, Update])],
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-        since: "1.0.1",
-        cost: Cost::of(Given("keys")),
         summary: "Stores strings at several keys atomically.",
-        arguments: &[
-            Argument::block("key_value", &[Argument::key("key"), Argument::new("value", String)]).multiple()
-        ],
         route: Route::Write(multi_key::mset),
-        ..ROW
+        ..MULTI_SET
     },
     Command {
         name: "msetex",
@@ -253,18 +255,11 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "msetnx",
-        arity: -3,
-        flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::range(1, -1, 2, &[Ow, Insert])],
         tips: &["request_policy:multi_shard", "response_policy:agg_min"],
-        since: "1.0.1",
-        cost: Cost::of(Given("keys")),
         summary: "Stores strings at several keys if none of them exists.",
-        arguments: &[
-            Argument::block("key_value", &[Argument::key("key"), Argument::new("value", String)]).multiple()
-        ],
         route: Route::Write(multi_key::msetnx),
-        ..ROW
+        ..MULTI_SET
     },
     Command {
         name: "psetex",

@@ -63,16 +63,7 @@ impl Harness {
         let (rng, version, now) = (&mut Rng::from_u64(1), Version(self.version), self.state.clock);
         let events = &mut Events::new(EventClasses::parse(b"KEA").expect("letters"));
         let mut reply = Reply::new(Protocol::Resp2);
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now,
-            version,
-            rng: &mut *rng,
-            bytes_max: usize::MAX,
-            events: &mut *events,
-            node: None,
-            user: None,
-        };
+        let context = WriteContext::new(now, version, rng, events);
         let wait = BlockContext { node: 1, incarnation: 1, deadline: None };
         let ticket = write_or_block(&mut self.state, context, Some(wait), command, args, &mut reply);
         if let Some(ticket) = ticket {

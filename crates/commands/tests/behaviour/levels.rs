@@ -1,7 +1,7 @@
 //! Feature levels: a command that an older node does not know runs on no node, because they would diverge.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, resolve, write};
-use quorate_keyspace::{DbIndex, Rng, Version};
+use quorate_keyspace::{Rng, Version};
 use quorate_resp::{Protocol, Reply, Value};
 
 use crate::node::Node;
@@ -63,16 +63,8 @@ fn a_version_dependent_script_does_not_advance_the_rng() {
         );
         let args: &[&[u8]] = &[b"EVAL", code.as_bytes(), b"0"];
         let mut rng = Rng::from_u64(1);
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now: node.clock,
-            version: Version(1),
-            rng: &mut rng,
-            bytes_max: usize::MAX,
-            events: &mut Events::new(EventClasses::parse(b"").expect("no letters")),
-            node: None,
-            user: None,
-        };
+        let events = &mut Events::new(EventClasses::NONE);
+        let context = WriteContext::new(node.clock, Version(1), &mut rng, events);
         let command = resolve(Args::new(args)).expect("there is EVAL");
         write(&mut node.state, context, command, Args::new(args), &mut Reply::new(Protocol::Resp3));
         rng.next_u64()

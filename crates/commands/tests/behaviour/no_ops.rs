@@ -53,17 +53,9 @@ fn no_op(node: &Node, request: &[&str]) -> Option<Bytes> {
 fn no_op_with(node: &Node, request: &[&[u8]], seed: u64, ahead: i64) -> Option<Bytes> {
     let (args, now, mut reply) = (Args::new(request), node.clock, Reply::new(node.protocol));
     let read = Read {
-        state: &node.state,
-        db: DbIndex::ZERO,
-        now,
         reply_time: ReplyTime::new(Millis(now.0 + ahead), now),
         seed,
-        node: None,
-        lookups: None,
-        user: None,
-        memory_limit: None,
-        used: None,
-        accesses: None,
+        ..Read::new(&node.state, DbIndex::ZERO, now)
     };
     let is_no_op = try_no_op(&read, resolve(args).expect("a command"), args, &mut reply);
     assert_eq!(reply.as_bytes().is_empty(), !is_no_op);

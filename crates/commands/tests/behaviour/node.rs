@@ -38,16 +38,8 @@ impl Node {
         match resolve(args) {
             Err(error) => reply.error(&error.to_string()),
             Ok(command) => {
-                let context = WriteContext {
-                    db: DbIndex::ZERO,
-                    now: self.clock,
-                    version: Version(self.index),
-                    rng: &mut Rng::from_u64(self.index),
-                    bytes_max: usize::MAX,
-                    events: &mut events,
-                    node: None,
-                    user: None,
-                };
+                let rng = &mut Rng::from_u64(self.index);
+                let context = WriteContext::new(self.clock, Version(self.index), rng, &mut events);
                 write(&mut self.state, context, command, args, &mut reply);
             }
         }

@@ -76,8 +76,7 @@ impl Machine {
         let words: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
         let Ok(command) = resolve(Args::new(&words)) else { return Vec::new() };
         let Machine { state, version, rng, events } = self;
-        let (db, now, version, bytes_max) = (DbIndex::ZERO, state.clock, *version, usize::MAX);
-        let context = WriteContext { db, now, version, rng, bytes_max, events, node: None, user: None };
+        let context = WriteContext::new(state.clock, *version, rng, events);
         let wait = may_wait.then_some(BlockContext { node: 1, incarnation: 1, deadline: None });
         let mut reply = Reply::new(Protocol::Resp2);
         write_or_block(state, context, wait, command, Args::new(&words), &mut reply);

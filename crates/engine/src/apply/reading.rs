@@ -86,19 +86,8 @@ impl ReadContext<'_> {
         let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&context.stats.lookups));
         let shown = ReplyTime::new(self.shown, now);
         let memory_limit = context.memory.limit();
-        let read = Read {
-            state,
-            db,
-            now,
-            reply_time: shown,
-            seed,
-            node,
-            lookups,
-            user,
-            memory_limit,
-            used: None,
-            accesses: None,
-        };
+        let read =
+            Read { reply_time: shown, seed, node, lookups, user, memory_limit, ..Read::new(state, db, now) };
         let may_be_large =
             !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
         let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;

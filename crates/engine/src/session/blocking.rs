@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, Read, ReplyTime, Ticket, UNBLOCKED, Unblock};
+use quorate_commands::{Args, Command, Error, Read, Ticket, UNBLOCKED, Unblock};
 use quorate_keyspace::Millis;
 use quorate_resp::{Protocol, Request};
 use tokio::sync::oneshot;
@@ -247,20 +247,7 @@ impl<B: Backend> Session<B> {
         let reader = self.backend.wait_for(self.db, keys.iter().copied());
         let resolved = self.backend.with_state(|state| {
             let (db, now, seed) = (self.db, now.max(state.clock), self.seed);
-            let shown = ReplyTime::new(now, now);
-            let read = Read {
-                state,
-                db,
-                now,
-                reply_time: shown,
-                seed,
-                node: None,
-                lookups: None,
-                user: None,
-                memory_limit: None,
-                used: None,
-                accesses: None,
-            };
+            let read = Read { seed, ..Read::new(state, db, now) };
             quorate_commands::resolve_last_ids(&read, Args::new(&args))
         });
         let request = resolved.as_ref().unwrap_or(request);

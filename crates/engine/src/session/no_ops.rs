@@ -137,17 +137,11 @@ impl<B: Backend> Session<B> {
                 }
                 *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
                 let read = Read {
-                    state,
-                    db: *db,
-                    now,
                     reply_time: ReplyTime::new(shown, now),
                     seed: *seed,
                     node: call.as_ref().map(|call| call as &dyn LocalNode),
-                    lookups: None,
                     user: user.flatten().map(|user| &**user),
-                    memory_limit: None,
-                    used: None,
-                    accesses: None,
+                    ..Read::new(state, *db, now)
                 };
                 let (args, start): (ArgList<'_>, _) = (request.args().collect(), reply.len());
                 reply.set_protocol(style.protocol);

@@ -11,7 +11,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_commands::rdb::{self, LoadOptions};
 use quorate_commands::{Args, EventClasses, Events, Route, State, WriteContext, resolve, write};
-use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+use quorate_keyspace::{Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
 use crate::connection::request_name;
@@ -212,16 +212,8 @@ impl<'a> Check<'a> {
             return None;
         }
         let (now, version) = (Millis(1), Version(1));
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now,
-            version,
-            rng: &mut Rng::from_u64(0),
-            bytes_max: usize::MAX,
-            events: &mut Events::new(EventClasses::default()),
-            node: None,
-            user: None,
-        };
+        let (rng, events) = (&mut Rng::from_u64(0), &mut Events::new(EventClasses::default()));
+        let context = WriteContext::new(now, version, rng, events);
         let mut reply = Reply::new(Protocol::Resp2);
         write(&mut self.scratch, context, command, Args::new(args), &mut reply);
         self.scratch.keyspace.flush_all(now, version);

@@ -83,8 +83,7 @@ impl SnapshotStore {
 
 /// Reads the holds. No data depends on them, so an unreadable file does not stop the node.
 pub(super) fn load(disk: &dyn Disk) -> Vec<Hold> {
-    let bytes = disk.open(PATH).and_then(|file| disk::read_all(file.as_ref()));
-    let stored = bytes
+    let stored = disk::read(disk, PATH)
         .map_err(|error| Error::io("read", PATH, error))
         .and_then(|bytes| codec::decode::<Vec<(u64, i64)>>(KIND, &bytes, PATH));
     match stored {

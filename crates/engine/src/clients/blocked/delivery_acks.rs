@@ -185,7 +185,7 @@ mod tests {
     use quorate_commands::{
         Args, BlockContext, EventClasses, Events, State, WriteContext, resolve, write_or_block,
     };
-    use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+    use quorate_keyspace::{Millis, Rng, Seed, Version};
     use quorate_raft::NodeId;
     use quorate_resp::{Protocol, Reply};
 
@@ -199,16 +199,8 @@ mod tests {
         let mut state = State::new(Seed([3; 16]));
         for (version, line) in tickets.flat_map(|ticket| [(ticket, "RPUSH k x"), (ticket, "BLPOP k 1")]) {
             let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let context = WriteContext {
-                db: DbIndex::ZERO,
-                now: Millis(5),
-                version: Version(version),
-                rng: &mut Rng::from_u64(1),
-                bytes_max: usize::MAX,
-                events: &mut Events::new(EventClasses::default()),
-                node: None,
-                user: None,
-            };
+            let (rng, events) = (&mut Rng::from_u64(1), &mut Events::new(EventClasses::default()));
+            let context = WriteContext::new(Millis(5), Version(version), rng, events);
             let wait = BlockContext { node: 3, incarnation: 2, deadline: None };
             let command = resolve(Args::new(&args)).expect("a command that there is");
             let reply = &mut Reply::new(Protocol::Resp2);
