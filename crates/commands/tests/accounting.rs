@@ -5,8 +5,10 @@
 
 use quorate_conformance::measured::Measured;
 
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+use self::allocator::held_bytes;
+
+#[path = "support/allocator.rs"]
+mod allocator;
 
 /// Keys of each small kind; `QUORATE_LONG` takes ten times as many.
 const KEYS: usize = 2_000;
@@ -15,23 +17,16 @@ const ELEMENTS_PER_KEY: usize = 4;
 /// The allowed relative error.
 const TOLERANCE: f64 = 0.1;
 
-/// The bytes that this thread has allocated and not freed, rounded up as the allocator does.
-fn allocated_bytes() -> i64 {
-    let allocated = tikv_jemalloc_ctl::thread::allocatedp::read().expect("the allocator counts").get();
-    let freed = tikv_jemalloc_ctl::thread::deallocatedp::read().expect("the allocator counts").get();
-    allocated.wrapping_sub(freed) as i64
-}
-
 /// Runs one request per unit, and returns the allocated and the accounted bytes.
 fn measure(units: usize, request: &dyn Fn(usize) -> String) -> (i64, usize) {
     let mut node = Measured::new();
     // Exclude one-time allocations.
     node.run_line("SET warm up");
     node.run_line("DEL warm");
-    let (before, accounted_before) = (allocated_bytes(), node.state.keyspace.memory_bytes());
+    let (before, accounted_before) = (held_bytes(), node.state.keyspace.memory_bytes());
     (0..units).for_each(|n| node.run_line(&request(n)));
     drop(node.state.keyspace.take_garbage());
-    (allocated_bytes() - before, node.state.keyspace.memory_bytes() - accounted_before)
+    (held_bytes() - before, node.state.keyspace.memory_bytes() - accounted_before)
 }
 
 fn five(n: usize, element: impl Fn(usize) -> String) -> String {

@@ -6,10 +6,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_commands::State;
 use quorate_conformance::measured::Measured;
 use quorate_keyspace::{DbIndex, JournalCharge, Rng, Value, Version};
-use tikv_jemalloc_ctl::{Access, AsName, opt, thread};
+use tikv_jemalloc_ctl::{Access, AsName, opt};
 
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+use self::allocator::held_bytes;
+
+#[path = "support/allocator.rs"]
+mod allocator;
 
 const MIB: usize = 1 << 20;
 const KEYS: u64 = 100_000;
@@ -19,12 +21,6 @@ const STRING_BYTES: usize = 64 * MIB;
 fn take_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The bytes that this thread has allocated and not freed.
-fn held_bytes() -> i64 {
-    let allocated = thread::allocatedp::read().expect("the allocator counts").get();
-    allocated.wrapping_sub(thread::deallocatedp::read().expect("the allocator counts").get()) as i64
 }
 
 /// Overwrites random keys while a snapshot is encoded. Returns the peak of the extra memory, in percent of the data.

@@ -108,27 +108,19 @@ impl Redis {
         redis.events("");
         redis.requests.run(&["flushall"]);
         // Reset the settings that earlier scripts may have changed.
-        let defaults = [
-            "save",
-            "",
-            "maxmemory",
-            "0",
-            "hash-max-listpack-entries",
-            "512",
-            "hash-max-listpack-value",
-            "64",
-            "zset-max-listpack-entries",
-            "128",
-            "zset-max-listpack-value",
-            "64",
-            "hll-sparse-max-bytes",
-            "3000",
-            "stream-node-max-entries",
-            "100",
-            "stream-node-max-bytes",
-            "4096",
-        ];
-        redis.requests.run(&[&["config", "set"], &defaults[..]].concat());
+        for (name, default) in [
+            ("save", ""),
+            ("maxmemory", "0"),
+            ("hash-max-listpack-entries", "512"),
+            ("hash-max-listpack-value", "64"),
+            ("zset-max-listpack-entries", "128"),
+            ("zset-max-listpack-value", "64"),
+            ("hll-sparse-max-bytes", "3000"),
+            ("stream-node-max-entries", "100"),
+            ("stream-node-max-bytes", "4096"),
+        ] {
+            redis.requests.run(&["config", "set", name, default]);
+        }
         redis.events.run(&["psubscribe", "__keyevent@*__:*"]);
         redis
     }

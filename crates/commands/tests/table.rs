@@ -197,10 +197,8 @@ fn commands_that_scale_with_their_values_are_unbounded() {
 /// Dapr stores its state with JSON commands unless it gets this error (decision 0050).
 #[test]
 fn json_get_is_an_unknown_command() {
-    for args in [&[&b"JSON.GET"[..]][..], &[b"JSON.GET", b"key"]] {
-        let error = quorate_commands::resolve(quorate_commands::Args::new(args))
-            .map(drop)
-            .expect_err("no such command");
-        assert!(error.to_string().starts_with("ERR unknown command"), "{error}");
+    for line in ["JSON.GET", "JSON.GET key"] {
+        let error = resolved(line).expect_err("no such command");
+        assert!(error.starts_with("ERR unknown command"), "{error}");
     }
 }

@@ -6,16 +6,13 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use quorate_storage::{
-    DataDir, DataDirOptions, Error, Executor, Identity, LedgerCheck, NodeId, RealDisk, disk::sim::SimDisk,
+    DataDir, DataDirOptions, Error, Identity, LedgerCheck, NodeId, RealDisk, disk::sim::SimDisk,
 };
 use support::*;
 
-fn options() -> DataDirOptions {
-    DataDirOptions { log: small(), ..DataDirOptions::new(NodeId(7)) }
-}
-
 fn open(root: &Path) -> Result<DataDir, Error> {
-    DataDir::open(Arc::new(RealDisk::new(root).unwrap()), options())
+    let options = DataDirOptions { log: small(), ..DataDirOptions::new(NodeId(7)) };
+    DataDir::open(Arc::new(RealDisk::new(root).unwrap()), options)
 }
 
 fn copy_dir(from: &Path, to: &Path) {
@@ -53,8 +50,7 @@ fn only_one_process_can_open_a_data_directory() {
     drop(dir);
     open(root.path()).unwrap();
     let disk = SimDisk::new(1);
-    let sim =
-        || DataDir::open(Arc::new(disk.clone()), DataDirOptions { executor: Executor::Inline, ..options() });
+    let sim = || open_sim_dir(&disk, 7);
     let dir = sim().unwrap();
     assert!(matches!(sim(), Err(Error::Locked { .. })));
     disk.restart();
@@ -65,10 +61,7 @@ fn only_one_process_can_open_a_data_directory() {
 #[test]
 fn incarnations_only_go_up_and_identities_do_not_mix() {
     let disk = SimDisk::new(3);
-    let sim = |node| {
-        let options = DataDirOptions { executor: Executor::Inline, node_id: NodeId(node), ..options() };
-        DataDir::open(Arc::new(disk.clone()), options)
-    };
+    let sim = |node| open_sim_dir(&disk, node);
     let mut last = 0;
     for round in 0..30 {
         disk.cut_power_after(round);
@@ -98,10 +91,7 @@ fn incarnations_only_go_up_and_identities_do_not_mix() {
 #[test]
 fn a_directory_without_a_cluster_takes_another_node_id() {
     let disk = SimDisk::new(1);
-    let open = |node| {
-        let options = DataDirOptions { executor: Executor::Inline, node_id: NodeId(node), ..options() };
-        DataDir::open(Arc::new(disk.clone()), options)
-    };
+    let open = |node| open_sim_dir(&disk, node);
     // The identity takes four changes; the power goes in the middle of the log's first segment.
     disk.cut_power_after(5);
     assert!(open(4).is_err());
@@ -122,11 +112,7 @@ fn a_power_cut_during_quarantine_is_recoverable() {
     for seed in 0..4 {
         for changes in 0.. {
             let disk = SimDisk::new(seed);
-            let open = |node| {
-                let options =
-                    DataDirOptions { executor: Executor::Inline, node_id: NodeId(node), ..options() };
-                DataDir::open(Arc::new(disk.clone()), options)
-            };
+            let open = |node| open_sim_dir(&disk, node);
             let mut dir = open(7).unwrap();
             dir.set_cluster_id(5).unwrap();
             append(&dir.log, entries(1, 0..300)).unwrap();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_storage::{
-    DataDir, DataDirOptions, Error, Executor, NodeId, SnapshotStore,
+    Error, NodeId, SnapshotStore,
     disk::{Disk, sim::SimDisk},
 };
 use support::*;
@@ -58,11 +58,7 @@ fn snapshot() {
 
 #[test]
 fn identity() {
-    let open = |disk: &SimDisk| {
-        let options =
-            DataDirOptions { executor: Executor::Inline, log: small(), ..DataDirOptions::new(NodeId(3)) };
-        DataDir::open(Arc::new(disk.clone()), options).unwrap()
-    };
+    let open = |disk: &SimDisk| open_sim_dir(disk, 3).unwrap();
     let disk = SimDisk::new(1);
     open(&disk).set_cluster_id(0x0123_4567_89ab_cdef_0011_2233_4455_6677).unwrap();
     let golden = kept::check_file("tests/fixtures/v1/identity", &disk.content("identity").unwrap());

@@ -50,8 +50,7 @@ fn check_appends_are_readable_at_once_and_after_reopening(subject: &Subject) {
     let (log, _) = subject.open();
     let mut waits = Vec::new();
     for start in (0..100).step_by(10) {
-        let (done, wait) = waiter();
-        log.append(entries(1, start..start + 10), done);
+        let wait = submit(&log, entries(1, start..start + 10));
         assert_eq!(log.state().last, Some(id(1, start + 9)));
         assert_eq!(log.read(start..start + 10, usize::MAX).unwrap(), entries(1, start..start + 10));
         waits.push(wait);

@@ -146,13 +146,11 @@ fn corruption_is_remembered_until_the_log_has_the_entry_again() {
     drop(dir);
     assert!(disk.corrupt(&path, range.end - 16, 1));
     let image = disk.image();
-    let options =
-        || DataDirOptions { log: small(), executor: Executor::Inline, ..DataDirOptions::new(NodeId(1)) };
     // Cut the power at each step of the recovery that finds it.
     for changes in 0..20 {
         disk.restore_image(&image);
         disk.cut_power_after(changes);
-        drop(DataDir::open(Arc::new(disk.clone()), options()));
+        drop(open_sim_dir(&disk, 1));
         disk.restart();
         assert_eq!(open_dir(&disk).corrupt_tail.and_then(|tail| tail.last), Some(id(TERM, 4)), "{changes}");
     }

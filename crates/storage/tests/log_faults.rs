@@ -36,9 +36,7 @@ fn check_poisons(operation: Operation) {
     // A committed position that cannot be saved any more must not keep the log from closing.
     log.save_committed(id(1, 2));
     assert!(matches!(log.close(), Err(Error::Poisoned { .. })));
-    drop(log);
-    disk.restart();
-    let (log, recovered) = open_sim(&disk, small()).unwrap();
+    let (log, recovered) = reboot(log, &disk, small()).unwrap();
     assert!(next_index(&recovered) >= 3, "what was acknowledged is there");
     assert_eq!(read_all(&log), entries(1, 0..next_index(&recovered)));
     append(&log, entries(1, next_index(&recovered)..10)).unwrap();
@@ -61,9 +59,7 @@ fn recovery_fsyncs_the_records_that_it_finds() {
         disk.restart_process();
         let (log, _) = open_sim(&disk, small()).unwrap();
         append(&log, entries(1, 0..3)).unwrap();
-        drop(log);
-        disk.restart();
-        let (log, recovered) = open_sim(&disk, small()).unwrap();
+        let (log, recovered) = reboot(log, &disk, small()).unwrap();
         assert_eq!(next_index(&recovered), 3, "seed {seed}");
         disk.fail(Operation::Sync, 0, io::ErrorKind::Other);
         append(&log, entries(1, 3..30)).unwrap_err();
@@ -72,9 +68,7 @@ fn recovery_fsyncs_the_records_that_it_finds() {
         let (log, recovered) = open_sim(&disk, small()).unwrap();
         assert_eq!(next_index(&recovered), 30);
         append(&log, entries(1, 30..31)).unwrap();
-        drop(log);
-        disk.restart();
-        let (log, _) = open_sim(&disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let (log, _) = reboot(log, &disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(read_all(&log), entries(1, 0..31), "seed {seed}");
     }
 }
@@ -92,8 +86,7 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
     assert!(matches!(log.close(), Err(Error::Poisoned { .. })));
 
     // A panic in a completion callback also poisons the log.
-    let disk = Arc::new(SimDisk::new(1));
-    let (log, _) = Log::open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let log = open_threaded(&SimDisk::new(1), small());
     log.append(entries(1, 0..3), |_| panic!("for the test"));
     // The first vote may share the entries' commit group, and then succeeds.
     let error =
@@ -101,13 +94,11 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
     assert!(matches!(*error, Error::Poisoned { .. }));
 
     // The other callbacks of the same commit group still run.
-    let disk = Arc::new(SimDisk::new(1));
-    let (log, _) = Log::open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let log = open_threaded(&SimDisk::new(1), small());
     let (go, wait) = std::sync::mpsc::channel::<()>();
     log.append(entries(1, 0..1), move |_| wait.recv().expect("the others are queued"));
     log.append(entries(1, 1..2), |_| panic!("for the test"));
-    let (done, outcome) = waiter();
-    log.append(entries(1, 2..3), done);
+    let outcome = submit(&log, entries(1, 2..3));
     go.send(()).expect("the writer waits");
     outcome().expect("it is written");
 }
@@ -115,15 +106,12 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
 #[test]
 fn queued_operations_behind_a_failure_fail_with_it() {
     let disk = SimDisk::new(1);
-    let (log, _) =
-        Log::open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let log = open_threaded(&disk, small());
     append(&log, entries(1, 0..1)).unwrap();
     disk.fail(Operation::Append, 3, io::ErrorKind::Other);
     let mut waits = Vec::new();
     for index in 1..200 {
-        let (done, wait) = waiter();
-        log.append(entries(1, index..index + 1), done);
-        waits.push(wait);
+        waits.push(submit(&log, entries(1, index..index + 1)));
         std::thread::yield_now();
     }
     let outcomes: Vec<bool> = waits.into_iter().map(|wait| wait().is_ok()).collect();
@@ -137,8 +125,7 @@ fn a_failed_preallocation_is_retried_on_demand() {
     let disk = SimDisk::new(1);
     // The first segment takes three directory operations. Fail the first one of the second segment.
     disk.fail(Operation::Name, 3, io::ErrorKind::Other);
-    let (log, _) =
-        Log::open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
+    let log = open_threaded(&disk, small());
     for index in 0..100 {
         append(&log, entries(1, index..index + 1)).unwrap();
     }
@@ -179,9 +166,7 @@ fn a_full_disk_rejects_appends_and_recovers() {
     disk.set_capacity(None);
     append(&log, entries(1, healed..healed + 100)).unwrap();
     assert!(!log.state().disk_full);
-    drop(log);
-    disk.restart();
-    let (log, recovered) = open_sim(&disk, options).unwrap();
+    let (log, recovered) = reboot(log, &disk, options).unwrap();
     assert_eq!(recovered.state.vote, Some(vote(5)));
     assert_eq!(log.state().last, Some(id(1, healed + 99)));
     assert_eq!(read_all(&log), entries(1, end - 9..healed + 100));
@@ -202,9 +187,7 @@ fn a_disk_full_error_within_a_segment_is_recoverable() {
         save_vote(&log, vote(2)).unwrap();
         append(&log, entries(2, 3..5)).unwrap();
         assert!(!log.state().disk_full);
-        drop(log);
-        disk.restart();
-        let (log, recovered) = open_sim(&disk, small()).unwrap();
+        let (log, recovered) = reboot(log, &disk, small()).unwrap();
         assert_eq!(recovered.state.vote, Some(vote(2)));
         assert_eq!(read_all(&log), [entries(1, 0..3), entries(2, 3..5)].concat());
     }
@@ -214,15 +197,14 @@ fn a_disk_full_error_within_a_segment_is_recoverable() {
 fn a_full_disk_fails_everything_queued_behind_in_order() {
     let disk = SimDisk::new(1);
     let options = LogOptions { recycled_segments_max: 0, commit_group_bytes_max: 1, ..small() };
-    let (log, _) =
-        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    let log = open_threaded(&disk, options);
     append(&log, entries(1, 0..1)).unwrap();
     disk.set_capacity(Some(disk.used_bytes()));
     let mut waits = Vec::new();
     for index in 1..400 {
-        let (done, wait) = waiter();
         // After a rejected append, its index is the next one again.
         let next = log.state().last.map_or(0, |last| last.index + 1);
+        let (done, wait) = waiter();
         log.append(entries(1, next..next + 1), done);
         waits.push(wait);
         if index % 50 == 0 {
@@ -245,21 +227,33 @@ fn a_full_disk_fails_everything_queued_behind_in_order() {
     assert_eq!(read_all(&log), entries(1, 0..last + 20));
 }
 
-#[test]
-fn appends_can_wait_for_free_space() {
-    let disk = SimDisk::new(1);
-    let options = LogOptions { when_full: WhenFull::Wait, ..small() };
-    let (log, _) =
-        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
-    append(&log, entries(1, 0..1)).unwrap();
-    disk.set_capacity(Some(disk.used_bytes()));
-    let (done, wait) = waiter();
-    log.append(entries(1, 1..600), done);
+fn wait_until_full(log: &Log) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !log.state().disk_full {
         assert!(Instant::now() < deadline, "the log notices that the disk is full");
         std::thread::yield_now();
     }
+}
+
+/// A log of 400 entries on a full disk, whose appends wait for space.
+fn log_on_full_disk(disk: &SimDisk) -> Log {
+    let log = open_threaded(disk, LogOptions { when_full: WhenFull::Wait, ..small() });
+    for start in (0..400).step_by(20) {
+        append(&log, entries(1, start..start + 20)).unwrap();
+    }
+    disk.set_capacity(Some(disk.used_bytes()));
+    log
+}
+
+#[test]
+fn appends_can_wait_for_free_space() {
+    let disk = SimDisk::new(1);
+    let options = LogOptions { when_full: WhenFull::Wait, ..small() };
+    let log = open_threaded(&disk, options);
+    append(&log, entries(1, 0..1)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes()));
+    let wait = submit(&log, entries(1, 1..600));
+    wait_until_full(&log);
     assert_eq!(log.read(1..600, usize::MAX).unwrap(), entries(1, 1..600), "what waits is readable");
     assert_eq!(log.state().durable, Some(id(1, 0)), "and not on the disk");
     disk.set_capacity(None);
@@ -271,64 +265,33 @@ fn appends_can_wait_for_free_space() {
 #[test]
 fn a_purge_frees_space_for_waiting_appends() {
     let disk = SimDisk::new(1);
-    let options = LogOptions { when_full: WhenFull::Wait, ..small() };
-    let (log, _) =
-        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
-    for start in (0..400).step_by(20) {
-        append(&log, entries(1, start..start + 20)).unwrap();
-    }
-    disk.set_capacity(Some(disk.used_bytes()));
-    let mut waits = Vec::new();
-    for start in (400..520).step_by(30) {
-        let (done, wait) = waiter();
-        log.append(entries(1, start..start + 30), done);
-        waits.push(wait);
-    }
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !log.state().disk_full {
-        assert!(Instant::now() < deadline, "the log notices that the disk is full");
-        std::thread::yield_now();
-    }
+    let log = log_on_full_disk(&disk);
+    let waits = [400, 430, 460, 490].map(|start| submit(&log, entries(1, start..start + 30)));
+    wait_until_full(&log);
     purge(&log, id(1, 380)).unwrap();
     for wait in waits {
         wait().expect("there is room now");
     }
     assert_eq!(read_all(&log), entries(1, 381..520));
     log.close().unwrap();
-    drop(log);
-    disk.restart();
-    assert_eq!(read_all(&open_sim(&disk, small()).unwrap().0), entries(1, 381..520));
-}
-
-/// A log of 400 entries on a full disk, and the outcome of an append of 120 more that waits for space.
-fn log_that_waits(disk: &SimDisk) -> (Log, impl FnOnce() -> support::Outcome) {
-    let options = LogOptions { when_full: WhenFull::Wait, ..small() };
-    let (log, _) =
-        Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
-    for start in (0..400).step_by(20) {
-        append(&log, entries(1, start..start + 20)).unwrap();
-    }
-    disk.set_capacity(Some(disk.used_bytes()));
-    let (done, wait) = waiter();
-    log.append(entries(1, 400..520), done);
-    (log, wait)
+    assert_eq!(read_all(&reboot(log, &disk, small()).unwrap().0), entries(1, 381..520));
 }
 
 #[test]
 fn a_purge_that_covers_waiting_appends_frees_space_for_them() {
     let disk = SimDisk::new(1);
-    let (log, wait) = log_that_waits(&disk);
+    let log = log_on_full_disk(&disk);
+    let wait = submit(&log, entries(1, 400..520));
     purge(&log, id(1, 450)).unwrap();
     wait().expect("there is space now");
-    drop(log);
-    disk.restart();
-    assert_eq!(read_all(&open_sim(&disk, small()).unwrap().0), entries(1, 451..520));
+    assert_eq!(read_all(&reboot(log, &disk, small()).unwrap().0), entries(1, 451..520));
 }
 
 #[test]
 fn votes_overtake_waiting_appends_and_may_use_the_reserve() {
     let disk = SimDisk::new(1);
-    let (log, _wait) = log_that_waits(&disk);
+    let log = log_on_full_disk(&disk);
+    log.append(entries(1, 400..520), |_| {});
     log.reserve(u64::MAX).unwrap();
     disk.set_capacity(None);
     // More than the allocated segments hold.
@@ -337,9 +300,7 @@ fn votes_overtake_waiting_appends_and_may_use_the_reserve() {
     }
     assert_eq!((log.state().durable, log.state().overtaking_votes), (Some(id(1, 399)), 398));
     disk.cut_power();
-    drop(log);
-    disk.restart();
-    let (log, recovered) = open_sim(&disk, small()).unwrap();
+    let (log, recovered) = reboot(log, &disk, small()).unwrap();
     assert_eq!((recovered.state.vote, read_all(&log)), (Some(vote(399)), entries(1, 0..400)));
 }
 
@@ -542,11 +503,7 @@ fn one_write_and_one_fsync_per_commit_group() {
 #[test]
 #[should_panic(expected = "the vote went back")]
 fn a_vote_for_an_earlier_term_is_never_written() {
-    let options = quorate_storage::DataDirOptions {
-        executor: Executor::Inline,
-        ..quorate_storage::DataDirOptions::new(quorate_storage::NodeId(1))
-    };
-    let directory = quorate_storage::DataDir::open(Arc::new(SimDisk::new(1)), options).unwrap();
+    let directory = open_sim_dir(&SimDisk::new(1), 1).unwrap();
     save_vote(&directory.log, vote(4)).unwrap();
     // This call panics.
     let _ = save_vote(&directory.log, vote(3));

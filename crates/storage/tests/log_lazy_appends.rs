@@ -2,17 +2,13 @@
 
 mod support;
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Instant,
-};
+use std::{sync::atomic::Ordering::Relaxed, time::Instant};
 
-use quorate_storage::{Executor, Log, LogEngineKind, LogOptions, disk::sim::SimDisk};
+use quorate_storage::{Log, LogOptions, disk::sim::SimDisk};
 use support::*;
 
 fn open(disk: &SimDisk) -> Log {
-    let (disk, options) = (Arc::new(disk.clone()), LogOptions { segment_bytes: 1 << 20, ..small() });
-    Log::open(disk, options, LogEngineKind::Segments, Executor::Thread).expect("the log opens").0
+    open_threaded(disk, LogOptions { segment_bytes: 1 << 20, ..small() })
 }
 
 #[test]

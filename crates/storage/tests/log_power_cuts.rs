@@ -185,9 +185,7 @@ fn a_segment_that_stays_empty_does_not_end_the_log() {
         append(&log, vec![entry(1, next + 1)]).unwrap();
         let (mut expected, segments) = (read_all(&log), disk.image());
         empty_segments += usize::from(next == 1 && segments.contains_key("log/0000000000000003.log"));
-        drop(log);
-        disk.restart();
-        let (log, _) = open_sim(&disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let (log, _) = reboot(log, &disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(read_all(&log), expected, "seed {seed}");
         // A crash undoes the deletion of the purged segments, but for the first.
         purge(&log, id(1, next - 1)).unwrap();
@@ -209,29 +207,19 @@ fn a_segment_that_stays_empty_does_not_end_the_log() {
 fn queued_operations_survive_as_a_prefix() {
     for seed in 0..60 {
         let disk = SimDisk::new(seed);
-        let (log, _) = Log::open(
-            std::sync::Arc::new(disk.clone()),
-            small(),
-            quorate_storage::LogEngineKind::Segments,
-            quorate_storage::Executor::Thread,
-        )
-        .unwrap();
+        let log = open_threaded(&disk, small());
         disk.cut_power_after(20 + seed);
         let mut waits = Vec::new();
         let mut next = 0;
         while !disk.is_powered_off() && next < 3_000 {
-            let (done, wait) = waiter();
-            log.append(entries(1, next..next + 3), done);
-            waits.push((next + 3, wait));
+            waits.push((next + 3, submit(&log, entries(1, next..next + 3))));
             next += 3;
         }
         let outcomes: Vec<(u64, bool)> = waits.into_iter().map(|(end, wait)| (end, wait().is_ok())).collect();
         let acknowledged = outcomes.iter().filter(|(_, ok)| *ok).map(|(end, _)| *end).max().unwrap_or(0);
         assert!(outcomes.iter().all(|(end, ok)| *ok == (*end <= acknowledged)), "seed {seed}: order");
-        drop(log);
-        disk.restart();
         let (log, recovered) =
-            open_sim(&disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+            reboot(log, &disk, small()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let found = read_all(&log);
         assert!(found.len() as u64 >= acknowledged, "seed {seed}: {} of {acknowledged}", found.len());
         assert_eq!(found, entries(1, 0..next_index(&recovered)), "seed {seed}");
@@ -252,15 +240,11 @@ fn a_committed_position_does_not_outlive_its_entry() {
         queue.save_committed(id(1, 14));
         power.cut_power_after(2);
     });
-    drop(log);
-    disk.restart();
-    let (log, recovered) = open_sim(&disk, small()).unwrap();
+    let (log, recovered) = reboot(log, &disk, small()).unwrap();
     assert_eq!(recovered.state.last, Some(id(1, 9)));
     assert_eq!(recovered.state.committed, None, "what is not in the log cannot be applied");
     append(&log, entries(1, 10..15)).unwrap();
     log.save_committed(id(1, 12));
     log.close().unwrap();
-    drop(log);
-    disk.restart();
-    assert_eq!(open_sim(&disk, small()).unwrap().1.state.committed, Some(id(1, 12)));
+    assert_eq!(reboot(log, &disk, small()).unwrap().1.state.committed, Some(id(1, 12)));
 }

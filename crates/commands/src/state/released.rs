@@ -99,19 +99,17 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
     state.deliveries.add_samples();
     check(&state, "fixtures/v2/state-head.txt");
 
-    let code = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
-    let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V2), code);
-    state.scripts.add_library(library.expect("a good library"));
+    let add_library = |state: &mut State, level: u32, name: &str, function: &str| {
+        let code =
+            format!("#!lua name={name}\nredis.register_function('{function}', function() return 1 end)");
+        let library = quorate_script::load_library(runtime(level), code.as_bytes());
+        state.scripts.add_library(library.expect("a good library"));
+    };
+    add_library(&mut state, State::SCRIPT_RUNTIME_V2, "lib", "f");
     check(&state, "fixtures/v3/state-head.txt");
-
-    let code = b"#!lua name=sorted\nredis.register_function('g', function() return 1 end)";
-    let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V3), code);
-    state.scripts.add_library(library.expect("a good library"));
+    add_library(&mut state, State::SCRIPT_RUNTIME_V3, "sorted", "g");
     check(&state, "fixtures/v4/state-head.txt");
-
-    let code = b"#!lua name=appended\nredis.register_function('h', function() return 1 end)";
-    let library = quorate_script::load_library(runtime(State::SCRIPT_RUNTIME_V4), code);
-    state.scripts.add_library(library.expect("a good library"));
+    add_library(&mut state, State::SCRIPT_RUNTIME_V4, "appended", "h");
     let script = Script { code: b"return 1"[..].into(), flags: None };
     state.scripts.cache(CacheKind::Evaluated, &quorate_script::sha1_hex(&script.code), Arc::new(script));
     check(&state, "fixtures/v5/state-head.txt");

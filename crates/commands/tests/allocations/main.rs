@@ -4,6 +4,8 @@
 //! [`Shape`]: directly, through `EVAL`, and under a journal. `QUORATE_SEED` selects other requests, and `QUORATE_LONG`
 //! ten times as many.
 
+#[path = "../support/allocator.rs"]
+mod allocator;
 mod shapes;
 
 use std::collections::BTreeMap;
@@ -13,10 +15,8 @@ use quorate_conformance::measured::Measured;
 use quorate_conformance::random::{Generator, Known, Request, WORDS, seeded};
 use quorate_keyspace::{DATABASES, DbIndex, JournalCharge, Keyspace, Version};
 
+use self::allocator::held_bytes;
 use self::shapes::{SHAPES, Shape};
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The growth of the accounted size and the real growth are within this factor of each other, apart from the slack.
 const GROWTH_FACTOR: f64 = 1.5;
@@ -32,14 +32,6 @@ const TABLES_BYTES: i64 = 2 * (36 << 10);
 /// The requests that change data, for each command and shape, and how many are drawn to find them.
 const REQUESTS: usize = 2;
 const DRAWS_MAX: usize = 600;
-
-/// The bytes that this thread has allocated and not freed, rounded up as the allocator does.
-fn held_bytes() -> i64 {
-    let allocated = tikv_jemalloc_ctl::thread::allocatedp::read().expect("the allocator counts").get();
-    allocated
-        .wrapping_sub(tikv_jemalloc_ctl::thread::deallocatedp::read().expect("the allocator counts").get())
-        as i64
-}
 
 /// Sizes of a keyspace.
 #[derive(Debug, Clone, Copy)]

@@ -54,6 +54,13 @@ impl Harness {
         Harness { state: State::new(Seed([7; 16])), version: 1 << 20, clients, events: Vec::new() }
     }
 
+    /// A harness in which `client` has run these requests.
+    pub(crate) fn with(client: &str, lines: &[&str]) -> Harness {
+        let mut harness = Harness::new();
+        lines.iter().for_each(|line| drop(harness.run(client, line)));
+        harness
+    }
+
     /// Runs a client's request and serves the ready keys. Returns the reply, which is empty if the client blocked.
     pub(crate) fn run(&mut self, client: &str, line: &str) -> String {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -28,9 +28,7 @@ fn three_hundred_thousand_keys_fit_into_a_script() {
         until at == '0'",
     ] {
         let mut node = Node::new();
-        for i in 0..3000 {
-            node.run(&format!("SET views/products/{i}-20240101120000/0123456789abcdef x"));
-        }
+        node.run_all((0..3000).map(|i| format!("SET views/products/{i}-20240101120000/0123456789abcdef x")));
         let took = eval(&mut node, &format!("{script} return tostring(os.clock())"));
         let seconds: f64 = took.as_str().expect("a text").parse().expect("a number");
         assert!(seconds < 0.01, "{script}: {seconds}");

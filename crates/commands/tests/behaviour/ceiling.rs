@@ -70,9 +70,8 @@ fn a_script_near_the_ceiling_ends_in_the_same_place_whatever_ran_before() {
         if i % 100 == 0 then redis.pcall('SETRANGE', 'k' .. i, 1100000, 'x') redis.call('INCR', 'rounds') end end";
     let run = |before: &'static str| {
         let on_own_thread = move || {
-            let mut node = Node::new();
             // From this level on the script is rolled back, which hides where it has ended.
-            node.state.feature_level = State::SCRIPT_ROLLBACK - 1;
+            let mut node = Node::at_level(State::SCRIPT_ROLLBACK - 1);
             eval(&mut node, before);
             node.run("SCRIPT FLUSH");
             node.state.memory = MemoryCeiling::new(&[128 * MIB], 0);

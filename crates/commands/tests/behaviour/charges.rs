@@ -78,9 +78,7 @@ fn with_large_keys() -> Node {
     fill("SADD set:template", 10_000, |i| format!("e{i}"));
     fill("ZADD zset:template 1 last", 10_000, |i| format!("0 e{i}"));
     fill("MSET", 5000, |i| format!("key:{i} v"));
-    for id in 1..=5000 {
-        node.run(&format!("XADD stream:template {id} f v"));
-    }
+    node.run_all((1..=5000).map(|id| format!("XADD stream:template {id} f v")));
     for line in [
         "XGROUP CREATE stream:template g 0",
         "XREADGROUP GROUP g c STREAMS stream:template >",

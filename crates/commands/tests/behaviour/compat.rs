@@ -58,10 +58,6 @@ const WRITES_OF_VERSION_2: &[&str] = &[
     "HSET plain a 1",
 ];
 
-fn written() -> Node {
-    written_by(WRITES)
-}
-
 fn written_by(lines: &[&str]) -> Node {
     let mut node = Node::new();
     for line in lines {
@@ -72,26 +68,28 @@ fn written_by(lines: &[&str]) -> Node {
     node
 }
 
-/// The fixture's blocks: each with its length in front, four bytes, little-endian.
-fn blocks(mut bytes: &[u8]) -> Vec<Vec<u8>> {
-    let mut blocks = Vec::new();
+/// Compares the node's snapshot with a fixture, and returns the state that the fixture decodes to.
+fn check_snapshot(witness: &Node, fixture: &str) -> State {
+    // Each block has its length in front: four bytes, little-endian.
+    let framed = |block: Vec<u8>| [&(block.len() as u32).to_le_bytes()[..], &block].concat();
+    let fresh: Vec<u8> = witness.state.capture().encode().flat_map(framed).collect();
+    let kept = released::check_file(fixture, &fresh);
+    let (mut bytes, mut blocks) = (&kept[..], Vec::new());
     while let Some((length, rest)) = bytes.split_first_chunk::<4>() {
         let (block, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
-        blocks.push(block.to_vec());
+        blocks.push(block);
         bytes = rest;
     }
     assert!(bytes.is_empty(), "the fixture ends with a block");
-    blocks
+    let state = State::decode(blocks).expect("the released format");
+    assert_eq!(state.digest(), witness.state.digest());
+    state
 }
 
 #[test]
 fn the_first_snapshot_of_every_type_stays_readable() {
-    let witness = written();
-    let framed = |block: Vec<u8>| [&(block.len() as u32).to_le_bytes()[..], &block].concat();
-    let fresh: Vec<u8> = witness.state.capture().encode().flat_map(framed).collect();
-    let kept = blocks(&released::check_file("fixtures/v1/state.snapshot", &fresh));
-    let state = State::decode(&kept).expect("the released format");
-    assert_eq!(state.digest(), witness.state.digest());
+    let witness = written_by(WRITES);
+    let state = check_snapshot(&witness, "fixtures/v1/state.snapshot");
 
     let mut node = Node { state, ..witness };
     for (key, encoding) in [
@@ -123,7 +121,7 @@ fn the_first_snapshot_of_every_type_stays_readable() {
 /// Covers `DUMP`, exports, and the full resync of a Redis replica.
 #[test]
 fn an_rdb_file_of_every_type_is_that_of_the_released_version() {
-    let mut node = written();
+    let mut node = written_by(WRITES);
     let (keyspace, mut file) = (node.state.keyspace.capture(), Vec::new());
     rdb::file::header(&mut file);
     rdb::file::aux("redis-ver", "7.0.0", &mut file);
@@ -150,11 +148,7 @@ fn an_rdb_file_of_every_type_is_that_of_the_released_version() {
 #[test]
 fn hashes_with_field_expiries_stay_readable() {
     let witness = written_by(WRITES_OF_VERSION_2);
-    let framed = |block: Vec<u8>| [&(block.len() as u32).to_le_bytes()[..], &block].concat();
-    let fresh: Vec<u8> = witness.state.capture().encode().flat_map(framed).collect();
-    let kept = blocks(&released::check_file("fixtures/v2/state.snapshot", &fresh));
-    let state = State::decode(&kept).expect("the released format");
-    assert_eq!(state.digest(), witness.state.digest());
+    let state = check_snapshot(&witness, "fixtures/v2/state.snapshot");
 
     let (keyspace, mut file) = (witness.state.keyspace.capture(), Vec::new());
     assert!(keyspace.has_expiring_fields());

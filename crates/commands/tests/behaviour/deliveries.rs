@@ -20,11 +20,8 @@ impl Harness {
         });
     }
 
-    /// Runs `setup` and `pop`, puts the delivery back, and checks that `probes` reply as before the pop.
-    fn check_put_back(&mut self, setup: &[&str], pop: &str, probes: &[&str]) {
-        for request in setup {
-            self.run("", request);
-        }
+    /// Runs `pop`, puts the delivery back, and checks that `probes` reply as before the pop.
+    fn check_put_back(&mut self, pop: &str, probes: &[&str]) {
         let look = |bench: &mut Harness| probes.iter().map(|look| bench.run("", look)).collect::<Vec<_>>();
         let was = look(self);
         let reply = self.run("gone", pop);
@@ -58,16 +55,16 @@ fn undelivered_data_is_put_back_in_place() {
         "BLMOVE k k LEFT RIGHT 0",
         "BRPOPLPUSH k d 0",
     ] {
-        Harness::new().check_put_back(list, takes, looks);
+        Harness::with("", list).check_put_back(takes, looks);
     }
     for takes in ["BLPOP k 0", "BLMOVE k d RIGHT LEFT 0"] {
-        Harness::new().check_put_back(&["RPUSH k one", "PEXPIRE k 100000"], takes, looks);
+        Harness::with("", &["RPUSH k one", "PEXPIRE k 100000"]).check_put_back(takes, looks);
     }
     let set = &["ZADD k 1 a 2 b 3 c", "PEXPIRE k 100000"][..];
     let looks = &["ZRANGE k 0 -1 WITHSCORES", "PTTL k"][..];
     for takes in ["BZPOPMIN k 0", "BZPOPMAX none k 0", "BZMPOP 0 1 k MIN COUNT 2", "BZMPOP 0 1 k MAX COUNT 9"]
     {
-        Harness::new().check_put_back(set, takes, looks);
+        Harness::with("", set).check_put_back(takes, looks);
     }
     let streams = &[
         "XADD s 1-1 f v",
@@ -84,7 +81,7 @@ fn undelivered_data_is_put_back_in_place() {
         "XREADGROUP GROUP g c COUNT 1 BLOCK 9 STREAMS s >",
         "XREADGROUP GROUP g c NOACK BLOCK 0 STREAMS t >",
     ] {
-        Harness::new().check_put_back(streams, takes, looks);
+        Harness::with("", streams).check_put_back(takes, looks);
     }
 }
 
@@ -151,18 +148,12 @@ fn putting_back_respects_later_changes() {
         ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "LPUSH d 2 3", "LRANGE k 0 -1", r#"["1"]"#),
         ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "SET k v", "LRANGE d 0 -1", r#"["1"]"#),
     ] {
-        let mut bench = Harness::new();
-        for request in [before, takes, meanwhile] {
-            bench.run("a", request);
-        }
+        let mut bench = Harness::with("a", &[before, takes, meanwhile]);
         bench.put_back(|_| true);
         assert_eq!(bench.run("", look), expected, "{takes}, {meanwhile}");
     }
     // An element does not outlive its key's expiry.
-    let mut bench = Harness::new();
-    for request in ["RPUSH k 1", "PEXPIRE k 50", "BLPOP k 0"] {
-        bench.run("a", request);
-    }
+    let mut bench = Harness::with("a", &["RPUSH k 1", "PEXPIRE k 50", "BLPOP k 0"]);
     bench.state.begin(Millis(51), u32::MAX);
     bench.put_back(|_| true);
     assert_eq!(bench.run("", "EXISTS k"), "(integer) 0");
@@ -175,19 +166,16 @@ fn entries_stay_pending_if_the_group_has_advanced() {
     for meanwhile in
         [&read("other") as &str, "XACK s g 1-1", "XCLAIM s g other 0 1-1", "XGROUP DESTROY s g", "DEL s"]
     {
-        let mut bench = Harness::new();
-        for request in ["XADD s 1-1 f v", "XADD s 2-1 f v", "XGROUP CREATE s g 0", &read("gone"), meanwhile] {
-            bench.run("a", request);
-        }
+        let mut bench = Harness::with(
+            "a",
+            &["XADD s 1-1 f v", "XADD s 2-1 f v", "XGROUP CREATE s g 0", &read("gone"), meanwhile],
+        );
         let pending = bench.run("", "XPENDING s g");
         bench.put_back(|one| one.ticket == Ticket((1 << 20) + 4));
         assert_eq!(bench.run("", "XPENDING s g"), pending, "{meanwhile}");
     }
     // A blocked consumer receives the entries that are put back.
-    let mut bench = Harness::new();
-    for request in ["XADD s 1-1 f v", "XGROUP CREATE s g 0", &read("gone")] {
-        bench.run("a", request);
-    }
+    let mut bench = Harness::with("a", &["XADD s 1-1 f v", "XGROUP CREATE s g 0", &read("gone")]);
     bench.check(&[(&format!("b: {}", read("b")), "")]);
     bench.put_back(|_| true);
     assert_eq!(bench.take_replies(), r#"b [["s", [["1-1", ["f", "v"]]]]]"#);

@@ -3,10 +3,7 @@
 use crate::node::Node;
 
 fn check(setup: &[&str], line: &str, expected: &[&str]) {
-    let mut node = Node::new();
-    for line in setup {
-        node.run(line);
-    }
+    let mut node = Node::with(setup);
     assert_eq!(node.events(line), expected, "{line}");
 }
 
@@ -81,9 +78,7 @@ fn touching_an_expired_key_emits_expired() {
         ("RENAME b a", &["expired a", "new a", "rename_from b", "rename_to a"]),
         ("COPY b a", &["expired a", "new a", "copy_to a"]),
     ] {
-        let mut node = Node::new();
-        node.run("SET b 1");
-        node.run("SET a 1 PX 10");
+        let mut node = Node::with(&["SET b 1", "SET a 1 PX 10"]);
         node.wait(10);
         assert_eq!(node.events(line), expected, "{line}");
     }

@@ -33,9 +33,7 @@ const LIBRARY: &str = "#!lua name=library\nredis.register_function('pop', functi
 
 fn prepared(protocol: Protocol) -> Node {
     let mut node = Node { protocol, ..Node::new() };
-    for line in SETUP {
-        node.run(line);
-    }
+    node.run_all(SETUP);
     for script in SCRIPTS {
         node.apply(&[b"SCRIPT", b"LOAD", script.as_bytes()]);
     }

@@ -24,6 +24,20 @@ impl Node {
         }
     }
 
+    /// An empty node at a feature level.
+    pub(crate) fn at_level(level: u32) -> Node {
+        let mut node = Node::new();
+        node.state.feature_level = level;
+        node
+    }
+
+    /// A node that has run these requests.
+    pub(crate) fn with(lines: &[&str]) -> Node {
+        let mut node = Node::new();
+        node.run_all(lines);
+        node
+    }
+
     /// Lets time pass.
     pub(crate) fn wait(&mut self, millis: i64) {
         self.clock.0 += millis;
@@ -56,6 +70,11 @@ impl Node {
         let request: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let (mut bytes, _) = self.apply(&request);
         Value::decode(&mut bytes).expect("a well-formed reply").expect("a whole reply")
+    }
+
+    /// Applies requests as [`Node::run`] does, and drops their replies.
+    pub(crate) fn run_all(&mut self, lines: impl IntoIterator<Item = impl AsRef<str>>) {
+        lines.into_iter().for_each(|line| drop(self.run(line.as_ref())));
     }
 
     /// Applies a request; its events.

@@ -208,9 +208,7 @@ fn eval(node: &mut Node, script: &str) -> String {
 }
 
 fn with_small_budget() -> Node {
-    let mut node = Node::new();
-    node.run("CONFIG SET script-max-steps 50000");
-    node
+    Node::with(&["CONFIG SET script-max-steps 50000"])
 }
 
 #[test]
@@ -320,8 +318,7 @@ fn a_reply_that_depends_on_the_version_commits_earlier_writes() {
 /// The expected values are those of version 0.2.0.
 #[test]
 fn entries_of_earlier_levels_replay_as_they_did() {
-    let mut node = Node::new();
-    node.run("CONFIG SET script-max-steps 1000");
+    let mut node = Node::with(&["CONFIG SET script-max-steps 1000"]);
     node.state.feature_level = State::SCRIPT_ROLLBACK - 1;
     node.run("SETBIT large 100000000 1");
     let script =

@@ -8,9 +8,7 @@ use crate::node::{Node, texts};
 
 /// Ten fields, in the given encoding.
 fn ten_fields(node: &mut Node, encoding: &str) {
-    for field in "abcdefghij".chars() {
-        node.run(&format!("HSET h {field} value-of-{field}"));
-    }
+    node.run_all("abcdefghij".chars().map(|field| format!("HSET h {field} value-of-{field}")));
     if encoding == "hashtable" {
         node.run(&format!("HSET h a {}", "x".repeat(65)));
         node.run("HSET h a value-of-a");
@@ -30,34 +28,37 @@ fn assert_uniform(picks: &[String], what: &str) {
     assert!(chi_square < 40.0, "{what}: {chi_square} {counts:?}");
 }
 
+/// Checks each form of a sampling command, given with a key that has ten elements.
+fn assert_samples_uniformly(node: &mut Node, command: &str, encoding: &str) {
+    assert_uniform(&texts(&node.run(&format!("{command} -1000"))), encoding);
+    let single: Vec<String> =
+        (0..1000).map(|_| node.run(command).as_str().expect("an element").to_owned()).collect();
+    assert_uniform(&single, encoding);
+    for count in [1, 2, 5, 8] {
+        let mut all = Vec::new();
+        for _ in 0..1000 / count {
+            let picks = texts(&node.run(&format!("{command} {count}")));
+            let different: BTreeSet<&String> = picks.iter().collect();
+            assert_eq!((picks.len(), different.len()), (count, count));
+            all.extend(picks);
+        }
+        assert_uniform(&all, &format!("{encoding}, {count} at a time"));
+    }
+}
+
 #[test]
 fn fields_are_picked_evenly() {
     for encoding in ["listpack", "hashtable"] {
         let mut node = Node::new();
         ten_fields(&mut node, encoding);
-        assert_uniform(&texts(&node.run("HRANDFIELD h -1000")), encoding);
-        let single: Vec<String> =
-            (0..1000).map(|_| node.run("HRANDFIELD h").as_str().expect("a field").to_owned()).collect();
-        assert_uniform(&single, encoding);
-        for count in [1, 2, 5, 8] {
-            let mut all = Vec::new();
-            for _ in 0..1000 / count {
-                let picks = texts(&node.run(&format!("HRANDFIELD h {count}")));
-                let different: BTreeSet<&String> = picks.iter().collect();
-                assert_eq!((picks.len(), different.len()), (count, count));
-                all.extend(picks);
-            }
-            assert_uniform(&all, &format!("{encoding}, {count} at a time"));
-        }
+        assert_samples_uniformly(&mut node, "HRANDFIELD h", encoding);
     }
 }
 
 #[test]
 fn a_few_fields_of_a_large_hash_are_all_possible() {
     let mut node = Node::new();
-    for i in 0..1000 {
-        node.run(&format!("HSET h {i} v"));
-    }
+    node.run_all((0..1000).map(|i| format!("HSET h {i} v")));
     let mut buckets = Vec::new();
     for _ in 0..200 {
         let picks = texts(&node.run("HRANDFIELD h 20"));
@@ -79,17 +80,7 @@ fn members_are_picked_evenly() {
             node.run(&format!("ZREM z {0}", "x".repeat(65)));
         }
         assert_eq!(node.run("OBJECT ENCODING z").as_str(), Some(encoding));
-        assert_uniform(&texts(&node.run("ZRANDMEMBER z -1000")), encoding);
-        for count in [1, 2, 5, 8] {
-            let mut all = Vec::new();
-            for _ in 0..1000 / count {
-                let picks = texts(&node.run(&format!("ZRANDMEMBER z {count}")));
-                let different: std::collections::BTreeSet<&String> = picks.iter().collect();
-                assert_eq!((picks.len(), different.len()), (count, count));
-                all.extend(picks);
-            }
-            assert_uniform(&all, &format!("{encoding}, {count} at a time"));
-        }
+        assert_samples_uniformly(&mut node, "ZRANDMEMBER z", encoding);
     }
 }
 
@@ -116,8 +107,7 @@ fn values_belong_to_their_fields() {
 
 #[test]
 fn repeated_picks_are_bounded() {
-    let mut node = Node::new();
-    node.run("HSET h f v");
+    let mut node = Node::with(&["HSET h f v"]);
     for line in ["HRANDFIELD h -1048577", "HRANDFIELD h -4611686018427387903 WITHVALUES"] {
         assert_eq!(node.run(line), Value::Error("ERR value is out of range".into()), "{line}");
     }
@@ -151,15 +141,7 @@ fn set_members_are_picked_evenly() {
     for encoding in ["intset", "listpack", "hashtable"] {
         let mut node = Node::new();
         ten_members(&mut node, encoding);
-        assert_uniform(&texts(&node.run("SRANDMEMBER s -1000")), encoding);
-        let single: Vec<String> =
-            (0..1000).map(|_| node.run("SRANDMEMBER s").as_str().expect("a member").to_owned()).collect();
-        assert_uniform(&single, encoding);
-        for count in [1, 2, 5, 8] {
-            let all: Vec<String> =
-                (0..1000 / count).flat_map(|_| texts(&node.run(&format!("SRANDMEMBER s {count}")))).collect();
-            assert_uniform(&all, &format!("{encoding}, {count} at a time"));
-        }
+        assert_samples_uniformly(&mut node, "SRANDMEMBER s", encoding);
     }
 }
 
@@ -196,17 +178,13 @@ fn members(set: &Value) -> BTreeSet<String> {
 #[test]
 fn randomkey_is_uniform_over_live_keys() {
     let mut node = Node::new();
-    for key in "abcdefghij".chars() {
-        node.run(&format!("SET {key} 1"));
-    }
+    node.run_all("abcdefghij".chars().map(|key| format!("SET {key} 1")));
     let picks: Vec<String> =
         (0..1000).map(|_| node.run("RANDOMKEY").as_str().expect("a key").to_owned()).collect();
     assert_uniform(&picks, "RANDOMKEY");
     // Expired keys are never returned.
     node.run("SET k 1");
-    for key in "abcdefghij".chars() {
-        node.run(&format!("PEXPIRE {key} 10"));
-    }
+    node.run_all("abcdefghij".chars().map(|key| format!("PEXPIRE {key} 10")));
     node.wait(10);
     for _ in 0..20 {
         assert_eq!(node.run("RANDOMKEY").as_str(), Some("k"));

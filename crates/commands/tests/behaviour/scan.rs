@@ -31,9 +31,7 @@ fn step(node: &mut Node, line: &str) -> (String, Vec<String>) {
 }
 
 fn populate(node: &mut Node, keys: usize) {
-    for i in 0..keys {
-        node.run(&format!("SET key:{i} value"));
-    }
+    node.run_all((0..keys).map(|i| format!("SET key:{i} value")));
 }
 
 fn sorted(found: Vec<String>) -> BTreeSet<String> {
@@ -86,66 +84,46 @@ fn surviving_keys_are_returned_despite_inserts_and_deletes() {
 fn expired_keys_are_not_returned() {
     let mut node = Node::new();
     populate(&mut node, 50);
-    for i in 0..25 {
-        node.run(&format!("PEXPIRE key:{i} 10"));
-    }
+    node.run_all((0..25).map(|i| format!("PEXPIRE key:{i} 10")));
     node.wait(10);
     assert_eq!(full_scan(&mut node, "SCAN CURSOR", |_| ()).len(), 25);
     assert_eq!(texts(&node.run("KEYS *")).len(), 25);
 }
 
-#[test]
-fn hscan_covers_a_changing_hash_table() {
+/// Scans a thousand pairs in the key `k` while others are added and removed. `add` adds a name with its number.
+fn check_changing_pairs(scan: &str, add: fn(&str, usize) -> String, remove: &str, encoding: &str) {
     let mut node = Node::new();
-    for i in 0..1000 {
-        node.run(&format!("HSET h key:{i} {i}"));
-    }
-    assert_eq!(node.run("OBJECT ENCODING h").as_str(), Some("hashtable"));
+    node.run_all((0..1000).map(|i| add("key", i)));
+    assert_eq!(node.run("OBJECT ENCODING k").as_str(), Some(encoding));
     let mut added = 0;
-    let found = full_scan(&mut node, "HSCAN h CURSOR", |node| {
-        node.run(&format!("HSET h added:{added} {added}"));
-        node.run(&format!("HDEL h added:{}", added / 2));
+    let found = full_scan(&mut node, &format!("{scan} k CURSOR"), |node| {
+        node.run_all([add("added", added), format!("{remove} k added:{}", added / 2)]);
         added += 1;
     });
-    let fields: BTreeSet<&String> = found
+    let names: BTreeSet<&String> = found
         .chunks(2)
         .inspect(|pair| assert_eq!(pair[0].rsplit(':').next(), Some(pair[1].as_str())))
         .map(|pair| &pair[0])
-        .filter(|field| field.starts_with("key:"))
+        .filter(|name| name.starts_with("key:"))
         .collect();
-    assert_eq!(fields.len(), 1000);
-    assert_eq!(full_scan(&mut node, "HSCAN h CURSOR MATCH key:1?? COUNT 7", |_| ()).len(), 200);
+    assert_eq!(names.len(), 1000);
+    assert_eq!(full_scan(&mut node, &format!("{scan} k CURSOR MATCH key:1?? COUNT 7"), |_| ()).len(), 200);
+}
+
+#[test]
+fn hscan_covers_a_changing_hash_table() {
+    check_changing_pairs("HSCAN", |name, i| format!("HSET k {name}:{i} {i}"), "HDEL", "hashtable");
 }
 
 #[test]
 fn zscan_covers_a_changing_sorted_set() {
-    let mut node = Node::new();
-    for i in 0..1000 {
-        node.run(&format!("ZADD z {i} key:{i}"));
-    }
-    assert_eq!(node.run("OBJECT ENCODING z").as_str(), Some("skiplist"));
-    let mut added = 0;
-    let found = full_scan(&mut node, "ZSCAN z CURSOR", |node| {
-        node.run(&format!("ZADD z {added} added:{added}"));
-        node.run(&format!("ZREM z added:{}", added / 2));
-        added += 1;
-    });
-    let members: BTreeSet<&String> = found
-        .chunks(2)
-        .inspect(|pair| assert_eq!(pair[0].rsplit(':').next(), Some(pair[1].as_str())))
-        .map(|pair| &pair[0])
-        .filter(|member| member.starts_with("key:"))
-        .collect();
-    assert_eq!(members.len(), 1000);
-    assert_eq!(full_scan(&mut node, "ZSCAN z CURSOR MATCH key:1?? COUNT 7", |_| ()).len(), 200);
+    check_changing_pairs("ZSCAN", |name, i| format!("ZADD k {i} {name}:{i}"), "ZREM", "skiplist");
 }
 
 #[test]
 fn surviving_fields_are_returned_while_a_hash_shrinks() {
     let mut node = Node::new();
-    for i in 0..600 {
-        node.run(&format!("HSET h {i} v"));
-    }
+    node.run_all((0..600).map(|i| format!("HSET h {i} v")));
     let mut removed = 100;
     let found = full_scan(&mut node, "HSCAN h CURSOR COUNT 10", |node| {
         for _ in 0..50 {
@@ -162,9 +140,7 @@ fn surviving_fields_are_returned_while_a_hash_shrinks() {
 #[test]
 fn sscan_covers_a_changing_set() {
     let mut node = Node::new();
-    for i in 0..1000 {
-        node.run(&format!("SADD s key:{i}"));
-    }
+    node.run_all((0..1000).map(|i| format!("SADD s key:{i}")));
     assert_eq!(node.run("OBJECT ENCODING s").as_str(), Some("hashtable"));
     let mut added = 0;
     let found = full_scan(&mut node, "SSCAN s CURSOR", |node| {
@@ -180,9 +156,7 @@ fn sscan_covers_a_changing_set() {
 fn any_cursor_is_accepted() {
     let mut node = Node::new();
     populate(&mut node, 300);
-    for i in 0..300 {
-        node.run(&format!("HSET h {i} v"));
-    }
+    node.run_all((0..300).map(|i| format!("HSET h {i} v")));
     for cursor in ["1", "281474976710655", "281474976710656", "18446744073709551615", "-1"] {
         for line in [format!("SCAN {cursor}"), format!("HSCAN h {cursor}")] {
             let reply = node.run(&line);
@@ -196,9 +170,7 @@ fn of_all_kinds() -> Node {
     let mut node = Node::new();
     populate(&mut node, 997);
     for i in 0..1000 {
-        for line in [format!("HSET h f:{i} {i}"), format!("SADD s m:{i}"), format!("ZADD z {i} m:{i}")] {
-            node.run(&line);
-        }
+        node.run_all([format!("HSET h f:{i} {i}"), format!("SADD s m:{i}"), format!("ZADD z {i} m:{i}")]);
     }
     node
 }

@@ -8,12 +8,6 @@ use crate::node::Node;
 const OLD: u32 = State::SCRIPT_RUNTIME_V2 - 1;
 const NEW: u32 = State::SCRIPT_RUNTIME_V2;
 
-fn node_at(level: u32) -> Node {
-    let mut node = Node::new();
-    node.state.feature_level = level;
-    node
-}
-
 fn request(node: &mut Node, words: &[&str]) -> String {
     let words: Vec<_> = words.iter().map(|word| word.as_bytes()).collect();
     let (mut reply, _) = node.apply(&words);
@@ -47,8 +41,8 @@ fn old_entries_keep_their_results() {
             "# Cluster\r\ncluster_enabled:0\r\n",
         ),
     ] {
-        assert_eq!(eval(&mut node_at(OLD), script), old, "{script}");
-        assert_eq!(eval(&mut node_at(NEW), script), new, "{script}");
+        assert_eq!(eval(&mut Node::at_level(OLD), script), old, "{script}");
+        assert_eq!(eval(&mut Node::at_level(NEW), script), new, "{script}");
     }
 }
 
@@ -76,8 +70,8 @@ fn entries_of_runtime_v2_keep_their_results() {
         ("return redis.pcall('CLUSTER', 'NODES')", not_allowed, not_allowed),
         ("return redis.pcall('READONLY')", not_allowed, not_allowed),
     ] {
-        assert_eq!(eval(&mut node_at(NEW), script), old, "{script}");
-        assert_eq!(eval(&mut node_at(State::SCRIPT_RUNTIME_V3), script), new, "{script}");
+        assert_eq!(eval(&mut Node::at_level(NEW), script), old, "{script}");
+        assert_eq!(eval(&mut Node::at_level(State::SCRIPT_RUNTIME_V3), script), new, "{script}");
     }
 }
 
@@ -86,7 +80,7 @@ fn entries_of_runtime_v2_keep_their_results() {
 fn scans_of_pending_entries_fit_the_budget_that_they_had_on_v1() {
     let script = "for i = 1, 100 do redis.call('XPENDING', 's', 'g', 'IDLE', 1e9, '-', '+', 1) end return 1";
     for (level, start) in [(NEW, "ERR Script aborted"), (State::SCRIPT_RUNTIME_V3, "1")] {
-        let mut node = node_at(level);
+        let mut node = Node::at_level(level);
         eval(&mut node, "for i = 1, 5000 do redis.call('XADD', 's', '*', 'f', i) end");
         node.run("XGROUP CREATE s g 0");
         node.run("XREADGROUP GROUP g c STREAMS s >");
@@ -102,7 +96,7 @@ fn old_entries_abort_where_they_did() {
     for (level, reply, rounds) in
         [(OLD, "ERR Script ended: it has used up its memory", "267"), (NEW, "1", "300")]
     {
-        let mut node = node_at(level);
+        let mut node = Node::at_level(level);
         assert_eq!(eval(&mut node, script), reply);
         assert_eq!(request(&mut node, &["GET", "rounds"]), rounds);
     }
@@ -110,7 +104,7 @@ fn old_entries_abort_where_they_did() {
 
 #[test]
 fn info_shows_replicated_fields() {
-    let mut node = node_at(NEW);
+    let mut node = Node::at_level(NEW);
     node.run("SET a 1 EX 100");
     let info = eval(&mut node, "redis.call('SET', 'b', 1) return redis.call('INFO')");
     for line in [
@@ -137,7 +131,7 @@ fn a_snapshot_restores_a_library_on_the_runtime_that_loaded_it() {
             "#!lua name={name}\nredis.register_function('{name}' .. redis.REDIS_VERSION_NUM, function() return 1 end)"
         )
     };
-    let mut node = node_at(OLD);
+    let mut node = Node::at_level(OLD);
     assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("old")]), "old");
     node.state.feature_level = NEW;
     assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("new")]), "new");
@@ -163,7 +157,7 @@ const WORKLIST: &str = "local t = {1} for i in pairs(t) do if i < 5 then t[i + 1
 fn entries_of_runtime_v3_skip_appended_items() {
     let script = format!("{WORKLIST} return #t");
     let levels = [State::SCRIPT_RUNTIME_V2, State::SCRIPT_RUNTIME_V3, State::SCRIPT_RUNTIME_V4];
-    assert_eq!(levels.map(|level| eval(&mut node_at(level), &script)), ["5", "2", "5"]);
+    assert_eq!(levels.map(|level| eval(&mut Node::at_level(level), &script)), ["5", "2", "5"]);
 }
 
 #[test]
@@ -174,7 +168,7 @@ fn a_library_of_runtime_v3_keeps_its_functions_which_then_run_on_v4() {
              for i = 1, #t do redis.register_function('{name}' .. i, function() {WORKLIST} return #t end) end"
         )
     };
-    let mut node = node_at(State::SCRIPT_RUNTIME_V3);
+    let mut node = Node::at_level(State::SCRIPT_RUNTIME_V3);
     assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("old")]), "old");
     assert_eq!(request(&mut node, &["FCALL", "old1", "0"]), "2");
     node.state.feature_level = State::SCRIPT_RUNTIME_V4;

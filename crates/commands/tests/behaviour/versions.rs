@@ -16,10 +16,7 @@ const SETUP: &[&str] = &[
 ];
 
 fn check(key: &str, line: &str, changes: bool) {
-    let mut node = Node::new();
-    for line in SETUP {
-        node.run(line);
-    }
+    let mut node = Node::with(SETUP);
     let before = node.version(key);
     node.run(line);
     assert_eq!(node.version(key) != before, changes, "{line}: {key}");

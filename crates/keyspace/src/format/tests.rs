@@ -280,6 +280,15 @@ fn decode_errors_name_their_cause() {
     assert_eq!(Keyspace::decode(none).map(|k| k.seed()), Err(Error::Truncated("the sequence of blocks")));
 }
 
+fn check_released_blocks(keyspace: &Keyspace, fixture: &str) {
+    let blocks = keyspace.capture().encode().enumerate();
+    let written: Vec<_> = blocks.map(|(number, block)| (format!("block-{number}"), block)).collect();
+    assert!(written.len() > 1, "a value continues in the next block");
+    let kept = kept::check(fixture, &written);
+    assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
+    check_round_trip(keyspace);
+}
+
 /// A fixture of `quorate-commands` covers every value type. This one covers the surrounding records, and a value that
 /// spans blocks.
 #[test]
@@ -294,13 +303,7 @@ fn blocks_are_those_of_the_released_version() {
     let [a, b] = [3, 4].map(|index| DbIndex::new(index).expect("a database"));
     keyspace.db_mut(a).set(b"other", Value::string(b"text"), None, Version(304));
     keyspace.swap(a, b, NOW, Version(305));
-    let blocks = keyspace.capture().encode();
-    let written: Vec<_> =
-        blocks.enumerate().map(|(number, block)| (format!("block-{number}"), block)).collect();
-    assert!(written.len() > 1, "a value continues in the next block");
-    let kept = kept::check("fixtures/v1/blocks.txt", &written);
-    assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
-    check_round_trip(&keyspace);
+    check_released_blocks(&keyspace, "fixtures/v1/blocks.txt");
 }
 
 /// Version 2 adds hashes with expiring fields. This covers both encodings, and a hash that spans blocks.
@@ -321,13 +324,7 @@ fn hashes_with_expiring_fields_are_written_as_version_2() {
     db.set(b"packed", hash(4, b"value"), None, Version(300));
     db.set(b"table", hash(3, &[b'x'; 65]), Some(Millis(9_000)), Version(301));
     db.set(b"large", hash(3, &[b'x'; 30_000]), None, Version(302));
-    let blocks = keyspace.capture().encode();
-    let written: Vec<_> =
-        blocks.enumerate().map(|(number, block)| (format!("block-{number}"), block)).collect();
-    assert!(written.len() > 1, "a value continues in the next block");
-    let kept = kept::check("fixtures/v2/blocks.txt", &written);
-    assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
-    check_round_trip(&keyspace);
+    check_released_blocks(&keyspace, "fixtures/v2/blocks.txt");
 
     let version = |keyspace: &Keyspace| keyspace.capture().encode().next().expect("a block")[5];
     assert_eq!(version(&keyspace), 2);

@@ -10,7 +10,7 @@ use quorate_raft::{Executor, Metrics, NodeId, RaftOptions};
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    harness::{Cluster, Node, TEST_TIMEOUT, propose_until_applied, retry, test_options},
+    harness::{Cluster, Node, TEST_TIMEOUT, propose_until_applied, test_options},
     memory::Disks,
     slow::SlowDisk,
 };
@@ -33,9 +33,9 @@ async fn cluster_with(node: u64, disk: Executor, acknowledges_memory: bool) -> C
         cluster.log_executor = if id == node { disk } else { Executor::Thread };
         cluster.add().await;
     }
-    cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+    cluster.initialize().await;
     propose_until_applied(&cluster, 0).await;
-    retry("node 1 leads", || async { cluster.leader().await.raft.transfer_leader(NodeId(1)).await }).await;
+    cluster.transfer_to(NodeId(1)).await;
     for node in cluster.running() {
         node.until("node 1 leads", |now| now.leader == Some(NodeId(1))).await;
     }

@@ -12,7 +12,7 @@ async fn a_failed_sync_stops_the_node_with_its_reason_and_the_others_continue() 
     let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     let broken = (1..=3).find(|id| *id != leader).expect("three nodes run");
-    cluster.disks[broken as usize - 1].fail(Operation::Append, 0, io::ErrorKind::Other);
+    cluster.disk(broken).fail(Operation::Append, 0, io::ErrorKind::Other);
     cluster.node(leader).propose(0, 100).await;
     let node = cluster.node(broken);
     let metrics = node.until("the end of Raft", |now| now.role == Role::Stopped && now.error.is_some()).await;
@@ -64,13 +64,13 @@ async fn acknowledged_entries_that_a_follower_has_lost_are_resent() {
     propose_until_applied(&cluster, 0).await;
     cluster.agree(1).await;
     let follower = cluster.leader().await.id.0 % 3 + 1;
-    let image = cluster.disks[follower as usize - 1].image();
+    let image = cluster.disk(follower).image();
     for number in 1..10 {
         propose_until_applied(&cluster, number).await;
     }
     cluster.agree(10).await;
     cluster.stop(follower).await;
-    cluster.disks[follower as usize - 1].restore_image(&image);
+    cluster.disk(follower).restore_image(&image);
     cluster.boot(follower).await;
     propose_until_applied(&cluster, 10).await;
     cluster.agree(11).await;
@@ -80,7 +80,7 @@ async fn acknowledged_entries_that_a_follower_has_lost_are_resent() {
 /// Fills some disks, and proposes more than their open segments hold.
 async fn fill(cluster: &Cluster, leader: &Node, full: &[u64]) {
     for node in full {
-        let disk = &cluster.disks[*node as usize - 1];
+        let disk = cluster.disk(*node);
         disk.set_capacity(Some(disk.used_bytes()));
     }
     let large = bytes::Bytes::from(vec![7; 64 << 10]);
@@ -118,7 +118,7 @@ async fn full_disks_keep_the_leader_serving_reads_until_space_returns() {
     assert_eq!((leader.raft.metrics().term, leader.raft.metrics().role), (term, Role::Leader));
 
     for other in &full {
-        cluster.disks[*other as usize - 1].set_capacity(None);
+        cluster.disk(*other).set_capacity(None);
     }
     cluster.agree(200).await;
     leader.until("the news of room", |now| now.full_peers.is_empty() && !now.is_full(&members)).await;
@@ -140,7 +140,7 @@ async fn entries_applied_on_a_full_disk_are_not_reported_as_durable() {
     let mut written = Box::pin(follower.raft.wait_durable(applied));
     assert!(futures_util::poll!(&mut written).is_pending());
 
-    cluster.disks[full as usize - 1].set_capacity(None);
+    cluster.disk(full).set_capacity(None);
     tokio::time::timeout(TEST_TIMEOUT, written).await.expect("there is room now");
     assert!(follower.raft.durable() >= applied && follower.raft.metrics().durable >= metrics.applied);
     cluster.shutdown().await;
@@ -160,9 +160,7 @@ async fn a_leader_with_a_full_disk_does_not_transfer_leadership_to_full_nodes() 
     stays_readable(leader).await;
     assert_eq!((leader.raft.metrics().term, leader.raft.metrics().role), (term, Role::Leader));
 
-    for disk in &cluster.disks {
-        disk.set_capacity(None);
-    }
+    cluster.set_capacities(None);
     cluster.agree(200).await;
     assert!(cluster.metrics().iter().all(|now| now.error.is_none()));
     cluster.shutdown().await;
@@ -170,10 +168,8 @@ async fn a_leader_with_a_full_disk_does_not_transfer_leadership_to_full_nodes() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_transfers_leadership_during_proposals() {
-    let cluster = Cluster::formed(3, test_options()).await;
+    let cluster = Cluster::with_proposals(100).await;
     let leader = cluster.leader().await;
-    leader.propose(0, 100).await;
-    cluster.agree(100).await;
     let full = [leader.id.0];
     fill(&cluster, leader, &full).await;
     leader.until("a full disk", |now| now.disk_full).await;
@@ -190,7 +186,7 @@ async fn a_leader_with_a_full_disk_transfers_leadership_during_proposals() {
         _ = other.until("another leader", |now| now.leader.is_some_and(|heir| heir != leader.id)) => {}
     }
     // It can save the new term once it has space.
-    cluster.disks[full[0] as usize - 1].set_capacity(None);
+    cluster.disk(full[0]).set_capacity(None);
     let heir = cluster.leader().await;
     let last = heir.raft.metrics().last_log;
     leader.until("what the others have", |now| now.applied.map(|id| id.index) >= last).await;

@@ -139,6 +139,12 @@ impl Node {
         assert_eq!(self.seen().count, count);
     }
 
+    /// Proposes as [`Node::propose`] does after `from` earlier proposals, and waits until this node has applied all.
+    pub(crate) async fn commit(&self, from: u64, count: u64) {
+        self.propose(from, count).await;
+        self.until_count(from + count).await;
+    }
+
     /// Proposes numbered data on a leader that is expected to stay.
     pub(crate) async fn propose(&self, from: u64, count: u64) {
         for number in from..from + count {
@@ -222,13 +228,39 @@ impl Cluster {
     /// Starts nodes, forms a cluster of them, and waits for a leader.
     pub(crate) async fn formed(count: usize, options: RaftOptions) -> Self {
         let cluster = Self::start(count, options).await;
-        cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+        cluster.initialize().await;
         cluster.leader().await;
         // A node without the first entry follows the leader, but could not elect another.
         for node in cluster.running() {
             node.until("it votes", |now| now.role != Role::Learner).await;
         }
         cluster
+    }
+
+    /// Forms a cluster of three nodes, all of which have applied `count` proposals.
+    pub(crate) async fn with_proposals(count: u64) -> Self {
+        let cluster = Self::formed(3, test_options()).await;
+        cluster.leader().await.propose(0, count).await;
+        cluster.agree(count).await;
+        cluster
+    }
+
+    /// Makes all nodes voters, through node 1.
+    pub(crate) async fn initialize(&self) {
+        self.node(1).raft.initialize(self.infos()).await.expect("a fresh node can be initialized");
+    }
+
+    /// Transfers leadership from whichever node leads.
+    pub(crate) async fn transfer_to(&self, to: NodeId) {
+        retry("the transfer", || async { self.leader().await.raft.transfer_leader(to).await }).await;
+    }
+
+    pub(crate) fn disk(&self, id: u64) -> &SimDisk {
+        &self.disks[id as usize - 1]
+    }
+
+    pub(crate) fn set_capacities(&self, bytes: Option<u64>) {
+        self.disks.iter().for_each(|disk| disk.set_capacity(bytes));
     }
 
     /// Starts one more node, which is not a member.
@@ -302,6 +334,24 @@ impl Cluster {
     /// Shuts a node down gracefully.
     pub(crate) async fn stop(&mut self, id: u64) {
         self.end(id as usize - 1).await;
+    }
+
+    pub(crate) async fn boot_all(&mut self, ids: impl IntoIterator<Item = u64>) {
+        for id in ids {
+            self.boot(id).await;
+        }
+    }
+
+    pub(crate) async fn kill_all(&mut self, ids: impl IntoIterator<Item = u64>) {
+        for id in ids {
+            self.kill(id).await;
+        }
+    }
+
+    pub(crate) async fn stop_all(&mut self, ids: impl IntoIterator<Item = u64>) {
+        for id in ids {
+            self.stop(id).await;
+        }
     }
 
     async fn end(&mut self, at: usize) {

@@ -11,8 +11,7 @@ fn purged(metrics: &Metrics) -> Option<u64> {
 /// Applies `count` more entries, takes a snapshot, and returns its index.
 async fn write_and_snapshot(node: &Node, count: u64) -> u64 {
     let before = node.seen().count;
-    node.propose(before, count).await;
-    node.until_count(before + count).await;
+    node.commit(before, count).await;
     node.raft.snapshot().await.expect("free space").index
 }
 

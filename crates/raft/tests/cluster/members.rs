@@ -12,9 +12,7 @@ fn set(ids: impl IntoIterator<Item = u64>) -> BTreeSet<NodeId> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_becomes_a_voter_and_the_leader_is_removed() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
-    cluster.leader().await.propose(0, 200).await;
-    cluster.agree(200).await;
+    let mut cluster = Cluster::with_proposals(200).await;
 
     let new = cluster.add().await;
     let info = cluster.info(new);
@@ -70,12 +68,9 @@ async fn a_cluster_is_formed_only_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_to_the_chosen_node_and_not_to_an_unresponsive_one() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
-    cluster.leader().await.propose(0, 100).await;
-    cluster.agree(100).await;
+    let mut cluster = Cluster::with_proposals(100).await;
     for to in [2, 3, 1] {
-        retry("the transfer", || async { cluster.leader().await.raft.transfer_leader(NodeId(to)).await })
-            .await;
+        cluster.transfer_to(NodeId(to)).await;
         let node = cluster.node(to);
         node.until("leadership", |now| now.leader == Some(NodeId(to))).await;
     }

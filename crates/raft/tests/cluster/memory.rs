@@ -6,7 +6,7 @@ use parking_lot::{Condvar, Mutex};
 use quorate_raft::{Executor, LeaderId, LeadershipAck};
 use quorate_storage::{Later, UnsyncedMarker};
 
-use crate::harness::{Cluster, propose_until_applied, retry, test_options};
+use crate::harness::{Cluster, propose_until_applied, test_options};
 
 /// Log writes that a test can suspend.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ async fn committing_in_memory(disks: &'static Disks) -> (Cluster, u64) {
     for _ in 0..3 {
         cluster.add().await;
     }
-    cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+    cluster.initialize().await;
     for count in 1..1000 {
         propose_until_applied(&cluster, count).await;
         if cluster.running().any(|node| node.raft.instruments().memory_commits.load(Ordering::Relaxed) > 0) {
@@ -92,9 +92,7 @@ async fn an_entry_commits_before_any_fsync_and_is_not_reported_as_durable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_graceful_shutdown_leaves_no_doubt() {
     let (mut cluster, count) = committing_in_memory(Disks::leak()).await;
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all(1..=3).await;
     for id in 1..=2 {
         cluster.boot(id).await;
         assert!(!cluster.node(id).raft.is_in_doubt());
@@ -122,7 +120,7 @@ async fn a_follower_reads_only_at_an_index_that_matches_its_committed_entries() 
     assert!(!reader.raft.may_read_at(later, committed.index));
     assert!(reader.raft.may_read_at(later, committed.index + 1));
 
-    retry("the transfer", || async { cluster.leader().await.raft.transfer_leader(successor.id).await }).await;
+    cluster.transfer_to(successor.id).await;
     propose_until_applied(&cluster, 2).await;
     let (leader, outdated) = (&cluster.leader().await.raft, Some((reader.id, old_ack)));
     assert!(leader.read_index_with(outdated).await.is_err() && leader.lease(outdated).await.is_err());
@@ -134,7 +132,7 @@ async fn a_follower_reads_only_at_an_index_that_matches_its_committed_entries() 
 async fn restart_in_doubt(cluster: &mut Cluster, ids: &[u64]) {
     for id in ids {
         cluster.kill(*id).await;
-        let disk = std::sync::Arc::new(cluster.disks[*id as usize - 1].clone());
+        let disk = std::sync::Arc::new(cluster.disk(*id).clone());
         UnsyncedMarker::open(disk).and_then(|marker| marker.create()).expect("the disk works");
     }
     for id in ids {
@@ -170,7 +168,7 @@ async fn voters_in_doubt_elect_a_leader_only_with_all_votes_or_an_accepted_loss(
 
     cluster.running().for_each(|node| node.raft.end_doubt());
     let other = cluster.running().find(|node| node.id.0 != successor.node).expect("two nodes run");
-    retry("the transfer", || async { cluster.leader().await.raft.transfer_leader(other.id).await }).await;
+    cluster.transfer_to(other.id).await;
     assert_eq!(leader_and_unvouched(&cluster).await.1, None);
     cluster.shutdown().await;
 }
@@ -183,9 +181,7 @@ async fn an_accepted_loss_ends_when_its_node_stops() {
     };
     cluster.agree(0).await;
     restart_in_doubt(&mut cluster, &[1, 2, 3, 4, 5]).await;
-    for id in 3..=5 {
-        cluster.kill(id).await;
-    }
+    cluster.kill_all(3..=5).await;
     restart_in_doubt(&mut cluster, &[1, 2]).await;
     assert!(cluster.node(2).raft.accept_loss());
     // Node 1 collects the pre-vote of node 2 meanwhile.

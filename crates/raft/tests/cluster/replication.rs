@@ -71,8 +71,7 @@ async fn a_killed_leader_loses_nothing_that_was_applied_and_comes_back() {
         "the read index covers all that was applied"
     );
 
-    next.propose(2000, 1000).await;
-    next.until_count(3000).await;
+    next.commit(2000, 1000).await;
     cluster.boot(killed).await;
     cluster.agree(3000).await;
     cluster.shutdown().await;
@@ -86,14 +85,12 @@ async fn a_killed_leader_is_replaced_without_waiting_for_a_timeout() {
     let mut cluster = Cluster::formed(5, options).await;
     for killed in 0..2 {
         let leader = cluster.leader().await;
-        leader.propose(killed * 100, 100).await;
-        leader.until_count((killed + 1) * 100).await;
+        leader.commit(killed * 100, 100).await;
         let id = leader.id.0;
         cluster.kill(id).await;
     }
     let last = cluster.leader().await;
-    last.propose(200, 100).await;
-    last.until_count(300).await;
+    last.commit(200, 100).await;
     cluster.shutdown().await;
 }
 
@@ -102,14 +99,9 @@ async fn all_nodes_lose_power_at_once_and_come_back_in_another_order() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     for round in 0..3_u64 {
         let leader = cluster.leader().await;
-        leader.propose(round * 500, 500).await;
-        leader.until_count((round + 1) * 500).await;
-        for id in 1..=3 {
-            cluster.kill(id).await;
-        }
-        for id in [3, 1, 2] {
-            cluster.boot(id).await;
-        }
+        leader.commit(round * 500, 500).await;
+        cluster.kill_all(1..=3).await;
+        cluster.boot_all([3, 1, 2]).await;
         cluster.agree((round + 1) * 500).await;
     }
     cluster.shutdown().await;
@@ -121,15 +113,10 @@ async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     for round in 0..3_u64 {
         let leader = cluster.leader().await;
-        leader.propose(round * 200, 200).await;
-        leader.until_count((round + 1) * 200).await;
+        leader.commit(round * 200, 200).await;
         let acknowledged = leader.seen().last.expect("proposals were applied").index;
-        for id in 1..=3 {
-            cluster.kill(id).await;
-        }
-        for id in [2, 3, 1] {
-            cluster.boot(id).await;
-        }
+        cluster.kill_all(1..=3).await;
+        cluster.boot_all([2, 3, 1]).await;
         // Check the very first read index, from any node.
         let first = retry("a read index of any node", || async {
             for node in cluster.running() {
@@ -173,9 +160,7 @@ async fn the_first_proposal_to_a_new_leader_is_not_rejected() {
 async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
     let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
-    for id in (1..=3).filter(|id| *id != leader) {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all((1..=3).filter(|id| *id != leader)).await;
     let alone = cluster.node(leader);
     let (rejected, on_rejection) = rejections();
     alone.raft.propose(data(0), on_rejection()).await.expect("Raft runs");
@@ -187,9 +172,7 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
     assert_eq!(alone.seen().count, 0);
 
     // Its entry may commit once it has a quorum again; it must not be lost silently.
-    for id in (1..=3).filter(|id| *id != leader) {
-        cluster.boot(id).await;
-    }
+    cluster.boot_all((1..=3).filter(|id| *id != leader)).await;
     propose_until_applied(&cluster, 1).await;
     let node = cluster.node(leader);
     node.until("an outcome of both proposals", |_| node.seen().count + rejected.lock().len() as u64 >= 2)
@@ -199,10 +182,8 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_followers_ack_completes_the_quorum_for_its_own_read() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
+    let mut cluster = Cluster::with_proposals(10).await;
     let leader = cluster.leader().await.id;
-    cluster.node(leader.0).propose(0, 10).await;
-    cluster.agree(10).await;
     let [one, other] = [1, 2, 3].into_iter().filter(|id| *id != leader.0).collect::<Vec<_>>()[..] else {
         panic!("two followers");
     };
@@ -251,10 +232,8 @@ async fn an_ack_for_another_leader_confirms_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_continue_without_the_fastest_follower() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
+    let mut cluster = Cluster::with_proposals(10).await;
     let leader = cluster.leader().await.id.0;
-    cluster.node(leader).propose(0, 10).await;
-    cluster.agree(10).await;
     for away in (1..=3).filter(|id| *id != leader) {
         cluster.stop(away).await;
         for _ in 0..5 {
@@ -306,10 +285,8 @@ async fn read_indexes_succeed_during_bulk_replication() {
 /// Forms a cluster in which a follower holds a lease. Returns the leader, the holder, the request time and the
 /// duration.
 async fn with_a_lease_holder() -> (Cluster, u64, u64, tokio::time::Instant, Duration) {
-    let cluster = Cluster::formed(3, test_options()).await;
+    let cluster = Cluster::with_proposals(10).await;
     let leader = cluster.leader().await.id.0;
-    cluster.node(leader).propose(0, 10).await;
-    cluster.agree(10).await;
     let reader = (1..=3).find(|id| *id != leader).expect("three nodes");
     let raft = &cluster.node(reader).raft;
     assert_eq!(raft.lease_read(), None, "it has requested no lease yet");
@@ -354,10 +331,8 @@ async fn no_other_leader_is_elected_during_a_lease() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_reads_locally_once_a_quorum_has_promised() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
+    let mut cluster = Cluster::with_proposals(10).await;
     let leader = cluster.leader().await.id.0;
-    cluster.node(leader).propose(0, 10).await;
-    cluster.agree(10).await;
     let raft = cluster.node(leader).raft.clone();
     let requested_at = tokio::time::Instant::now();
     let (index, lease) = raft.lease(None).await.expect("it leads");
@@ -365,9 +340,7 @@ async fn a_leader_reads_locally_once_a_quorum_has_promised() {
     if let Some(alone) = raft.lease_read() {
         assert!(alone.index >= index && alone.is_committed, "{alone:?} with {index}");
     }
-    for other in (1..=3).filter(|id| *id != leader) {
-        cluster.stop(other).await;
-    }
+    cluster.stop_all((1..=3).filter(|id| *id != leader)).await;
     let silent = raft.lease(None).await;
     assert!(silent.as_ref().map_or(true, |(_, lease)| lease.is_none()), "{silent:?}");
     cluster.shutdown().await;

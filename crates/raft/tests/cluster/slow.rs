@@ -34,7 +34,7 @@ async fn a_leader_is_elected_although_an_fsync_takes_longer_than_the_election_ti
     for _ in 0..3 {
         cluster.add().await;
     }
-    cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+    cluster.initialize().await;
     propose_until_applied(&cluster, 0).await;
     cluster.agree(1).await;
 
@@ -43,12 +43,8 @@ async fn a_leader_is_elected_although_an_fsync_takes_longer_than_the_election_ti
     DISK.0.store(1000, Ordering::Relaxed);
     // After a restart of all nodes only the election timers start an election.
     let others = || (1..=3).filter(|id| *id != leader);
-    for id in others() {
-        cluster.stop(id).await;
-    }
-    for id in others() {
-        cluster.boot(id).await;
-    }
+    cluster.stop_all(others()).await;
+    cluster.boot_all(others()).await;
     retry("a read index of a new leader", || async {
         let index = cluster.leader().await.raft.read_index().await;
         index.map_err(|refused| quorate_raft::Error::Unavailable(refused.to_string()))
@@ -70,10 +66,9 @@ fn a_leader_whose_consensus_thread_is_busy_keeps_its_leadership_but_not_for_ever
     let term = others.block_on(async {
         cluster.add().await;
         cluster.add().await;
-        cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+        cluster.initialize().await;
         propose_until_applied(&cluster, 0).await;
-        retry("node 1 leads", || async { cluster.leader().await.raft.transfer_leader(NodeId(1)).await })
-            .await;
+        cluster.transfer_to(NodeId(1)).await;
         propose_until_applied(&cluster, 1).await;
         cluster.agree(2).await;
         let has_heartbeats = |now: &quorate_raft::Metrics| now.since_response.values().flatten().count() >= 2;

@@ -17,10 +17,8 @@ fn small_logs() -> RaftOptions {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_is_durable_before_it_is_reported_and_a_restart_starts_from_it() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
+    let mut cluster = Cluster::with_proposals(300).await;
     let leader = cluster.leader().await;
-    leader.propose(0, 300).await;
-    cluster.agree(300).await;
     let follower = (1..=3).find(|id| *id != leader.id.0).expect("three nodes run");
     let node = cluster.node(follower);
     let applied = node.raft.metrics().applied.expect("something is applied");
@@ -41,13 +39,9 @@ async fn a_snapshot_is_durable_before_it_is_reported_and_a_restart_starts_from_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_starts_from_a_snapshot_knows_that_it_is_committed() {
-    let mut cluster = Cluster::formed(3, test_options()).await;
-    cluster.leader().await.propose(0, 10).await;
-    cluster.agree(10).await;
+    let mut cluster = Cluster::with_proposals(10).await;
     let covered = cluster.node(1).raft.snapshot().await.expect("there is room");
-    for id in [1, 2, 3] {
-        cluster.kill(id).await;
-    }
+    cluster.kill_all([1, 2, 3]).await;
     // No peer is running, and the log has nothing to apply after the snapshot.
     cluster.boot(1).await;
     assert!(cluster.node(1).raft.committed() >= Some(covered));
@@ -60,8 +54,7 @@ async fn a_requested_snapshot_is_written_once() {
     let node = cluster.node(1);
     let mut covered = None;
     for round in 1..=3 {
-        node.propose((round - 1) * 100, 100).await;
-        node.until_count(round * 100).await;
+        node.commit((round - 1) * 100, 100).await;
         // A surplus snapshot of one request would be written before that of the next.
         let taken = node.raft.snapshot().await.expect("there is room");
         assert!(covered.replace(taken) < Some(taken));
@@ -103,8 +96,7 @@ async fn the_log_stays_short_and_a_node_that_lags_beyond_it_gets_the_snapshot() 
     cluster.stop(lagging).await;
     let leader = cluster.node(leader);
     for round in 0..10 {
-        leader.propose(round * 1000, 1000).await;
-        leader.until_count((round + 1) * 1000).await;
+        leader.commit(round * 1000, 1000).await;
     }
     let metrics =
         leader.until("a purged log", |now| now.purged.is_some() && now.log_bytes <= 700 << 10).await;
@@ -142,18 +134,14 @@ async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_resu
     let node = cluster.node(leader);
     let ballast = 24 << 20;
     node.counter.ballast_bytes.store(ballast, std::sync::atomic::Ordering::Relaxed);
-    node.propose(0, 500).await;
-    node.until_count(500).await;
+    node.commit(0, 500).await;
     node.raft.snapshot().await.expect("there is room");
     node.until("a purged log", |now| now.purged.is_some()).await;
     let term = node.raft.metrics().term;
 
     cluster.boot(lagging).await;
     // Some of it has arrived: the part file grows. Then the receiver loses its power.
-    let part = |cluster: &Cluster| {
-        let disk = &cluster.disks[lagging as usize - 1];
-        disk.used_bytes()
-    };
+    let part = |cluster: &Cluster| cluster.disk(lagging).used_bytes();
     let before = part(&cluster);
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     while part(&cluster) < before + (8 << 20) {
@@ -191,8 +179,7 @@ async fn an_automatic_snapshot_waits_for_a_peer_until_it_is_overdue() {
     node.raft.record_snapshot_ticket(quorate_raft::NodeId(2), Some(0), requested);
     // More than makes a snapshot due, and less than twice that.
     const ENTRIES: u64 = 2400;
-    node.propose(0, ENTRIES).await;
-    node.until_count(ENTRIES).await;
+    node.commit(0, ENTRIES).await;
     let ticket = async {
         while node.raft.snapshot_ticket().is_none_or(|ticket| ticket == 0) {
             assert_eq!(node.raft.metrics().snapshots.written, 0, "the peer has not finished");

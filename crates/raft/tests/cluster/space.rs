@@ -33,9 +33,7 @@ async fn overrun(leader: &Node) {
 
 async fn small_cluster() -> Cluster {
     let cluster = Cluster::formed(3, test_options()).await;
-    for disk in &cluster.disks {
-        disk.set_capacity(Some(VOLUME_BYTES));
-    }
+    cluster.set_capacities(Some(VOLUME_BYTES));
     cluster
 }
 
@@ -84,7 +82,7 @@ async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_
     let old = leader.id.0;
     let others: Vec<u64> = (1..=3).filter(|node| *node != old).collect();
     for node in &others {
-        cluster.disks[*node as usize - 1].set_capacity(Some(0));
+        cluster.disk(*node).set_capacity(Some(0));
     }
     propose_large(leader, ENTRIES).await;
     let last = leader.until("its own log", |now| now.log_bytes > ENTRIES * ENTRY_BYTES).await.last_log;
@@ -109,9 +107,7 @@ async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_
     };
     leader.until("the end of the observation", is_over).await;
 
-    for disk in &cluster.disks {
-        disk.set_capacity(None);
-    }
+    cluster.set_capacities(None);
     cluster.boot(old).await;
     let count = leader_count(&cluster).await;
     cluster.agree(count).await;
@@ -125,7 +121,7 @@ async fn a_leader_that_cannot_commit_because_most_disks_are_full_keeps_serving_r
     let (term, count) = (leader.raft.metrics().term, leader_count(&cluster).await + 48);
     // The third node could take over, but could not commit its first entry.
     for node in [leader.id.0, leader.id.0 % 3 + 1] {
-        cluster.disks[node as usize - 1].set_capacity(Some(0));
+        cluster.disk(node).set_capacity(Some(0));
     }
     propose_large(leader, 48).await;
     // Longer than the leader's watchdog and an election after it take.
@@ -135,9 +131,7 @@ async fn a_leader_that_cannot_commit_because_most_disks_are_full_keeps_serving_r
         leader.raft.read_index().await.expect("full disks take no reads away");
     }
     assert_eq!(leader.raft.metrics().term, term);
-    for disk in &cluster.disks {
-        disk.set_capacity(None);
-    }
+    cluster.set_capacities(None);
     cluster.agree(count).await;
     cluster.shutdown().await;
 }

@@ -14,7 +14,8 @@ use std::{
 
 use bytes::Bytes;
 use quorate_storage::{
-    Entry, EntryKind, Error, Executor, LeaderId, Log, LogEngineKind, LogId, LogOptions, Recovered, Vote,
+    DataDir, DataDirOptions, Entry, EntryKind, Error, Executor, LeaderId, Log, LogEngineKind, LogId,
+    LogOptions, NodeId, Recovered, Vote,
     disk::{Disk, File, LockGuard, sim::SimDisk},
 };
 
@@ -48,6 +49,27 @@ pub fn open_sim(disk: &SimDisk, options: LogOptions) -> Result<(Log, Recovered),
     Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Inline)
 }
 
+/// Opens a log with a writer thread.
+pub fn open_threaded(disk: &SimDisk, options: LogOptions) -> Log {
+    Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread)
+        .expect("the log opens")
+        .0
+}
+
+/// Drops the log, restarts the disk, which loses what is not fsynced, and opens the log again.
+pub fn reboot(log: Log, disk: &SimDisk, options: LogOptions) -> Result<(Log, Recovered), Error> {
+    drop(log);
+    disk.restart();
+    open_sim(disk, options)
+}
+
+/// Opens a data directory with small segments and without threads.
+pub fn open_sim_dir(disk: &SimDisk, node: u64) -> Result<DataDir, Error> {
+    let options =
+        DataDirOptions { log: small(), executor: Executor::Inline, ..DataDirOptions::new(NodeId(node)) };
+    DataDir::open(Arc::new(disk.clone()), options)
+}
+
 pub fn next_index(recovered: &Recovered) -> u64 {
     recovered.state.last.map_or(0, |last| last.index + 1)
 }
@@ -62,10 +84,15 @@ pub fn waiter() -> (impl FnOnce(Outcome) + Send + 'static, impl FnOnce() -> Outc
     (done, move || receiver.recv().expect("every operation reports its outcome"))
 }
 
-pub fn append(log: &Log, entries: Vec<Entry>) -> Result<(), Arc<Error>> {
+/// Queues an append, and returns a function that waits for its result.
+pub fn submit(log: &Log, entries: Vec<Entry>) -> impl FnOnce() -> Outcome + use<> {
     let (done, wait) = waiter();
     log.append(entries, done);
-    wait()
+    wait
+}
+
+pub fn append(log: &Log, entries: Vec<Entry>) -> Outcome {
+    submit(log, entries)()
 }
 
 pub fn save_vote(log: &Log, vote: Vote) -> Result<(), Arc<Error>> {
