@@ -19,21 +19,21 @@ pub(super) const COMMANDS: &[Command] = &[Command {
     ..ROW
 }];
 
+const ACL_ROW: Command = Command { parent: Some("acl"), ..ROW };
+
 const ACL: &[Command] = &[
     Command {
         name: "cat",
-        parent: Some("acl"),
         arity: -2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Lists the categories, or the commands of one.",
         arguments: &[Argument::new("categoryname", String).optional()],
         route: Route::Session(AclCat),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "deluser",
-        parent: Some("acl"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Redaction::From(2),
@@ -41,11 +41,10 @@ const ACL: &[Command] = &[
         summary: "Deletes users and closes their connections on all nodes.",
         arguments: &[Argument::new("username", String).multiple()],
         route: Route::Write(acl::deluser),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "dryrun",
-        parent: Some("acl"),
         arity: -4,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Redaction::From(2),
@@ -57,22 +56,20 @@ const ACL: &[Command] = &[
             Argument::new("arg", String).optional().multiple(),
         ],
         route: Route::Read(acl::dryrun),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "genpass",
-        parent: Some("acl"),
         arity: -2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Generates a random password.",
         arguments: &[Argument::new("bits", Integer).optional()],
         route: Route::Session(AclGenpass),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "getuser",
-        parent: Some("acl"),
         arity: 3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Redaction::From(2),
@@ -80,32 +77,29 @@ const ACL: &[Command] = &[
         summary: "Returns a user's rules.",
         arguments: &[Argument::new("username", String)],
         route: Route::Read(acl::getuser),
-        ..ROW
+        ..ACL_ROW
     },
     help_row("acl", "6.0.0", ROW),
     Command {
         name: "list",
-        parent: Some("acl"),
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Lists the users with their rules.",
         route: Route::Read(acl::list),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "load",
-        parent: Some("acl"),
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Rejected: users are replicated, and there is no ACL file.",
         route: Route::Read(acl::load),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "log",
-        parent: Some("acl"),
         arity: -2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
@@ -116,21 +110,19 @@ const ACL: &[Command] = &[
         )
         .optional()],
         route: Route::Session(AclLog),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "save",
-        parent: Some("acl"),
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Replies OK: user changes are already durable.",
         route: Route::Read(acl::save),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "setuser",
-        parent: Some("acl"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Redaction::From(2),
@@ -139,26 +131,24 @@ const ACL: &[Command] = &[
         summary: "Creates or modifies a user on all nodes.",
         arguments: &[Argument::new("username", String), Argument::new("rule", String).optional().multiple()],
         route: Route::Write(acl::setuser),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "users",
-        parent: Some("acl"),
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Lists the names of all users.",
         route: Route::Read(acl::users),
-        ..ROW
+        ..ACL_ROW
     },
     Command {
         name: "whoami",
-        parent: Some("acl"),
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Returns the connection's user.",
         route: Route::immediate(ImmediateCommand::AclWhoami),
-        ..ROW
+        ..ACL_ROW
     },
 ];

@@ -117,65 +117,61 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const CLIENT_ROW: Command = Command { parent: Some("client"), ..ROW };
+
 const CLIENT: &[Command] = &[
     Command {
         name: "caching",
-        parent: Some("client"),
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Turns key tracking on or off for the next command.",
         arguments: &[Argument::one_of("mode", &[Argument::word("yes", "YES"), Argument::word("no", "NO")])],
         route: Route::immediate(ImmediateCommand::ClientCaching),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "getname",
-        parent: Some("client"),
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "2.6.9",
         summary: "Returns the connection's name.",
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientGetname),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "getredir",
-        parent: Some("client"),
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Returns the ID of the client that receives invalidation messages.",
         route: Route::immediate(ImmediateCommand::ClientGetredir),
-        ..ROW
+        ..CLIENT_ROW
     },
     help_row("client", "5.0.0", ROW),
     Command {
         name: "id",
-        parent: Some("client"),
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "5.0.0",
         summary: "Returns the connection's cluster-wide client ID.",
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientId),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "info",
-        parent: Some("client"),
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         tips: &["nondeterministic_output"],
         since: "6.2.0",
         summary: "Returns the connection's attributes and statistics.",
         route: Route::Session(ClientInfo),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "kill",
-        parent: Some("client"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.4.0",
@@ -212,11 +208,10 @@ const CLIENT: &[Command] = &[
             ],
         )],
         route: Route::Session(ClientKill),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "list",
-        parent: Some("client"),
         arity: -2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output"],
@@ -238,11 +233,10 @@ const CLIENT: &[Command] = &[
             Argument::block("id", &[Argument::new("client-id", Integer).multiple()]).token("ID").optional(),
         ],
         route: Route::Session(ClientList),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "no-evict",
-        parent: Some("client"),
         arity: 3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "7.0.0",
@@ -253,11 +247,10 @@ const CLIENT: &[Command] = &[
         )],
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientNoEvict),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "no-touch",
-        parent: Some("client"),
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "7.2.0",
@@ -268,11 +261,10 @@ const CLIENT: &[Command] = &[
         )],
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientNoTouch),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "pause",
-        parent: Some("client"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.9.50",
@@ -283,12 +275,11 @@ const CLIENT: &[Command] = &[
                 .optional(),
         ],
         route: Route::Session(ClientPause),
-        ..ROW
+        ..CLIENT_ROW
     },
     // Specific to Quorate. With Redis, a client connects to a replica instead.
     Command {
         name: "readmode",
-        parent: Some("client"),
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "7.2.0",
@@ -303,11 +294,10 @@ const CLIENT: &[Command] = &[
             ],
         )],
         route: Route::Session(ClientReadmode),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "reply",
-        parent: Some("client"),
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "3.2.0",
@@ -318,11 +308,10 @@ const CLIENT: &[Command] = &[
         )],
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientReply),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "setinfo",
-        parent: Some("client"),
         arity: 4,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
@@ -337,11 +326,10 @@ const CLIENT: &[Command] = &[
         )],
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientSetinfo),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "setname",
-        parent: Some("client"),
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "2.6.9",
@@ -349,11 +337,10 @@ const CLIENT: &[Command] = &[
         arguments: &[Argument::new("connection-name", String)],
         is_early: true,
         route: Route::immediate(ImmediateCommand::ClientSetname),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "tracking",
-        parent: Some("client"),
         arity: -3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
@@ -368,21 +355,19 @@ const CLIENT: &[Command] = &[
             Argument::word("noloop", "NOLOOP").optional(),
         ],
         route: Route::Session(ClientTracking),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "trackinginfo",
-        parent: Some("client"),
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.2.0",
         summary: "Returns the connection's key tracking state.",
         route: Route::immediate(ImmediateCommand::ClientTrackinginfo),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "unblock",
-        parent: Some("client"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "5.0.0",
@@ -396,17 +381,16 @@ const CLIENT: &[Command] = &[
             .optional(),
         ],
         route: Route::Session(ClientUnblock),
-        ..ROW
+        ..CLIENT_ROW
     },
     Command {
         name: "unpause",
-        parent: Some("client"),
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.2.0",
         cost: Cost::of(Found("paused connections")),
         summary: "Resumes the clients that CLIENT PAUSE suspended.",
         route: Route::Session(ClientUnpause),
-        ..ROW
+        ..CLIENT_ROW
     },
 ];

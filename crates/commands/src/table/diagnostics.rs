@@ -44,126 +44,114 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const LATENCY_ROW: Command =
+    Command { parent: Some("latency"), flags: Flags::of(&[Admin, NoScript, Loading, Stale]), ..ROW };
+
 const LATENCY: &[Command] = &[
     Command {
         name: "doctor",
-        parent: Some("latency"),
         arity: 2,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
         summary: "Returns a text report on latency spikes.",
         route: Route::Session(LatencyDoctor),
-        ..ROW
+        ..LATENCY_ROW
     },
     Command {
         name: "graph",
-        parent: Some("latency"),
         arity: 3,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
         summary: "Draws an ASCII graph of an event's latency spikes.",
         arguments: &[Argument::new("event", String)],
         route: Route::Session(LatencyGraph),
-        ..ROW
+        ..LATENCY_ROW
     },
     help_row("latency", "2.8.13", ROW),
     Command {
         name: "histogram",
-        parent: Some("latency"),
         arity: -2,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "7.0.0",
         cost: Cost::of(Found("commands")),
         summary: "Returns a latency histogram for each command.",
         arguments: &[Argument::new("command", String).optional().multiple()],
         route: Route::Session(LatencyHistogram),
-        ..ROW
+        ..LATENCY_ROW
     },
     Command {
         name: "history",
-        parent: Some("latency"),
         arity: 3,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
         summary: "Returns the recorded latency spikes of an event.",
         arguments: &[Argument::new("event", String)],
         route: Route::Session(LatencyHistory),
-        ..ROW
+        ..LATENCY_ROW
     },
     Command {
         name: "latest",
-        parent: Some("latency"),
         arity: 2,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
         summary: "Returns the latest latency spike of each event.",
         route: Route::Session(LatencyLatest),
-        ..ROW
+        ..LATENCY_ROW
     },
     Command {
         name: "reset",
-        parent: Some("latency"),
         arity: -2,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.8.13",
         summary: "Clears the recorded latency spikes.",
         arguments: &[Argument::new("event", String).optional().multiple()],
         route: Route::Session(LatencyReset),
-        ..ROW
+        ..LATENCY_ROW
     },
 ];
+
+const MEMORY_ROW: Command = Command { parent: Some("memory"), ..ROW };
 
 const MEMORY: &[Command] = &[
     Command {
         name: "doctor",
-        parent: Some("memory"),
         arity: 2,
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "4.0.0",
         summary: "Returns a text report on memory usage.",
         route: Route::Session(MemoryDoctor),
-        ..ROW
+        ..MEMORY_ROW
     },
     help_row("memory", "4.0.0", ROW),
     Command {
         name: "malloc-stats",
-        parent: Some("memory"),
         arity: 2,
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "4.0.0",
         summary: "Returns the allocator's statistics.",
         route: Route::Session(MemoryMallocStats),
-        ..ROW
+        ..MEMORY_ROW
     },
     Command {
         name: "purge",
-        parent: Some("memory"),
         arity: 2,
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         since: "4.0.0",
         summary: "Releases unused memory to the operating system.",
         route: Route::Session(MemoryPurge),
-        ..ROW
+        ..MEMORY_ROW
     },
     Command {
         name: "stats",
-        parent: Some("memory"),
         arity: 2,
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "4.0.0",
         summary: "Returns memory usage statistics.",
         route: Route::Session(MemoryStats),
-        ..ROW
+        ..MEMORY_ROW
     },
     Command {
         name: "usage",
-        parent: Some("memory"),
         arity: -3,
         flags: Flags::of(&[Readonly]),
         keys: &[KeySpec::at(2, &[Ro])],
@@ -171,44 +159,41 @@ const MEMORY: &[Command] = &[
         summary: "Estimates the memory usage of a key.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).token("SAMPLES").optional()],
         route: Route::Read(memory::usage),
-        ..ROW
+        ..MEMORY_ROW
     },
 ];
+
+const SLOWLOG_ROW: Command =
+    Command { parent: Some("slowlog"), flags: Flags::of(&[Admin, Loading, Stale]), ..ROW };
 
 const SLOWLOG: &[Command] = &[
     Command {
         name: "get",
-        parent: Some("slowlog"),
         arity: -2,
-        flags: Flags::of(&[Admin, Loading, Stale]),
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
         since: "2.2.12",
         summary: "Returns the latest entries of this node's slow log.",
         arguments: &[Argument::new("count", Integer).optional()],
         route: Route::Session(SlowlogGet),
-        ..ROW
+        ..SLOWLOG_ROW
     },
     help_row("slowlog", "6.2.0", ROW),
     Command {
         name: "len",
-        parent: Some("slowlog"),
         arity: 2,
-        flags: Flags::of(&[Admin, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
         since: "2.2.12",
         summary: "Counts the entries in this node's slow log.",
         route: Route::Session(SlowlogLen),
-        ..ROW
+        ..SLOWLOG_ROW
     },
     Command {
         name: "reset",
-        parent: Some("slowlog"),
         arity: 2,
-        flags: Flags::of(&[Admin, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.2.12",
         summary: "Clears this node's slow log.",
         route: Route::Session(SlowlogReset),
-        ..ROW
+        ..SLOWLOG_ROW
     },
 ];

@@ -36,82 +36,67 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const COMMAND_ROW: Command = Command {
+    parent: Some("command"),
+    flags: Flags::of(&[Loading, Stale]),
+    categories: Categories::of(&[Category::Connection]),
+    stateless: true,
+    ..ROW
+};
+
 const COMMAND: &[Command] = &[
     Command {
         name: "count",
-        parent: Some("command"),
         arity: 2,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
         since: "2.8.13",
         summary: "Counts the commands.",
-        stateless: true,
         route: Route::Read(introspection::count),
-        ..ROW
+        ..COMMAND_ROW
     },
     Command {
         name: "docs",
-        parent: Some("command"),
         arity: -2,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
         tips: &["nondeterministic_output_order"],
         since: "7.0.0",
         cost: Cost::of(Found("commands described")),
         summary: "Returns the documentation of commands.",
         arguments: &[Argument::new("command-name", String).optional().multiple()],
-        stateless: true,
         route: Route::Read(introspection::docs),
-        ..ROW
+        ..COMMAND_ROW
     },
     Command {
         name: "getkeys",
-        parent: Some("command"),
         arity: -3,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
         since: "2.8.13",
         cost: Cost::of(Given("arguments")),
         summary: "Returns the key arguments of a command line.",
-        stateless: true,
         route: Route::Read(introspection::getkeys),
-        ..ROW
+        ..COMMAND_ROW
     },
     Command {
         name: "getkeysandflags",
-        parent: Some("command"),
         arity: -3,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
         since: "7.0.0",
         cost: Cost::of(Given("arguments")),
         summary: "Returns the key arguments of a command line and their access flags.",
-        stateless: true,
         route: Route::Read(introspection::getkeysandflags),
-        ..ROW
+        ..COMMAND_ROW
     },
     Command { categories: Categories::of(&[Category::Connection]), ..help_row("command", "5.0.0", ROW) },
     Command {
         name: "info",
-        parent: Some("command"),
         arity: -2,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
         tips: &["nondeterministic_output_order"],
         since: "2.8.13",
         cost: Cost::of(Found("commands described")),
         summary: "Describes commands.",
         arguments: &[Argument::new("command-name", String).optional().multiple()],
-        stateless: true,
         route: Route::Read(introspection::info),
-        ..ROW
+        ..COMMAND_ROW
     },
     Command {
         name: "list",
-        parent: Some("command"),
         arity: -2,
-        flags: Flags::of(&[Loading, Stale]),
-        categories: Categories::of(&[Category::Connection]),
         tips: &["nondeterministic_output_order"],
         since: "7.0.0",
         cost: Cost::of(Found("commands")),
@@ -126,51 +111,45 @@ const COMMAND: &[Command] = &[
         )
         .token("FILTERBY")
         .optional()],
-        stateless: true,
         route: Route::Read(introspection::list),
-        ..ROW
+        ..COMMAND_ROW
     },
 ];
+
+const CONFIG_ROW: Command =
+    Command { parent: Some("config"), flags: Flags::of(&[Admin, NoScript, Loading, Stale]), ..ROW };
 
 const CONFIG: &[Command] = &[
     Command {
         name: "get",
-        parent: Some("config"),
         arity: -3,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.0.0",
         cost: Cost::of(Given("patterns")),
         summary: "Returns the settings whose names match patterns.",
         arguments: &[Argument::block("parameter", &[Argument::new("parameter", String)]).multiple()],
         route: Route::Read(config::get),
-        ..ROW
+        ..CONFIG_ROW
     },
     help_row("config", "5.0.0", ROW),
     Command {
         name: "resetstat",
-        parent: Some("config"),
         arity: 2,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.0.0",
         summary: "Resets this node's statistics.",
         route: Route::Session(ConfigResetstat),
-        ..ROW
+        ..CONFIG_ROW
     },
     Command {
         name: "rewrite",
-        parent: Some("config"),
         arity: 2,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.8.0",
         summary: "Replies OK: setting changes are already durable.",
         route: Route::Session(ConfigRewrite),
-        ..ROW
+        ..CONFIG_ROW
     },
     Command {
         name: "set",
-        parent: Some("config"),
         arity: -4,
-        flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Redaction::Secrets,
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.0.0",
@@ -183,6 +162,6 @@ const CONFIG: &[Command] = &[
         .multiple()],
         route: Route::Write(config::set),
         own_route: Some(config::route_node_local),
-        ..ROW
+        ..CONFIG_ROW
     },
 ];

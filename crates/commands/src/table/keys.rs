@@ -444,58 +444,44 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const OBJECT_ROW: Command = Command {
+    parent: Some("object"),
+    arity: 3,
+    flags: Flags::of(&[Readonly]),
+    keys: &[KeySpec::at(2, &[Ro])],
+    tips: &["nondeterministic_output"],
+    arguments: &[Argument::key("key")],
+    ..ROW
+};
+
 const OBJECT: &[Command] = &[
     Command {
         name: "encoding",
-        parent: Some("object"),
-        arity: 3,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro])],
-        tips: &["nondeterministic_output"],
         since: "2.2.3",
         summary: "Returns the encoding of a key's value.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(object::object_encoding),
-        ..ROW
+        ..OBJECT_ROW
     },
     Command {
         name: "freq",
-        parent: Some("object"),
-        arity: 3,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro])],
-        tips: &["nondeterministic_output"],
         since: "4.0.0",
         summary: "Returns a key's logarithmic LFU counter.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(object::object_freq),
-        ..ROW
+        ..OBJECT_ROW
     },
     Command { route: Route::Read(object::object_help), ..help_row("object", "6.2.0", ROW) },
     Command {
         name: "idletime",
-        parent: Some("object"),
-        arity: 3,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro])],
-        tips: &["nondeterministic_output"],
         since: "2.2.3",
         summary: "Returns the seconds since a key was last used.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(object::object_idletime),
-        ..ROW
+        ..OBJECT_ROW
     },
     Command {
         name: "refcount",
-        parent: Some("object"),
-        arity: 3,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro])],
-        tips: &["nondeterministic_output"],
         since: "2.2.3",
         summary: "Returns a value's reference count.",
-        arguments: &[Argument::key("key")],
         route: Route::Read(object::object_refcount),
-        ..ROW
+        ..OBJECT_ROW
     },
 ];

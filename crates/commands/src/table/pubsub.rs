@@ -117,64 +117,57 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const PUBSUB_ROW: Command =
+    Command { parent: Some("pubsub"), flags: Flags::of(&[Pubsub, Loading, Stale]), ..ROW };
+
 const PUBSUB: &[Command] = &[
     Command {
         name: "channels",
-        parent: Some("pubsub"),
         arity: -2,
-        flags: Flags::of(&[Pubsub, Loading, Stale]),
         since: "2.8.0",
         summary: "Lists the active channels.",
         cost: Cost::of(Found("channels")),
         arguments: &[Argument::new("pattern", Pattern).optional()],
         route: Route::Read(pubsub::channels),
-        ..ROW
+        ..PUBSUB_ROW
     },
     help_row("pubsub", "6.2.0", ROW),
     Command {
         name: "numpat",
-        parent: Some("pubsub"),
         arity: 2,
-        flags: Flags::of(&[Pubsub, Loading, Stale]),
         since: "2.8.0",
         summary: "Counts the subscribed patterns.",
         route: Route::Read(pubsub::numpat),
-        ..ROW
+        ..PUBSUB_ROW
     },
     Command {
         name: "numsub",
-        parent: Some("pubsub"),
         arity: -2,
-        flags: Flags::of(&[Pubsub, Loading, Stale]),
         since: "2.8.0",
         summary: "Counts the subscribers of channels.",
         cost: Cost::of(Given("channels")),
         arguments: &[Argument::new("channel", String).optional().multiple()],
         route: Route::Read(pubsub::numsub),
-        ..ROW
+        ..PUBSUB_ROW
     },
     Command {
         name: "shardchannels",
-        parent: Some("pubsub"),
         arity: -2,
-        flags: Flags::of(&[Pubsub, Loading, Stale]),
         since: "7.0.0",
         summary: "Lists the active shard channels.",
         cost: Cost::of(Found("channels")),
         arguments: &[Argument::new("pattern", Pattern).optional()],
         route: Route::Read(pubsub::shardchannels),
-        ..ROW
+        ..PUBSUB_ROW
     },
     Command {
         name: "shardnumsub",
-        parent: Some("pubsub"),
         arity: -2,
-        flags: Flags::of(&[Pubsub, Loading, Stale]),
         since: "7.0.0",
         summary: "Counts the subscribers of shard channels.",
         cost: Cost::of(Given("channels")),
         arguments: &[Argument::new("shardchannel", String).optional().multiple()],
         route: Route::Read(pubsub::shardnumsub),
-        ..ROW
+        ..PUBSUB_ROW
     },
 ];

@@ -109,31 +109,30 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const FUNCTION_ROW: Command = Command { parent: Some("function"), ..ROW };
+
 const FUNCTION: &[Command] = &[
     Command {
         name: "delete",
-        parent: Some("function"),
         arity: 3,
         flags: Flags::of(&[Write, NoScript]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         since: "7.0.0",
         summary: "Removes a library.",
         route: Route::Write(scripting::delete),
-        ..ROW
+        ..FUNCTION_ROW
     },
     Command {
         name: "dump",
-        parent: Some("function"),
         arity: 2,
         flags: Flags::of(&[NoScript]),
         since: "7.0.0",
         summary: "Returns all libraries in serialised form.",
         route: Route::Read(scripting::dump),
-        ..ROW
+        ..FUNCTION_ROW
     },
     Command {
         name: "flush",
-        parent: Some("function"),
         arity: -2,
         flags: Flags::of(&[Write, NoScript]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
@@ -142,34 +141,31 @@ const FUNCTION: &[Command] = &[
         summary: "Removes all libraries.",
         arguments: &[Argument::one_of("flush-type", FLUSH_TYPE).optional()],
         route: Route::Write(scripting::flush_functions),
-        ..ROW
+        ..FUNCTION_ROW
     },
     help_row("function", "7.0.0", ROW),
     Command {
         name: "kill",
-        parent: Some("function"),
         arity: 2,
         flags: Flags::of(&[NoScript, AllowBusy]),
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         since: "7.0.0",
         summary: "Replies NOTBUSY: functions are limited by a budget and cannot be killed.",
         route: Route::Read(scripting::kill),
-        ..ROW
+        ..FUNCTION_ROW
     },
     Command {
         name: "list",
-        parent: Some("function"),
         arity: -2,
         flags: Flags::of(&[NoScript]),
         tips: &["nondeterministic_output_order"],
         since: "7.0.0",
         summary: "Lists the libraries.",
         route: Route::Read(scripting::list),
-        ..ROW
+        ..FUNCTION_ROW
     },
     Command {
         name: "load",
-        parent: Some("function"),
         arity: -3,
         flags: Flags::of(&[Write, DenyOom, NoScript]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
@@ -177,11 +173,10 @@ const FUNCTION: &[Command] = &[
         cost: Cost::of(Program("library")),
         summary: "Loads a library.",
         route: Route::Write(scripting::load_functions),
-        ..ROW
+        ..FUNCTION_ROW
     },
     Command {
         name: "restore",
-        parent: Some("function"),
         arity: -3,
         flags: Flags::of(&[Write, DenyOom, NoScript]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
@@ -189,46 +184,44 @@ const FUNCTION: &[Command] = &[
         cost: Cost::of(Program("libraries")),
         summary: "Restores all libraries from a dump.",
         route: Route::Write(scripting::restore),
-        ..ROW
+        ..FUNCTION_ROW
     },
     Command {
         name: "stats",
-        parent: Some("function"),
         arity: 2,
         flags: Flags::of(&[NoScript, AllowBusy]),
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "7.0.0",
         summary: "Returns the number of libraries and functions.",
         route: Route::Read(scripting::stats),
-        ..ROW
+        ..FUNCTION_ROW
     },
 ];
+
+const SCRIPT_ROW: Command = Command { parent: Some("script"), ..ROW };
 
 const SCRIPT: &[Command] = &[
     Command {
         name: "debug",
-        parent: Some("script"),
         arity: 3,
         flags: Flags::of(&[NoScript]),
         since: "3.2.0",
         summary: "Accepts only NO: the Lua debugger is not supported.",
         route: Route::Read(scripting::debug),
-        ..ROW
+        ..SCRIPT_ROW
     },
     Command {
         name: "exists",
-        parent: Some("script"),
         arity: -3,
         flags: Flags::of(&[NoScript]),
         tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
         since: "2.6.0",
         summary: "Checks which scripts are cached.",
         route: Route::Read(scripting::exists),
-        ..ROW
+        ..SCRIPT_ROW
     },
     Command {
         name: "flush",
-        parent: Some("script"),
         arity: -2,
         flags: Flags::of(&[NoScript]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
@@ -236,23 +229,21 @@ const SCRIPT: &[Command] = &[
         cost: Cost::of(Found("scripts")),
         summary: "Empties the script cache.",
         route: Route::Write(scripting::flush),
-        ..ROW
+        ..SCRIPT_ROW
     },
     help_row("script", "5.0.0", ROW),
     Command {
         name: "kill",
-        parent: Some("script"),
         arity: 2,
         flags: Flags::of(&[NoScript, AllowBusy]),
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         since: "2.6.0",
         summary: "Replies NOTBUSY: scripts are limited by a budget and cannot be killed.",
         route: Route::Read(scripting::kill),
-        ..ROW
+        ..SCRIPT_ROW
     },
     Command {
         name: "load",
-        parent: Some("script"),
         arity: 3,
         flags: Flags::of(&[NoScript, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
@@ -260,11 +251,10 @@ const SCRIPT: &[Command] = &[
         cost: Cost::of(Found("bytes of the script")),
         summary: "Caches a script.",
         route: Route::Write(scripting::load),
-        ..ROW
+        ..SCRIPT_ROW
     },
     Command {
         name: "show",
-        parent: Some("script"),
         arity: 3,
         flags: Flags::of(&[NoScript, Stale]),
         since: "8.0.0",
@@ -272,6 +262,6 @@ const SCRIPT: &[Command] = &[
         arguments: &[Argument::new("sha1", String)],
         level: State::NEWER_COMMANDS,
         route: Route::Read(scripting::show),
-        ..ROW
+        ..SCRIPT_ROW
     },
 ];

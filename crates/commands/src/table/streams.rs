@@ -354,10 +354,11 @@ pub(super) const COMMANDS: &[Command] = &[
     },
 ];
 
+const XGROUP_ROW: Command = Command { parent: Some("xgroup"), ..ROW };
+
 const XGROUP: &[Command] = &[
     Command {
         name: "create",
-        parent: Some("xgroup"),
         arity: -5,
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(2, &[Rw, Insert])],
@@ -366,11 +367,10 @@ const XGROUP: &[Command] = &[
         summary: "Creates a consumer group.",
         arguments: &[KEY, GROUP, LAST, Argument::word("mkstream", "MKSTREAM").optional(), ENTRIES_READ],
         route: Route::Write(group::create),
-        ..ROW
+        ..XGROUP_ROW
     },
     Command {
         name: "createconsumer",
-        parent: Some("xgroup"),
         arity: 5,
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(2, &[Rw, Insert])],
@@ -379,11 +379,10 @@ const XGROUP: &[Command] = &[
         summary: "Creates a consumer.",
         arguments: &[KEY, GROUP, CONSUMER],
         route: Route::Write(group::createconsumer),
-        ..ROW
+        ..XGROUP_ROW
     },
     Command {
         name: "delconsumer",
-        parent: Some("xgroup"),
         arity: 5,
         flags: Flags::of(&[Write]),
         keys: &[KeySpec::at(2, &[Rw, Delete])],
@@ -392,11 +391,10 @@ const XGROUP: &[Command] = &[
         summary: "Removes a consumer.",
         arguments: &[KEY, GROUP, CONSUMER],
         route: Route::Write(group::delconsumer),
-        ..ROW
+        ..XGROUP_ROW
     },
     Command {
         name: "destroy",
-        parent: Some("xgroup"),
         arity: 4,
         flags: Flags::of(&[Write]),
         keys: &[KeySpec::at(2, &[Rw, Delete])],
@@ -405,12 +403,11 @@ const XGROUP: &[Command] = &[
         summary: "Removes a consumer group.",
         arguments: &[KEY, GROUP],
         route: Route::Write(group::destroy),
-        ..ROW
+        ..XGROUP_ROW
     },
     Command { route: Route::Read(group::help), ..help_row("xgroup", "5.0.0", ROW) },
     Command {
         name: "setid",
-        parent: Some("xgroup"),
         arity: -5,
         flags: Flags::of(&[Write]),
         keys: &[KeySpec::at(2, &[Rw, Update])],
@@ -419,50 +416,48 @@ const XGROUP: &[Command] = &[
         summary: "Sets a group's last delivered ID.",
         arguments: &[KEY, GROUP, LAST, ENTRIES_READ],
         route: Route::Write(group::setid),
-        ..ROW
+        ..XGROUP_ROW
     },
 ];
+
+const XINFO_ROW: Command = Command {
+    parent: Some("xinfo"),
+    flags: Flags::of(&[Readonly]),
+    keys: &[KeySpec::at(2, &[Ro, Access])],
+    ..ROW
+};
 
 const XINFO: &[Command] = &[
     Command {
         name: "consumers",
-        parent: Some("xinfo"),
         arity: 4,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "5.0.0",
         cost: Cost::of(Found("consumers")),
         summary: "Lists the consumers of a group.",
         arguments: &[KEY, GROUP],
         route: Route::Read(info::consumers),
-        ..ROW
+        ..XINFO_ROW
     },
     Command {
         name: "groups",
-        parent: Some("xinfo"),
         arity: 3,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro, Access])],
         since: "5.0.0",
         cost: Cost::of(Found("groups")),
         summary: "Lists the groups of a stream.",
         arguments: &[KEY],
         route: Route::Read(info::groups),
-        ..ROW
+        ..XINFO_ROW
     },
     Command { route: Route::Read(info::help), ..help_row("xinfo", "5.0.0", ROW) },
     Command {
         name: "stream",
-        parent: Some("xinfo"),
         arity: -3,
-        flags: Flags::of(&[Readonly]),
-        keys: &[KeySpec::at(2, &[Ro, Access])],
         since: "5.0.0",
         cost: Cost::of(Found("entries returned")),
         summary: "Describes a stream.",
         arguments: &[KEY, Argument::block("full-block", &[Argument::word("full", "FULL"), COUNT]).optional()],
         route: Route::Read(info::stream),
-        ..ROW
+        ..XINFO_ROW
     },
 ];
