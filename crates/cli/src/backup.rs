@@ -6,7 +6,7 @@
 //! Invariant: a file gets the requested name only once it is complete, verified and fsynced.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use crate::credentials::CredentialArgs;
 use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
+use crate::progress::Progress;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 use crate::{output, usage};
@@ -194,7 +195,10 @@ fn fetch(
         let made: Result<Backup, CallError> =
             client(url, SNAPSHOT_TIMEOUT).send::<(), _>("POST", "/v1/backups", None);
         match made {
-            Ok(made) => return download(&client(url, SNAPSHOT_TIMEOUT), &made, part),
+            Ok(made) => {
+                let mut download = Download::start(&client(url, SNAPSHOT_TIMEOUT), &made.id, made.bytes)?;
+                return save(part, made.bytes, |buffer| download.next(buffer));
+            }
             Err(error @ CallError::Unreachable(_)) => last_failure = error.into(),
             Err(error) if error.is_busy() => {
                 unavailable.push(url);
@@ -214,66 +218,39 @@ fn fetch(
     Err(last_failure)
 }
 
-/// Creates the file for a download. Only its owner may read it: a backup holds all data and password hashes.
-fn create_private(part: &Path) -> io::Result<File> {
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(part)
-}
-
 /// Saves a backup of unknown length.
 fn save_stream(mut body: impl Read, part: &Path) -> Result<(), Failure> {
-    let cannot_write = || format!("cannot write {}", part.display());
-    let mut file = create_private(part).with_context(cannot_write)?;
-    let mut buffer = vec![0; READ_BUFFER_BYTES];
-    loop {
-        match body.read(&mut buffer) {
-            Ok(0) => return Ok(file.sync_all().with_context(cannot_write)?),
-            Ok(read) => file.write_all(&buffer[..read]).with_context(cannot_write)?,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => {
-                let reason =
-                    anyhow!(error).context("the streamed backup was interrupted; run the command again");
-                return Err(Failure::new(Code::Unavailable, reason));
+    save(part, 0, |buffer| {
+        loop {
+            match body.read(buffer) {
+                Ok(read) => return Ok(read),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => {
+                    let reason =
+                        anyhow!(error).context("the streamed backup was interrupted; run the command again");
+                    return Err(Failure::new(Code::Unavailable, reason));
+                }
             }
         }
-    }
+    })
 }
 
-/// Downloads a backup.
-fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Failure> {
+/// Writes the bytes from `read` to a file. Only its owner may read it: a backup holds all data and password hashes.
+fn save(
+    part: &Path,
+    total: u64,
+    mut read: impl FnMut(&mut [u8]) -> Result<usize, Failure>,
+) -> Result<(), Failure> {
     let cannot_write = || format!("cannot write {}", part.display());
-    let mut file = create_private(part).with_context(cannot_write)?;
-    let mut download = Download::start(client, &backup.id, backup.bytes)?;
-    let mut progress = Progress { shown: io::stderr().is_terminal(), percent: None };
-    let (mut buffer, mut offset) = (vec![0; READ_BUFFER_BYTES], 0);
-    while offset < backup.bytes {
-        let read = download.next(&mut buffer)?;
-        file.write_all(&buffer[..read]).with_context(cannot_write)?;
-        offset += read as u64;
-        progress.update(offset, backup.bytes);
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(part);
+    let (mut file, mut buffer) = (file.with_context(cannot_write)?, vec![0; READ_BUFFER_BYTES]);
+    let mut progress = Progress::terminal_only(false);
+    progress.phase("downloading", total, "bytes");
+    while let count @ 1.. = read(&mut buffer)? {
+        file.write_all(&buffer[..count]).with_context(cannot_write)?;
+        progress.add(count as u64);
     }
-    progress.end();
     Ok(file.sync_all().with_context(cannot_write)?)
-}
-
-/// A progress line on a terminal.
-struct Progress {
-    shown: bool,
-    percent: Option<u64>,
-}
-
-impl Progress {
-    fn update(&mut self, done: u64, total: u64) {
-        let percent = done.saturating_mul(100) / total.max(1);
-        if self.shown && self.percent.replace(percent) != Some(percent) {
-            output::note(&format!("\r{percent:3} % of {total} bytes "));
-        }
-    }
-
-    fn end(&self) {
-        if self.shown {
-            output::note("\n");
-        }
-    }
 }
 
 /// Renames a complete file and fsyncs its directory.

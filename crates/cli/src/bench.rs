@@ -1,6 +1,6 @@
 //! `quorate bench`: flags and output. The load generator is `quorate_load`.
 
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use quorate_load::{Error, Options, Pattern, Plan, Report, Sizes, Target};
 use crate::exit::{Code, Failure};
 use crate::output;
 use crate::password::PasswordArgs;
+use crate::progress::Progress;
 use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
@@ -168,7 +169,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let report = runtime.block_on(run_workload(&plan, !args.json)).map_err(failure)?;
+    let report = runtime.block_on(run_workload(&plan, args.json)).map_err(failure)?;
     if let Some(file) = &args.histogram {
         std::fs::write(file, report.distribution())
             .with_context(|| format!("cannot write {}", file.display()))?;
@@ -189,18 +190,12 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
 }
 
 /// Runs the workload with a live status line on a terminal. Ctrl-C ends the run early, and still yields a report.
-async fn run_workload(plan: &Arc<Plan>, live: bool) -> Result<Report, Error> {
-    let live = live && std::io::stderr().is_terminal();
+async fn run_workload(plan: &Arc<Plan>, is_json: bool) -> Result<Report, Error> {
+    let mut progress = Progress::terminal_only(is_json);
     let interrupt = async {
         let _ = tokio::signal::ctrl_c().await;
     };
-    let show = |line: Option<&str>| {
-        if live {
-            output::note(&format!("\r\x1b[K{}", line.unwrap_or_default()));
-            let _ = std::io::stderr().flush();
-        }
-    };
-    quorate_load::run(plan, interrupt, show).await
+    quorate_load::run(plan, interrupt, |line| progress.show(line.unwrap_or_default())).await
 }
 
 fn failure(error: Error) -> Failure {

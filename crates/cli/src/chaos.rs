@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::io::{BufReader, BufWriter, IsTerminal};
+use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::{Args, ValueEnum};
 use quorate_chaos::{
-    Cluster, ClusterOptions, FaultKind, Faults, Login, Options, Progress, Requirement, Sentinels, Target,
-    Workload,
+    Cluster, ClusterOptions, FaultKind, Faults, Login, Options, Requirement, Sentinels, Target, Workload,
 };
 use quorate_history::{History, Tolerances, Verdict};
 use quorate_settings::HostPort;
@@ -24,6 +23,7 @@ use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::output;
 use crate::password::PasswordArgs;
+use crate::progress::Progress;
 use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
@@ -282,28 +282,22 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     };
     let commands = args.fault.iter().map(|FaultCommand(name, line)| (name.clone(), line.clone())).collect();
     let faults = Faults { cluster, kinds: fault_kinds, commands, pause: args.pause };
-    let is_live = !args.json && std::io::stderr().is_terminal();
-    let history = quorate_chaos::run(options, faults, |live| show(live, is_live));
-    if is_live {
-        output::note("\r\x1b[K");
-    }
-    history.map_err(|error| {
+    let mut progress = Progress::plain(args.json);
+    quorate_chaos::run(options, faults, |live| show(live, &mut progress)).map_err(|error| {
         Failure::new(Code::Unavailable, anyhow!(error).context("cannot run the workload against the servers"))
     })
 }
 
 /// Shows progress: one updating line on a terminal, otherwise a line every ten seconds.
-fn show(live: &Progress, is_live: bool) {
+fn show(live: &quorate_chaos::Progress, progress: &mut Progress) {
     let [answered, refused, unknown] = live.counts;
     let seconds = live.elapsed.as_secs();
     let line = format!(
         "{seconds:>5} s  {answered} succeeded, {refused} rejected, {unknown} unknown  {}",
         live.activity
     );
-    if is_live {
-        output::note(&format!("\r\x1b[K{line}"));
-    } else if seconds.is_multiple_of(10) {
-        output::note(&format!("{}\n", line.trim_end()));
+    if progress.is_terminal() || seconds.is_multiple_of(10) {
+        progress.show(line.trim_end());
     }
 }
 

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use quorate_settings::printable;
 
-/// Returns to the start of the line and clears it. A progress line begins with this, or with its first character.
-const CLEAR_LINE: &str = "\r\x1b[K";
+/// Returns to the start of the line and clears it. A progress line begins with this.
+pub(crate) const CLEAR_LINE: &str = "\r\x1b[K";
 
 const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Escapes all control characters except those that begin a progress line.
 pub(crate) fn escaped(text: &str) -> String {
-    let start = [CLEAR_LINE, "\r"].into_iter().find(|start| text.starts_with(start)).unwrap_or_default();
+    let start = if text.starts_with(CLEAR_LINE) { CLEAR_LINE } else { "" };
     format!("{start}{}", printable(&text[start.len()..]))
 }
 

@@ -8,16 +8,24 @@ use std::time::{Duration, Instant};
 
 use quorate_recovery::RestoreReport;
 
-use crate::output;
+use crate::output::{self, CLEAR_LINE};
 
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(250);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Where progress is shown.
+enum Sink {
+    Terminal,
+    /// Standard error, one line per update, each with this prefix.
+    Lines(&'static str),
+    /// The log of a starting node.
+    Log(RestoreReport),
+    Nowhere,
+}
+
 /// The progress of an operation's current phase.
 pub(crate) struct Progress {
-    /// Takes the lines in place of standard error.
-    report: Option<RestoreReport>,
-    is_terminal: bool,
+    sink: Sink,
     /// Whether the terminal shows a progress line.
     is_shown: bool,
     printed: Instant,
@@ -29,28 +37,40 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn new() -> Progress {
-        Progress {
-            report: None,
-            is_terminal: io::stderr().is_terminal(),
-            is_shown: false,
-            printed: Instant::now(),
-            label: String::new(),
-            done: 0,
-            total: 0,
-            unit: "",
-        }
+        Progress::terminal_or(Sink::Lines("quorate: "), false)
+    }
+
+    /// Like [`Progress::new`], with lines that have no prefix. With `--json`, a terminal gets such lines too.
+    pub(crate) fn plain(is_json: bool) -> Progress {
+        Progress::terminal_or(Sink::Lines(""), is_json)
+    }
+
+    /// Returns a progress that only a terminal shows, and not with `--json`. Cron would send it as mail.
+    pub(crate) fn terminal_only(is_json: bool) -> Progress {
+        Progress::terminal_or(Sink::Nowhere, is_json)
     }
 
     /// Returns the progress of work in a starting node, which goes to its log.
     pub(crate) fn reporting_to(report: RestoreReport) -> Progress {
-        let mut progress = Progress::new();
-        (progress.report, progress.is_terminal) = (Some(report), false);
-        progress
+        Progress::to(Sink::Log(report))
+    }
+
+    fn terminal_or(sink: Sink, is_json: bool) -> Progress {
+        Progress::to(if !is_json && io::stderr().is_terminal() { Sink::Terminal } else { sink })
+    }
+
+    fn to(sink: Sink) -> Progress {
+        let printed = Instant::now();
+        Progress { sink, is_shown: false, printed, label: String::new(), done: 0, total: 0, unit: "" }
+    }
+
+    pub(crate) fn is_terminal(&self) -> bool {
+        matches!(self.sink, Sink::Terminal)
     }
 
     /// Shows a phase that has no measure of progress.
     pub(crate) fn announce(&mut self, label: &str) {
-        if self.is_terminal || self.report.is_some() {
+        if !matches!(self.sink, Sink::Lines(_)) {
             self.show(label);
         }
     }
@@ -66,34 +86,35 @@ impl Progress {
 
     pub(crate) fn set(&mut self, done: u64) {
         self.done = done;
-        if self.printed.elapsed() < if self.is_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL } {
-            return;
+        if self.printed.elapsed() >= if self.is_terminal() { TERMINAL_INTERVAL } else { LOG_INTERVAL } {
+            self.show(&self.line());
         }
-        self.show(&self.line());
     }
 
-    fn show(&mut self, line: &str) {
-        (self.printed, self.is_shown) = (Instant::now(), self.is_terminal);
-        if let Some(report) = &self.report {
-            return report(format!("restore: {line}"));
+    /// Shows a line now, for a caller that has its own text and pace.
+    pub(crate) fn show(&mut self, line: &str) {
+        (self.printed, self.is_shown) = (Instant::now(), self.is_terminal());
+        match &self.sink {
+            Sink::Terminal => output::note(&format!("{CLEAR_LINE}{line}")),
+            Sink::Lines(prefix) => output::note(&format!("{prefix}{line}\n")),
+            Sink::Log(report) => report(format!("restore: {line}")),
+            Sink::Nowhere => {}
         }
-        let (start, end) = if self.is_terminal { ("\r\x1b[K", "") } else { ("quorate: ", "\n") };
-        output::note(&format!("{start}{line}{end}"));
     }
 
     /// Prints a warning or a remark, on a line of its own.
     pub(crate) fn note(&mut self, text: &str) {
         self.clear();
-        match &self.report {
-            Some(report) => report(format!("restore: {text}")),
-            None => output::note(&format!("quorate: {text}\n")),
+        match &self.sink {
+            Sink::Log(report) => report(format!("restore: {text}")),
+            _ => output::note(&format!("quorate: {text}\n")),
         }
     }
 
     /// Removes the progress line. Call it before printing anything else.
     pub(crate) fn clear(&mut self) {
         if std::mem::take(&mut self.is_shown) {
-            output::note("\r\x1b[K");
+            output::note(CLEAR_LINE);
         }
     }
 

@@ -20,7 +20,7 @@ macro_rules! settings {
 
         engine_settings! { $($($($reader $id => $field: $value;)?)+)+ }
 
-        /// Calls a macro with every setting, as `CONSTANT => field: Type[ as Kind];`. The caller imports the types
+        /// Calls a macro with every setting, as `CONSTANT => field: Type[ as KIND];`. The caller imports the types
         /// if it uses them.
         #[macro_export]
         macro_rules! with_settings {

@@ -1,8 +1,8 @@
 //! The table of node settings: name, type, unit, default, bounds and description.
 //!
 //! Flags, environment variables, the configuration file, help, `docs/configuration.md`, the server's options and the
-//! defaults of the embedding API all derive from this table. The crate also has the `HOST:PORT` parser and terminal
-//! escaping.
+//! defaults of the embedding API all derive from this table. The crate also has the `HOST:PORT` parser, terminal
+//! escaping and rounded sizes.
 //!
 //! List syntax and checks across settings are in `quorate-server` and `quorate-cli`. Cluster settings (`CONFIG SET`)
 //! are in `quorate-commands`.
@@ -15,6 +15,7 @@ mod generate;
 mod number;
 mod printable;
 mod row;
+mod size;
 mod table;
 
 pub use self::address::{AddressError, HostPort};
@@ -22,6 +23,7 @@ pub use self::choices::*;
 pub use self::number::{Bounds, InvalidNumber, Number, OutOfBounds, Unit};
 pub use self::printable::printable;
 pub use self::row::Row;
+pub use self::size::{human_bytes, short_bytes};
 pub use self::table::*;
 
 /// One setting. `D` is the type of its default, and `A` its constraints.

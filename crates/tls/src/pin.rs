@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use data_encoding::HEXLOWER;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -43,9 +44,7 @@ impl Pin {
         let text: String = text.to_ascii_lowercase().split_whitespace().collect();
         let prefixes = ["sha256fingerprint=", "sha256:", "sha256="];
         let hex = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(&text);
-        let digits = hex.chars().filter(|c| *c != ':').map(|c| u8::try_from(c.to_digit(16)?).ok());
-        let digits: [u8; 64] = digits.collect::<Option<Vec<u8>>>()?.try_into().ok()?;
-        Some(Pin(std::array::from_fn(|at| digits[2 * at] << 4 | digits[2 * at + 1])))
+        HEXLOWER.decode(hex.replace(':', "").as_bytes()).ok()?.try_into().ok().map(Pin)
     }
 
     fn of(certificate: &[u8]) -> Pin {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use futures_util::future::BoxFuture;
 use md5::{Digest, Md5};
 use object_store::aws::{AmazonS3, AwsAuthorizer, AwsCredential};
@@ -152,7 +153,10 @@ impl Transport {
             .get_credential()
             .await
             .map_err(failed)?;
-        let hash = request.headers().get(PAYLOAD_HASH).and_then(|hash| from_hex(hash.to_str().ok()?));
+        let hash = request
+            .headers()
+            .get(PAYLOAD_HASH)
+            .and_then(|hash| HEXLOWER_PERMISSIVE.decode(hash.as_bytes()).ok());
         for name in ["authorization", "x-amz-security-token"] {
             request.headers_mut().remove(name);
         }
@@ -184,10 +188,6 @@ impl HttpService for Transport {
 /// Returns an error that the library does not retry.
 fn failed(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> HttpError {
     HttpError::new_boxed(HttpErrorKind::Decode, reason.into())
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
 
 /// Returns whether a URL names this host, or an agent on its link.

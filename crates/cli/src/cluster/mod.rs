@@ -8,7 +8,6 @@ mod table;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -28,6 +27,7 @@ use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
 use crate::output;
 use crate::password::read_password_file;
+use crate::progress::Progress;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
@@ -358,16 +358,13 @@ fn call<B: Serialize + Sync>(
 
 /// Shows the nodes' lag on a terminal once a second, until the sender of `wait` is dropped.
 fn progress(client: &AdminClient, nodes: &[u64], start: Instant, wait: &mpsc::Receiver<()>) {
-    if !std::io::stderr().is_terminal() {
-        return;
-    }
-    while let Err(mpsc::RecvTimeoutError::Timeout) = wait.recv_timeout(Duration::from_secs(1)) {
+    let mut progress = Progress::terminal_only(false);
+    while progress.is_terminal()
+        && wait.recv_timeout(Duration::from_secs(1)) == Err(mpsc::RecvTimeoutError::Timeout)
+    {
         let status = client.status().ok();
         let text = status.map_or_else(String::new, |status| table::progress(&status, nodes));
-        output::note(&format!("\r\x1b[Kwaiting, {} s{text}", start.elapsed().as_secs()));
-    }
-    if start.elapsed() > Duration::from_secs(1) {
-        output::note("\r\x1b[K");
+        progress.show(&format!("waiting, {} s{text}", start.elapsed().as_secs()));
     }
 }
 

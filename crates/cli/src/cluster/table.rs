@@ -4,6 +4,7 @@ use quorate_archive::format_time;
 use quorate_engine::admin::{ClusterStatus, Durability, NodeReport, NodeStatus, Role};
 use quorate_engine::clock::APART_MAX;
 use quorate_server::admin::StatusResponse;
+use quorate_settings::short_bytes;
 
 const COLUMNS: [&str; 12] =
     ["ID", "NODE", "ROLE", "STATE", "RESP", "PEER", "APPLIED", "LAG", "KEYS", "MEMORY", "CLIENTS", "UP"];
@@ -109,7 +110,7 @@ fn row(status: &ClusterStatus, node: &NodeStatus) -> [String; COLUMNS.len()] {
         cell(|r| r.applied.to_string()),
         report.map_or("-".to_owned(), |r| status.committed.saturating_sub(r.applied).to_string()),
         cell(|r| r.keys.to_string()),
-        cell(|r| bytes(r.memory_bytes)),
+        cell(|r| short_bytes(r.memory_bytes, 1)),
         cell(|r| r.clients.to_string()),
         cell(|r| seconds(r.uptime_seconds)),
     ]
@@ -147,15 +148,6 @@ pub(super) fn progress(status: &ClusterStatus, nodes: &[u64]) -> String {
         })
     };
     nodes.iter().filter_map(lag).map(|text| format!("; {text}")).collect()
-}
-
-fn bytes(count: u64) -> String {
-    let units = [("G", 1_u64 << 30), ("M", 1 << 20), ("K", 1 << 10)];
-    match units.iter().find(|(_, scale)| count >= *scale) {
-        // Tenths without floating point, rounded down.
-        Some((unit, scale)) => format!("{}.{}{unit}", count / scale, count % scale * 10 / scale),
-        None => format!("{count}B"),
-    }
 }
 
 fn seconds(count: u64) -> String {
@@ -206,11 +198,7 @@ node 2: its clock is 86400.0 s behind cluster time
     }
 
     #[test]
-    fn sizes_and_durations_are_abbreviated() {
-        let cases = [(0, "0B"), (1023, "1023B"), (1024, "1.0K"), (1_600_000, "1.5M"), (5 << 30, "5.0G")];
-        for (count, text) in cases {
-            assert_eq!(bytes(count), text);
-        }
+    fn durations_are_abbreviated() {
         let cases = [(59, "59s"), (61, "1m01s"), (3700, "1h01m"), (90_000, "1d01h")];
         for (count, text) in cases {
             assert_eq!(seconds(count), text);

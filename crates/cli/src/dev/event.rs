@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::child::ExitReason;
 use super::plan::NodePlan;
+use crate::output::{CLEAR_LINE, escaped};
 
 /// Interval between unchanged status lines when the output is not a terminal.
 const IDLE_STATUS_INTERVAL: Duration = Duration::from_secs(30);
@@ -208,7 +209,7 @@ impl Screen {
         if self.json {
             text = serde_json::to_string(event).expect("events are always JSON");
         } else {
-            let clear = if self.terminal { "\r\x1b[K" } else { "" };
+            let clear = if self.terminal { CLEAR_LINE } else { "" };
             let _ = write!(text, "{clear}{event}");
         }
         text.push('\n');
@@ -219,7 +220,7 @@ impl Screen {
     pub(super) fn show(&mut self, summary: Summary) {
         let due = self.last_line.elapsed() >= IDLE_STATUS_INTERVAL;
         let text = match (self.json, self.terminal) {
-            (false, true) => format!("\r\x1b[K{summary}"),
+            (false, true) => format!("{CLEAR_LINE}{summary}"),
             _ if !due && !summary.has_changed(self.summary.as_ref()) => return,
             (true, _) => serde_json::to_string(&summary).expect("always JSON") + "\n",
             (false, false) => format!("{summary}\n"),
@@ -238,7 +239,7 @@ impl Screen {
 
     /// Ignores write errors: a closed pipe must not stop the cluster.
     fn write(&mut self, text: &str) {
-        let text = crate::output::escaped(text);
+        let text = escaped(text);
         let _ = self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush());
     }
 }

@@ -5,7 +5,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::exit::Failure;
 use crate::local::LocalCluster;
+use crate::setup::init::random_secret;
 use crate::usage;
 
 const NODES: u16 = 3;
@@ -178,18 +179,22 @@ impl Plan {
     }
 
     /// Creates the directories, the shared secret and the record, if missing.
-    pub(super) fn prepare_dir(&self) -> anyhow::Result<()> {
+    pub(super) fn prepare_dir(&self) -> Result<(), Failure> {
         for node in &self.nodes {
             node.create_dir().with_context(|| format!("cannot create {}", node.dir.display()))?;
         }
         let secret = self.secret_file();
         if !secret.exists() {
-            write_secret(&secret).with_context(|| format!("cannot write {}", secret.display()))?;
+            let text = random_secret()?;
+            let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&secret);
+            file.and_then(|mut file| file.write_all(text.as_bytes()))
+                .with_context(|| format!("cannot write {}", secret.display()))?;
         }
         let nodes = u16::try_from(self.nodes.len()).context("more nodes than the flag allows")?;
-        let record = serde_json::to_string(&Record { nodes, base_port: self.base_port })?;
+        let record =
+            serde_json::to_string(&Record { nodes, base_port: self.base_port }).expect("always JSON");
         let path = record_path(&self.dir);
-        fs::write(&path, record + "\n").with_context(|| format!("cannot write {}", path.display()))
+        Ok(fs::write(&path, record + "\n").with_context(|| format!("cannot write {}", path.display()))?)
     }
 }
 
@@ -227,14 +232,6 @@ fn read_record(dir: &Path) -> anyhow::Result<Option<Record>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(anyhow!(error).context(format!("cannot read {}", path.display()))),
     }
-}
-
-fn write_secret(path: &Path) -> io::Result<()> {
-    let mut random = [0; 32];
-    fs::File::open("/dev/urandom")?.read_exact(&mut random)?;
-    let text: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    writeln!(file, "{text}")
 }
 
 #[cfg(test)]

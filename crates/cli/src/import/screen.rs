@@ -1,13 +1,13 @@
 //! Progress output of imports and exports: an updating line on a terminal, periodic lines elsewhere, or JSON.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use quorate_migrate::{Error, Event, Observer, Progress, Stage};
-use quorate_settings::printable;
+use quorate_settings::{human_bytes, printable};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
@@ -23,13 +23,11 @@ const BAR_WIDTH: usize = 24;
 /// Shows the progress of an import or export.
 pub(crate) struct Screen {
     json: bool,
-    terminal: bool,
+    display: crate::progress::Progress,
     started: Instant,
     /// The time and the counters of the last update, from which rates are computed.
     shown: Instant,
     before: Progress,
-    /// Whether the cursor is on an unfinished progress line.
-    is_open: bool,
     /// Set when the user presses Enter.
     cutover_requested: Arc<AtomicBool>,
     /// Cancelled by SIGINT or SIGTERM.
@@ -40,17 +38,13 @@ pub(crate) struct Screen {
 
 impl Screen {
     pub(crate) fn new(json: bool) -> Screen {
-        let now = Instant::now();
-        let terminal = !json && io::stderr().is_terminal();
-        let cutover_requested = Arc::default();
         Screen {
             json,
-            terminal,
-            started: now,
-            shown: now,
+            display: crate::progress::Progress::plain(json),
+            started: Instant::now(),
+            shown: Instant::now(),
             before: Progress::default(),
-            is_open: false,
-            cutover_requested,
+            cutover_requested: Arc::default(),
             interrupted: CancellationToken::new(),
             signals: None,
         }
@@ -69,7 +63,7 @@ impl Screen {
     pub(crate) fn listen(&mut self) -> anyhow::Result<()> {
         self.handle_signals()?;
         let requested = Arc::clone(&self.cutover_requested);
-        if self.terminal {
+        if self.display.is_terminal() {
             output::note(
                 "Press Enter to cut over, or Ctrl-C to stop. Run the same command again to resume.\n",
             );
@@ -88,36 +82,24 @@ impl Screen {
         self.started.elapsed()
     }
 
-    /// Ends the progress line.
-    fn close(&mut self) {
-        if std::mem::take(&mut self.is_open) {
-            output::note("\n");
-        }
-    }
-
     /// Prints a note that does not depend on the data. Only a terminal gets it: cron would send it as mail.
     pub(crate) fn advise(&mut self, text: &str) {
-        if self.terminal {
+        if self.display.is_terminal() {
             self.event(Event::Note(text.into()));
         }
     }
 
     pub(crate) fn done(&mut self, text: &str, event: &Value) {
-        self.close();
+        self.display.clear();
         output::line(&if self.json { event.to_string() } else { printable(text).into_owned() });
-    }
-
-    fn failed(&mut self, text: &str) {
-        self.close();
-        output::line(&json!({ "event": "failed", "text": text }).to_string());
     }
 
     /// Finishes the output, and prints an error as JSON with `--json`.
     pub(crate) fn end(&mut self, result: Result<(), Failure>) -> Result<(), Failure> {
-        self.close();
+        self.display.clear();
         result.map_err(|failure| {
             if self.json {
-                self.failed(&failure.to_string());
+                output::line(&json!({ "event": "failed", "text": failure.to_string() }).to_string());
             }
             Failure { reported: self.json, ..failure }
         })
@@ -152,37 +134,21 @@ impl Screen {
                 "{} keys, {} commands, {} ({} keys/s, {}/s)",
                 progress.keys,
                 progress.commands,
-                bytes_text(progress.bytes),
+                human_bytes(progress.bytes),
                 keys,
-                bytes_text(bytes)
+                human_bytes(bytes)
             ),
             Stage::Follow => format!(
                 "replicating: {} changes ({commands}/s){}",
                 progress.commands,
-                progress.lag_bytes.map_or(String::new(), |lag| format!(", lag {}", bytes_text(lag)))
+                progress.lag_bytes.map_or(String::new(), |lag| format!(", lag {}", human_bytes(lag)))
             ),
             Stage::Check => format!("checking: {} keys ({keys} keys/s)", progress.keys),
             Stage::Restore => format!("restoring expiries: {} keys ({keys} keys/s)", progress.keys),
             Stage::Save => "waiting for the target to save the data".to_owned(),
             Stage::Compare => format!("verifying: {} keys ({keys} keys/s)", progress.keys),
         };
-        if self.terminal {
-            output::note(&format!("\r\x1b[K{line}"));
-            let _shown = io::stderr().flush();
-            self.is_open = true;
-        } else {
-            output::note(&format!("{line}\n"));
-        }
-    }
-}
-
-/// Formats a size with a decimal unit.
-fn bytes_text(bytes: u64) -> String {
-    match bytes {
-        0..1_000 => format!("{bytes} B"),
-        1_000..1_000_000 => format!("{:.1} kB", bytes as f64 / 1e3),
-        1_000_000..1_000_000_000 => format!("{:.1} MB", bytes as f64 / 1e6),
-        _ => format!("{:.2} GB", bytes as f64 / 1e9),
+        self.display.show(&line);
     }
 }
 
@@ -196,7 +162,7 @@ impl Observer for Screen {
             // Counters restart in each stage.
             self.before = Progress { stage: progress.stage, ..Progress::default() };
         }
-        if since >= if self.terminal { REDRAW_INTERVAL } else { LINE_INTERVAL } {
+        if since >= if self.display.is_terminal() { REDRAW_INTERVAL } else { LINE_INTERVAL } {
             self.draw(progress, since);
             self.shown = Instant::now();
             self.before = *progress;
@@ -209,7 +175,7 @@ impl Observer for Screen {
     }
 
     fn event(&mut self, event: Event) {
-        self.close();
+        self.display.clear();
         let (name, text) = match event {
             Event::Note(text) => ("note", text),
             Event::Warning(text) => ("warning", text),
@@ -219,16 +185,5 @@ impl Observer for Screen {
         } else {
             output::note(&format!("{name}: {}\n", printable(&text)));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_have_units() {
-        let texts = [0, 999, 1_500, 2_500_000, 3_210_000_000].map(bytes_text);
-        assert_eq!(texts, ["0 B", "999 B", "1.5 kB", "2.5 MB", "3.21 GB"]);
     }
 }

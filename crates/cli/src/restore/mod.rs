@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use quorate_archive::ClusterId;
 use quorate_recovery::backup::Contents;
 use quorate_recovery::{Lineage, Restore, RestoreReport, RestoreSource, Stage};
 use quorate_server::{LogEngine, ServeOptions};
@@ -62,10 +63,8 @@ pub(crate) struct RestoreArgs {
     node: ServeArgs,
 }
 
-pub(crate) fn cluster_id(text: &str) -> Result<u128, String> {
-    let is_id = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let id = u128::from_str_radix(text, 16).ok().filter(|_| is_id);
-    id.ok_or_else(|| "expected a cluster id of 32 hexadecimal digits".to_owned())
+pub(crate) fn cluster_id(text: &str) -> anyhow::Result<u128> {
+    text.parse::<ClusterId>().ok().map(u128::from).context("expected a cluster id of 32 hexadecimal digits")
 }
 
 /// Prepares a node's data directory from an archive or a backup file.

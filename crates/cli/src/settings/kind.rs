@@ -4,13 +4,16 @@
 //! Invariant: `parse` reads the output of `show` back as the same value.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use quorate_archive::Location;
 use quorate_server::{Binds, HostPort, PeerPattern};
 use quorate_settings::{Bounds, Choice, Number, Setting};
 
 use super::error::{ValueError, invalid};
+use crate::restore::cluster_id;
 
 /// A kind of value: its placeholder in help, its parser and its formatter.
 pub(crate) trait Kind {
@@ -61,290 +64,174 @@ impl<C: Choice> Kind for Setting<C> {
     }
 }
 
-/// `host:port` or a list of them; empty disables the listener.
-pub(crate) struct Bind;
+/// A kind of text.
+pub(crate) struct Text<T> {
+    placeholder: &'static str,
+    read: fn(&str) -> Result<T, ValueError>,
+    write: fn(&T) -> Option<String>,
+}
 
-impl Kind for Bind {
-    type Value = String;
+impl<T> Kind for Text<T> {
+    type Value = T;
     fn placeholder(&self) -> &'static str {
-        "HOST:PORT ..."
+        self.placeholder
     }
-    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
-        Binds::parse(text)?;
-        Ok(text.to_owned())
+    fn parse_trimmed(&self, text: &str) -> Result<T, ValueError> {
+        (self.read)(text)
     }
-    fn show(&self, value: &String) -> Option<String> {
-        Some(value.clone())
+    fn show(&self, value: &T) -> Option<String> {
+        (self.write)(value)
     }
 }
+
+/// A kind of text whose setting is unset by an empty text.
+pub(crate) struct Optional<T>(Text<T>);
+
+impl<T> Kind for Optional<T> {
+    type Value = Option<T>;
+    fn placeholder(&self) -> &'static str {
+        self.0.placeholder
+    }
+    fn parse_trimmed(&self, text: &str) -> Result<Option<T>, ValueError> {
+        if text.is_empty() { Ok(None) } else { self.0.parse_trimmed(text).map(Some) }
+    }
+    fn show(&self, value: &Option<T>) -> Option<String> {
+        self.0.show(value.as_ref()?)
+    }
+}
+
+/// Returns a kind whose values are shown with `Display`.
+const fn displayed<T: Display>(
+    placeholder: &'static str,
+    read: fn(&str) -> Result<T, ValueError>,
+) -> Text<T> {
+    Text { placeholder, read, write: |value| Some(value.to_string()) }
+}
+
+/// `host:port` or a list of them; empty disables the listener.
+pub(crate) const BIND: Text<String> = displayed("HOST:PORT ...", |text| checked(text, Binds::parse(text)));
 
 /// A port on the host of another listener, or `host:port`; 0 or empty disables the listener.
-pub(crate) struct Port;
+pub(crate) const PORT: Text<String> = Text {
+    placeholder: "PORT|HOST:PORT",
+    read: port,
+    write: |value| Some(if value.is_empty() { "0".to_owned() } else { value.clone() }),
+};
 
-impl Kind for Port {
-    type Value = String;
-    fn placeholder(&self) -> &'static str {
-        "PORT|HOST:PORT"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
-        let text = text.trim();
-        if text.contains(':') {
-            return Bind.parse(text);
-        }
-        match text.parse::<u16>() {
-            Ok(0) => Ok(String::new()),
-            Ok(port) => Ok(port.to_string()),
-            Err(_) if text.is_empty() => Ok(String::new()),
-            Err(_) => Err(invalid("address", text, "a port or HOST:PORT")),
-        }
-    }
-    fn show(&self, value: &String) -> Option<String> {
-        Some(if value.is_empty() { "0".to_owned() } else { value.clone() })
-    }
-}
+pub(crate) const ANNOUNCED: Optional<String> =
+    Optional(displayed("HOST:PORT", |text| checked(text, HostPort::parse(text))));
 
-/// `host:port`, if it is set.
-pub(crate) struct Announced;
+/// A pattern of peer addresses.
+pub(crate) const PATTERN: Optional<String> =
+    Optional(displayed("PATTERN", |text| checked(text, PeerPattern::parse(text))));
 
-impl Kind for Announced {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "HOST:PORT"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        HostPort::parse(text)?;
-        Ok(Some(text.to_owned()))
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
+pub(crate) const HOST: Optional<String> = Optional(displayed("HOST", |text| {
+    let is_host = text.parse::<IpAddr>().is_ok() || HostPort::parse(&format!("{text}:0")).is_ok();
+    is_host.then(|| text.to_owned()).ok_or_else(|| invalid("host", text, "a host name or an IP address"))
+}));
 
-/// A pattern of peer addresses, if it is set.
-pub(crate) struct Pattern;
+pub(crate) const ADDRESS: Optional<IpAddr> = Optional(displayed("IP", |text| {
+    text.parse().map_err(|_| invalid("IP address", text, "a value such as 10.0.0.5 or fd00::5"))
+}));
 
-impl Kind for Pattern {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "PATTERN"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        PeerPattern::parse(text)?;
-        Ok(Some(text.to_owned()))
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
+pub(crate) const DIRECTORY: Text<PathBuf> = path("DIR");
 
-/// A host name or address, if it is set.
-pub(crate) struct Host;
+pub(crate) const FILE: Optional<PathBuf> = Optional(path("FILE"));
 
-impl Kind for Host {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "HOST"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        if text.parse::<IpAddr>().is_err() {
-            HostPort::parse(&format!("{text}:0"))
-                .map_err(|_| invalid("host", text, "a host name or an IP address"))?;
-        }
-        Ok(Some(text.to_owned()))
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
+/// A directory or a bucket.
+pub(crate) const ARCHIVE: Optional<String> =
+    Optional(displayed("LOCATION", |text| location_part(text, text)));
 
-/// An IP address, if it is set.
-pub(crate) struct Address;
+/// The URL of an S3 service.
+pub(crate) const ENDPOINT: Optional<String> =
+    Optional(displayed("URL", |text| location_part(text, &format!("s3://bucket?endpoint={text}"))));
 
-impl Kind for Address {
-    type Value = Option<IpAddr>;
-    fn placeholder(&self) -> &'static str {
-        "IP"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<IpAddr>, ValueError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        text.parse().map(Some).map_err(|_| invalid("IP address", text, "a value such as 10.0.0.5 or fd00::5"))
-    }
-    fn show(&self, value: &Option<IpAddr>) -> Option<String> {
-        value.map(|v| v.to_string())
-    }
-}
+/// The region of a bucket.
+pub(crate) const REGION: Optional<String> =
+    Optional(displayed("NAME", |text| location_part(text, &format!("s3://bucket?region={text}"))));
 
-/// A required path.
-pub(crate) struct Directory;
+/// A moment in an archive.
+pub(crate) const MOMENT: Optional<String> = Optional(displayed("MOMENT", |text| {
+    let moment = text.parse::<crate::replay::Moment>();
+    checked(
+        text,
+        moment.map_err(|error| ValueError::Moment { text: text.to_owned(), reason: error.to_string() }),
+    )
+}));
 
-impl Kind for Directory {
-    type Value = PathBuf;
-    fn placeholder(&self) -> &'static str {
-        "DIR"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<PathBuf, ValueError> {
-        if text.is_empty() { Err(ValueError::EmptyPath) } else { Ok(text.into()) }
-    }
-    fn show(&self, value: &PathBuf) -> Option<String> {
-        Some(value.display().to_string())
-    }
-}
-
-/// A file, if it is set.
-pub(crate) struct File;
-
-impl Kind for File {
-    type Value = Option<PathBuf>;
-    fn placeholder(&self) -> &'static str {
-        "FILE"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<PathBuf>, ValueError> {
-        Ok(Some(text).filter(|t| !t.is_empty()).map(PathBuf::from))
-    }
-    fn show(&self, value: &Option<PathBuf>) -> Option<String> {
-        value.as_ref().map(|v| v.display().to_string())
-    }
-}
-
-/// Returns a part of an archive's location, if it is set and `location` is valid. The error does not repeat the text,
-/// which may hold credentials.
-fn location_part(text: &str, location: &str) -> Result<Option<String>, ValueError> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    location.parse::<quorate_archive::Location>().map_err(|error| ValueError::Archive(error.to_string()))?;
-    Ok(Some(text.to_owned()))
-}
-
-/// A directory or a bucket, if it is set.
-pub(crate) struct Archive;
-
-impl Kind for Archive {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "LOCATION"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        location_part(text, text)
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
-
-/// A moment in an archive, if it is set.
-pub(crate) struct Moment;
-
-impl Kind for Moment {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "MOMENT"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        match text.parse::<crate::replay::Moment>() {
-            Ok(_) => Ok(Some(text.to_owned())),
-            Err(error) => Err(ValueError::Moment { text: text.to_owned(), reason: error.to_string() }),
-        }
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
-
-/// A cluster's id, if it is set.
-pub(crate) struct ClusterId;
-
-impl Kind for ClusterId {
-    type Value = Option<u128>;
-    fn placeholder(&self) -> &'static str {
-        "ID"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<u128>, ValueError> {
-        let id = Some(text).filter(|text| !text.is_empty()).map(crate::restore::cluster_id).transpose();
-        id.map_err(|_| invalid("cluster id", text, "32 hexadecimal digits"))
-    }
-    fn show(&self, value: &Option<u128>) -> Option<String> {
-        value.map(|id| format!("{id:032x}"))
-    }
-}
-
-/// The URL of an S3 service, if it is set.
-pub(crate) struct Endpoint;
-
-impl Kind for Endpoint {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "URL"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        location_part(text, &format!("s3://bucket?endpoint={text}"))
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
-
-/// The region of a bucket, if it is set.
-pub(crate) struct Region;
-
-impl Kind for Region {
-    type Value = Option<String>;
-    fn placeholder(&self) -> &'static str {
-        "NAME"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, ValueError> {
-        location_part(text, &format!("s3://bucket?region={text}"))
-    }
-    fn show(&self, value: &Option<String>) -> Option<String> {
-        value.clone()
-    }
-}
+pub(crate) const CLUSTER_ID: Optional<u128> = Optional(Text {
+    placeholder: "ID",
+    read: |text| cluster_id(text).map_err(|_| invalid("cluster id", text, "32 hexadecimal digits")),
+    write: |id| Some(format!("{id:032x}")),
+});
 
 /// The permission bits of a file, in octal.
-pub(crate) struct FileMode;
-
-impl Kind for FileMode {
-    type Value = u32;
-    fn placeholder(&self) -> &'static str {
-        "OCTAL"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<u32, ValueError> {
+pub(crate) const FILE_MODE: Text<u32> = Text {
+    placeholder: "OCTAL",
+    read: |text| {
         let mode = u32::from_str_radix(text.trim(), 8).ok().filter(|mode| *mode <= 0o777);
         mode.ok_or_else(|| invalid("permissions", text, "octal digits from 0 to 777, such as 770"))
-    }
-    fn show(&self, value: &u32) -> Option<String> {
-        Some(format!("{value:o}"))
+    },
+    write: |mode| Some(format!("{mode:o}")),
+};
+
+pub(crate) const NODE_NUMBER: Optional<u32> = Optional(displayed("N", node_number));
+
+/// Peer addresses by node number.
+pub(crate) const PEERS: Text<BTreeMap<u32, String>> = Text {
+    placeholder: "N=HOST:PORT,...",
+    read: peers,
+    write: |peers| {
+        joined(&Vec::from_iter(peers.iter().map(|(number, address)| format!("{number}={address}"))))
+    },
+};
+
+pub(crate) const ADDRESSES: Text<Vec<String>> = Text {
+    placeholder: "HOST:PORT,...",
+    read: |text| parts(text).map(|part| checked(part, HostPort::parse(part))).collect(),
+    write: |addresses| joined(addresses),
+};
+
+pub(crate) const NAMES: Text<Vec<String>> = Text {
+    placeholder: "NAME,...",
+    read: |text| Ok(parts(text).map(str::to_owned).collect()),
+    write: |names| joined(names),
+};
+
+/// TLS versions, named as in Redis. The server validates the names.
+pub(crate) const TLS_VERSIONS: Text<String> = displayed("VERSIONS", |text| Ok(text.trim().to_owned()));
+
+/// A log level, or `tracing` directives.
+pub(crate) const FILTER: Text<String> = displayed("LEVEL", super::log_filter::parse);
+
+/// Returns the text itself, if its parser has accepted it.
+fn checked<T>(text: &str, parsed: Result<T, impl Into<ValueError>>) -> Result<String, ValueError> {
+    parsed.map(|_| text.to_owned()).map_err(Into::into)
+}
+
+const fn path(placeholder: &'static str) -> Text<PathBuf> {
+    Text {
+        placeholder,
+        read: |text| if text.is_empty() { Err(ValueError::EmptyPath) } else { Ok(text.into()) },
+        write: |path| Some(path.display().to_string()),
     }
 }
 
-/// A node's number, if it is set.
-pub(crate) struct NodeNumber;
+fn port(text: &str) -> Result<String, ValueError> {
+    let text = text.trim();
+    match text.parse::<u16>() {
+        Ok(0) => Ok(String::new()),
+        Ok(port) => Ok(port.to_string()),
+        Err(_) if text.is_empty() => Ok(String::new()),
+        Err(_) if text.contains(':') => BIND.parse(text),
+        Err(_) => Err(invalid("address", text, "a port or HOST:PORT")),
+    }
+}
 
-impl Kind for NodeNumber {
-    type Value = Option<u32>;
-    fn placeholder(&self) -> &'static str {
-        "N"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Option<u32>, ValueError> {
-        if text.is_empty() { Ok(None) } else { node_number(text).map(Some) }
-    }
-    fn show(&self, value: &Option<u32>) -> Option<String> {
-        value.map(|v| v.to_string())
-    }
+/// Returns a part of an archive's location, if `location` is valid. The error does not repeat the text, which may hold
+/// credentials.
+fn location_part(text: &str, location: &str) -> Result<String, ValueError> {
+    checked(text, location.parse::<Location>().map_err(|error| ValueError::Archive(error.to_string())))
 }
 
 fn node_number(text: &str) -> Result<u32, ValueError> {
@@ -354,104 +241,24 @@ fn node_number(text: &str) -> Result<u32, ValueError> {
     }
 }
 
-/// Peer addresses by node number: `1=host:port,2=host:port`.
-pub(crate) struct Peers;
-
-impl Kind for Peers {
-    type Value = BTreeMap<u32, String>;
-    fn placeholder(&self) -> &'static str {
-        "N=HOST:PORT,..."
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<BTreeMap<u32, String>, ValueError> {
-        let mut peers = BTreeMap::new();
-        for part in parts(text) {
-            let (number, address) =
-                part.split_once('=').ok_or_else(|| invalid("peer", part, "N=HOST:PORT"))?;
-            let number = node_number(number)?;
-            let address = address.trim();
-            HostPort::parse(address)?;
-            if peers.insert(number, address.to_owned()).is_some() {
-                return Err(ValueError::DuplicatePeer(number));
-            }
+fn peers(text: &str) -> Result<BTreeMap<u32, String>, ValueError> {
+    let mut peers = BTreeMap::new();
+    for part in parts(text) {
+        let (number, address) = part.split_once('=').ok_or_else(|| invalid("peer", part, "N=HOST:PORT"))?;
+        let (number, address) = (node_number(number)?, address.trim());
+        if peers.insert(number, checked(address, HostPort::parse(address))?).is_some() {
+            return Err(ValueError::DuplicatePeer(number));
         }
-        Ok(peers)
     }
-    fn show(&self, value: &BTreeMap<u32, String>) -> Option<String> {
-        let parts: Vec<String> =
-            value.iter().map(|(number, address)| format!("{number}={address}")).collect();
-        Some(parts.join(",")).filter(|text| !text.is_empty())
-    }
-}
-
-/// Addresses: `host:port,host:port`.
-pub(crate) struct Addresses;
-
-impl Kind for Addresses {
-    type Value = Vec<String>;
-    fn placeholder(&self) -> &'static str {
-        "HOST:PORT,..."
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, ValueError> {
-        parts(text)
-            .map(|part| HostPort::parse(part).map(|_| part.to_owned()).map_err(ValueError::from))
-            .collect()
-    }
-    fn show(&self, value: &Vec<String>) -> Option<String> {
-        Some(value.join(",")).filter(|text| !text.is_empty())
-    }
-}
-
-/// Names: `a,b`.
-pub(crate) struct Names;
-
-impl Kind for Names {
-    type Value = Vec<String>;
-    fn placeholder(&self) -> &'static str {
-        "NAME,..."
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, ValueError> {
-        Ok(parts(text).map(str::to_owned).collect())
-    }
-    fn show(&self, value: &Vec<String>) -> Option<String> {
-        Some(value.join(",")).filter(|text| !text.is_empty())
-    }
+    Ok(peers)
 }
 
 fn parts(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-/// TLS versions, named as in Redis.
-pub(crate) struct TlsVersions;
-
-impl Kind for TlsVersions {
-    type Value = String;
-    fn placeholder(&self) -> &'static str {
-        "VERSIONS"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
-        // The server validates the names.
-        Ok(text.trim().to_owned())
-    }
-    fn show(&self, value: &String) -> Option<String> {
-        Some(value.clone())
-    }
-}
-
-/// A log level, or `tracing` directives.
-pub(crate) struct Filter;
-
-impl Kind for Filter {
-    type Value = String;
-    fn placeholder(&self) -> &'static str {
-        "LEVEL"
-    }
-    fn parse_trimmed(&self, text: &str) -> Result<String, ValueError> {
-        super::log_filter::parse(text)
-    }
-    fn show(&self, value: &String) -> Option<String> {
-        Some(value.clone())
-    }
+fn joined(parts: &[String]) -> Option<String> {
+    Some(parts.join(",")).filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]
@@ -472,32 +279,32 @@ mod tests {
             ("script", "script"),
             ("", ""),
         ] {
-            assert_eq!(Filter.parse(text).as_deref(), Ok(expected));
+            assert_eq!(FILTER.parse(text).as_deref(), Ok(expected));
         }
         for wrong in ["chatty", "a=b=c"] {
-            assert!(Filter.parse(wrong).is_err(), "{wrong}");
+            assert!(FILTER.parse(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn whitespace_around_a_value_is_ignored_unless_such_a_path_exists() {
-        assert_eq!(Announced.parse(" a:1\r"), Ok(Some("a:1".to_owned())));
+        assert_eq!(ANNOUNCED.parse(" a:1\r"), Ok(Some("a:1".to_owned())));
         let parent = tempfile::tempdir().expect("a temporary directory");
         let text = format!("{}/data\r", parent.path().display());
-        assert_eq!(Directory.parse(&text), Ok(parent.path().join("data")));
+        assert_eq!(DIRECTORY.parse(&text), Ok(parent.path().join("data")));
         std::fs::create_dir(&text).expect("created");
-        assert_eq!(Directory.parse(&text), Ok(PathBuf::from(&text)));
+        assert_eq!(DIRECTORY.parse(&text), Ok(PathBuf::from(&text)));
     }
 
     #[test]
     fn lists_of_nodes() {
-        let peers = Peers.parse("1=a:1, 2=[::1]:2,").expect("peers");
+        let peers = PEERS.parse("1=a:1, 2=[::1]:2,").expect("peers");
         assert_eq!(peers, [(1, "a:1".to_owned()), (2, "[::1]:2".to_owned())].into());
-        assert_eq!(Peers.show(&peers).as_deref(), Some("1=a:1,2=[::1]:2"));
-        assert_eq!(Peers.parse(""), Ok(BTreeMap::new()));
+        assert_eq!(PEERS.show(&peers).as_deref(), Some("1=a:1,2=[::1]:2"));
+        assert_eq!(PEERS.parse(""), Ok(BTreeMap::new()));
         for wrong in ["a:1", "0=a:1", "x=a:1", "1=a", "1=a:1,1=b:1"] {
-            assert!(Peers.parse(wrong).is_err(), "{wrong}");
+            assert!(PEERS.parse(wrong).is_err(), "{wrong}");
         }
-        assert_eq!(Addresses.parse("a:1,b:2"), Ok(vec!["a:1".to_owned(), "b:2".to_owned()]));
+        assert_eq!(ADDRESSES.parse("a:1,b:2"), Ok(vec!["a:1".to_owned(), "b:2".to_owned()]));
     }
 }

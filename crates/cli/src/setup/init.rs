@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use data_encoding::HEXLOWER;
 use quorate_server::Secret;
 use quorate_settings::HostPort;
 use quorate_tls::{Authority, Files, Identity};
@@ -255,10 +256,10 @@ pub(super) fn bundle_name(host: &str) -> String {
     format!("{host}.bundle")
 }
 
-pub(super) fn random_secret() -> Result<String, Failure> {
+pub(crate) fn random_secret() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| anyhow!("the system provides no random numbers: {error}"))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).chain(["\n".to_owned()]).collect())
+    Ok(HEXLOWER.encode(&bytes) + "\n")
 }
 
 fn write_bundles(

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 /// The SHA-256 of a password.
@@ -17,19 +18,12 @@ impl PasswordHash {
     /// Parses 64 lower-case hexadecimal digits.
     pub fn from_hex(digits: &[u8]) -> Option<PasswordHash> {
         let mut hash = [0; 32];
-        let (pairs, rest) = digits.as_chunks::<2>();
-        if pairs.len() != hash.len() || !rest.is_empty() {
-            return None;
-        }
-        for (byte, [high, low]) in hash.iter_mut().zip(pairs) {
-            *byte = digit(*high)? << 4 | digit(*low)?;
-        }
-        Some(PasswordHash(hash))
+        (digits.len() == 64 && HEXLOWER.decode_mut(digits, &mut hash).is_ok()).then_some(PasswordHash(hash))
     }
 
     /// Formats the hash as 64 hexadecimal digits.
     pub fn to_hex(self) -> String {
-        format!("{:x}", sha2::digest::Output::<Sha256>::from(self.0))
+        HEXLOWER.encode(&self.0)
     }
 }
 
@@ -44,14 +38,6 @@ impl Eq for PasswordHash {}
 impl fmt::Debug for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PasswordHash(…)")
-    }
-}
-
-fn digit(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
     }
 }
 

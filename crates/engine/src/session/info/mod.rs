@@ -9,6 +9,7 @@ mod node;
 mod resources;
 
 use quorate_commands::Args;
+use quorate_settings::short_bytes;
 
 use super::backend::{Backend, NodeFacts};
 use super::{DataSummary, ServerContext, Session, Tunables};
@@ -132,22 +133,7 @@ fn line(text: &mut String, name: &str, value: impl std::fmt::Display) {
 /// Adds a memory field and its `_human` variant.
 fn memory(text: &mut String, name: &str, bytes: u64) {
     line(text, name, bytes);
-    line(text, &format!("{name}_human"), human(bytes));
-}
-
-/// Formats bytes like Redis' `bytesToHuman`.
-fn human(bytes: u64) -> String {
-    const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
-    if bytes < 1024 {
-        return format!("{bytes}B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.2}{}", UNITS[unit])
+    line(text, &format!("{name}_human"), short_bytes(bytes, 2));
 }
 
 fn modules(_: &InfoSource<'_>, _: &mut String) {}
@@ -199,11 +185,5 @@ mod tests {
         check(&["persistence"], persistence);
         check(&["server"], server);
         check(&["keyspace"], "");
-    }
-
-    #[test]
-    fn memory_is_shown_as_redis_shows_it() {
-        let shown = [0, 1023, 1024, 1536, 1 << 20, 5 << 30].map(human);
-        assert_eq!(shown, ["0B", "1023B", "1.00K", "1.50K", "1.00M", "5.00G"]);
     }
 }

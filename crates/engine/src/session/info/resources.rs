@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::State;
 
-use super::{InfoSource, human, line, memory as amount};
+use super::{InfoSource, line, memory as amount};
 use crate::session::diagnosis::client_bytes;
 use crate::session::process;
 
@@ -56,7 +56,7 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     amount(text, "total_system_memory", process::machine_bytes());
     line(text, "used_memory_lua", 0);
     line(text, "used_memory_vm_eval", 0);
-    line(text, "used_memory_lua_human", human(0));
+    line(text, "used_memory_lua_human", "0B");
     let (scripts_bytes, functions_bytes) = (facts.data.scripts_bytes, facts.data.functions_bytes);
     line(text, "used_memory_scripts_eval", scripts_bytes);
     line(text, "number_of_cached_scripts", facts.data.scripts);

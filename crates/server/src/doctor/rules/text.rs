@@ -2,16 +2,10 @@
 
 use std::fmt::Display;
 
+pub(in crate::doctor) use quorate_settings::human_bytes as bytes;
+
 /// The only way in which a remedy advises deleting keys.
 pub(super) const DELETE_DATA: &str = "save a copy with `quorate backup FILE` and then delete data";
-
-pub(in crate::doctor) fn bytes(bytes: u64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
-        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => format!("{bytes} bytes"),
-    }
-}
 
 pub(in crate::doctor) fn latency(micros: u64) -> String {
     match micros {
