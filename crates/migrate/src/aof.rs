@@ -14,6 +14,7 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Component, Path, PathBuf};
 
+use crate::connection::{number_at, slices};
 use crate::databases::{Mapped, Unmappable};
 use crate::error::quoted;
 use crate::newest::{Newest, newest};
@@ -196,12 +197,10 @@ impl<R: Read> Commands<R> {
         let read = self.input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
         read.map_err(Error::io(format!("reading byte {}", self.offset)))?;
         if line.last() != Some(&b'\n') {
-            let is_long = line.len() as u64 == LINE_BYTES_MAX;
-            return if is_long {
-                Err(self.corrupt("corrupt AOF: a line is longer than 64 KiB"))
-            } else {
-                Ok(None)
-            };
+            if line.len() as u64 == LINE_BYTES_MAX {
+                return Err(self.corrupt("corrupt AOF: a line is longer than 64 KiB"));
+            }
+            return Ok(None);
         }
         self.offset += line.len() as u64;
         line.pop();
@@ -300,8 +299,7 @@ pub(crate) fn replay(
             observer.event(Event::Warning(what.into()));
         }
         if is("SELECT") {
-            let number = args.get(1).and_then(|db| std::str::from_utf8(db).ok()?.parse().ok());
-            db = number
+            db = number_at(&args, 1)
                 .ok_or_else(|| commands.corrupt("corrupt AOF: SELECT without a valid database number"))?;
         } else if is("MULTI") {
             transaction = Some(Vec::new());
@@ -345,8 +343,8 @@ pub(crate) fn replay(
 
 /// Applies the database mapping to a command that the source ran in `db`.
 fn map_command(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queued>, Unmappable> {
-    let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-    Ok(match databases.map_command(db, &slices)? {
+    let mapped = databases.map_command(db, &slices(&args))?;
+    Ok(match mapped {
         Mapped::Same(db) => vec![(db, args)],
         Mapped::Replaced(others) => others,
     })
@@ -377,17 +375,17 @@ mod tests {
             *1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n*1\r\n$4\r\nEXEC\r\n";
         assert!(matches!(read(file), (Ok(2), 0)));
         for cut in 1..file.len() {
-            let (result, told) = read(&file[..cut]);
-            assert!(result.is_ok_and(|count| count < 2) && told <= 1, "cut at {cut}");
+            let (result, warnings) = read(&file[..cut]);
+            assert!(result.is_ok_and(|count| count < 2) && warnings <= 1, "cut at {cut}");
         }
-        for damaged in [&b"*x\r\n"[..], b"*1\r\n$1\r\nabc", b"+OK\r\n", b"*1\r\n$4\r\nEXEC\r\n", b"*0\r\n"] {
-            assert!(matches!(read(damaged).0, Err(Error::Corrupt { .. })), "{damaged:?}");
+        for corrupt in [&b"*x\r\n"[..], b"*1\r\n$1\r\nabc", b"+OK\r\n", b"*1\r\n$4\r\nEXEC\r\n", b"*0\r\n"] {
+            assert!(matches!(read(corrupt).0, Err(Error::Corrupt { .. })), "{corrupt:?}");
         }
     }
 
     #[test]
     fn only_the_last_file_may_be_truncated() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("a file");
         write("a.manifest", "file a.1 seq 1 type i\nfile a.2 seq 2 type i\n");
         let (whole, cut) = ("*2\r\n$4\r\nINCR\r\n$1\r\na\r\n", "*2\r\n$4\r\nINCR\r\n$1");
@@ -405,7 +403,7 @@ mod tests {
 
     #[test]
     fn parts_of_a_directory_are_found() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("a file");
         assert!(find(dir.path()).is_err());
         write("dump.rdb", "");
@@ -428,19 +426,15 @@ mod tests {
 
     #[test]
     fn stale_aof_does_not_hide_a_newer_dump() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let write = |name: &str, bytes: &[u8], seconds: u64| {
             let path = dir.path().join(name);
             std::fs::write(&path, bytes).expect("a file");
             let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-            File::options()
-                .append(true)
-                .open(&path)
-                .and_then(|file| file.set_modified(time))
-                .expect("a time");
+            File::options().append(true).open(&path).expect("a file").set_modified(time).expect("a time");
             path
         };
-        std::fs::create_dir(dir.path().join("appendonlydir")).expect("a folder");
+        std::fs::create_dir(dir.path().join("appendonlydir")).expect("a directory");
         let saved = b"REDIS0010\xfa\x05ctime\x0a1700000000\xff\0\0\0\0\0\0\0\0";
         let dump = write("dump.rdb", saved, 1_700_000_001);
         // The layouts of Redis 6 and of Redis 7.

@@ -7,6 +7,8 @@ use std::collections::HashMap;
 
 use quorate_commands::{Flag, lookup};
 
+use crate::connection::field;
+use crate::error::{if_accepted, unless_rejected};
 use crate::{Connection, Error};
 
 /// A snapshot of a server's write counters.
@@ -42,8 +44,10 @@ pub(crate) struct CommandStats {
 impl CommandStats {
     /// Reads the current write counters.
     pub(crate) fn writes(&mut self, server: &mut Connection) -> Result<WriteCounters, Error> {
-        let Some(pairs) = optional_info(server, "persistence")? else { return Ok(WriteCounters::default()) };
-        let number = |name: &str| pairs.iter().find(|(key, _)| key == name)?.1.parse().ok();
+        let Some(info) = unless_rejected(server.info("persistence"))? else {
+            return Ok(WriteCounters::default());
+        };
+        let number = |name: &str| field(&info, name)?.parse().ok();
         let changes = number("rdb_changes_since_last_save").zip(number("rdb_last_save_time"));
         let Some(calls) = calls(server)? else {
             return Ok(WriteCounters { changes, ..WriteCounters::default() });
@@ -84,14 +88,9 @@ impl CommandStats {
         if let Some(is_write) = self.unknown.get(name) {
             return Ok(*is_write);
         }
-        let is_write = match server.call(&[b"COMMAND", b"INFO", name.as_bytes()]) {
-            Ok(reply) => {
-                let flags = reply.as_array().and_then(|rows| rows.first()?.as_array()?.get(2)?.as_array());
-                flags.is_none_or(|flags| flags.iter().any(|flag| flag.as_str() == Some("write")))
-            }
-            Err(Error::Rejected { .. }) => true,
-            Err(error) => return Err(error),
-        };
+        let reply = if_accepted(server.call(&[b"COMMAND", b"INFO", name.as_bytes()]))?;
+        let flags = reply.as_ref().and_then(|rows| rows.as_array()?.first()?.as_array()?.get(2)?.as_array());
+        let is_write = flags.is_none_or(|flags| flags.iter().any(|flag| flag.as_str() == Some("write")));
         self.unknown.insert(name.to_owned(), is_write);
         Ok(is_write)
     }
@@ -106,26 +105,13 @@ pub(crate) fn is_supported_command(name: &str) -> bool {
     })
 }
 
-/// Returns a section of `INFO`, or `None` if the user is not allowed to read it.
-pub(crate) fn optional_info(
-    server: &mut Connection,
-    section: &str,
-) -> Result<Option<Vec<(String, String)>>, Error> {
-    match server.info(section) {
-        Ok(pairs) => Ok(Some(pairs)),
-        Err(error @ Error::Rejected { .. }) if error.is_transient() => Err(error),
-        Err(Error::Rejected { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
 /// Returns the call count of each command, or `None` if the server does not report them.
 fn calls(server: &mut Connection) -> Result<Option<Vec<(String, u64)>>, Error> {
-    let calls =
-        optional_info(server, "commandstats")?.unwrap_or_default().into_iter().filter_map(|(name, value)| {
-            let name = name.strip_prefix("cmdstat_")?.to_lowercase();
-            Some((name, value.strip_prefix("calls=")?.split(',').next()?.parse().ok()?))
-        });
+    let info = unless_rejected(server.info("commandstats"))?.unwrap_or_default();
+    let calls = info.into_iter().filter_map(|(name, value)| {
+        let name = name.strip_prefix("cmdstat_")?.to_lowercase();
+        Some((name, value.strip_prefix("calls=")?.split(',').next()?.parse().ok()?))
+    });
     let calls: Vec<_> = calls.collect();
     Ok((!calls.is_empty()).then_some(calls))
 }
@@ -147,8 +133,7 @@ mod tests {
     }
 
     fn writes(persistence: &'static str, commands: &'static str) -> WriteCounters {
-        let mut server = Connection::open(&server(persistence, commands).address).expect("a connection");
-        CommandStats::default().writes(&mut server).expect("an answer")
+        CommandStats::default().writes(&mut server(persistence, commands).connect()).expect("a reply")
     }
 
     #[test]
@@ -175,7 +160,7 @@ mod tests {
     #[test]
     fn unsupported_read_commands_are_ignored() {
         let stats = "cmdstat_ft.search:calls=1,usec=1\r\ncmdstat_ft.add:calls=1,usec=1\r\ncmdstat_set:calls=1,usec=1\r\n";
-        let mut server = Connection::open(&server("x:y", stats).address).expect("a connection");
-        assert_eq!(CommandStats::default().unknown(&mut server).expect("an answer"), ["ft.add"]);
+        let mut server = server("x:y", stats).connect();
+        assert_eq!(CommandStats::default().unknown(&mut server).expect("a reply"), ["ft.add"]);
     }
 }

@@ -1,6 +1,7 @@
 //! A connection to a source or a target, whose errors name the server and the request.
 
 use std::io::ErrorKind;
+use std::str::FromStr;
 use std::time::Duration;
 
 use quorate_client::{Handshake, Options, Socket};
@@ -44,14 +45,7 @@ impl Connection {
 
     /// Connects to the first of several nodes that replies.
     pub(crate) fn open_any(addresses: &[Address]) -> Result<Connection, Error> {
-        let mut last = Error::Usage("no target address given; use --to HOST:PORT".into());
-        for address in addresses {
-            match Connection::open(address) {
-                Ok(connection) => return Ok(connection),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        try_each(addresses, Connection::open)
     }
 
     fn handshake(&mut self, address: &Address) -> Result<(), Error> {
@@ -138,6 +132,17 @@ impl Connection {
         Ok(pairs.map(|(name, value)| (name.to_owned(), value.trim_end().to_owned())).collect())
     }
 
+    /// Returns one field of a section of `INFO`.
+    pub(crate) fn info_field(&mut self, section: &str, name: &str) -> Result<Option<String>, Error> {
+        Ok(field(&self.info(section)?, name).map(str::to_owned))
+    }
+
+    /// Returns the value of a setting, if the server has it.
+    pub(crate) fn setting(&mut self, name: &str) -> Result<Option<String>, Error> {
+        let pair = self.call(&[b"CONFIG", b"GET", name.as_bytes()])?;
+        Ok(pair.as_array().and_then(|pair| pair.get(1)?.as_str()).map(str::to_owned))
+    }
+
     /// Returns the names and values of the settings that match a pattern.
     pub(crate) fn settings(&mut self, pattern: &str) -> Result<Vec<(String, String)>, Error> {
         let reply = self.call(&[b"CONFIG", b"GET", pattern.as_bytes()])?;
@@ -191,9 +196,26 @@ impl Connection {
     }
 }
 
+/// Returns the result of the first address for which `open` succeeds, or the last error.
+pub(crate) fn try_each<T>(
+    addresses: &[Address],
+    mut open: impl FnMut(&Address) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let mut result = Err(Error::Usage("no target address given; use --to HOST:PORT".into()));
+    for address in addresses {
+        result = result.or_else(|_| open(address));
+    }
+    result
+}
+
+/// Looks up a field of `INFO`.
+pub(crate) fn field<'a>(info: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    info.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+}
+
 /// Parses the major version in a field of `INFO server`.
-pub(crate) fn major_version(info: &[(String, String)], field: &str) -> Option<u32> {
-    info.iter().find(|(name, _)| name == field)?.1.split('.').next()?.parse().ok()
+pub(crate) fn major_version(info: &[(String, String)], name: &str) -> Option<u32> {
+    field(info, name)?.split('.').next()?.parse().ok()
 }
 
 /// Adds advice to the error of a server whose first reply is not that of a Redis.
@@ -210,6 +232,23 @@ fn with_wrong_port_hint(error: Error) -> Error {
         }
         other => other,
     }
+}
+
+/// A command's arguments.
+pub(crate) type Command = Vec<Vec<u8>>;
+
+pub(crate) fn command(args: &[&[u8]]) -> Command {
+    args.iter().map(|arg| arg.to_vec()).collect()
+}
+
+/// Borrows the arguments of a command.
+pub(crate) fn slices(args: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
+    args.iter().map(AsRef::as_ref).collect()
+}
+
+/// Parses the argument at `index`, if there is one.
+pub(crate) fn number_at<T: FromStr>(args: &[impl AsRef<[u8]>], index: usize) -> Option<T> {
+    str::from_utf8(args.get(index)?.as_ref()).ok()?.parse().ok()
 }
 
 /// Formats a request for an error: the command, and its key if it has one.

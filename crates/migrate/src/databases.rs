@@ -4,6 +4,10 @@
 //! Invariant: with a mapping, no command touches an unselected database, even if it affected all of the source's. A
 //! command that cannot be expressed under the mapping is an error.
 
+use std::collections::BTreeSet;
+
+use crate::connection::{command, number_at};
+
 /// Maps source databases to target databases.
 #[derive(Debug, Clone, Default)]
 pub struct Databases(Vec<(u32, u32)>);
@@ -42,9 +46,17 @@ impl Databases {
         self.0.is_empty()
     }
 
-    /// Returns the `(source, target)` pairs; empty for the identity mapping.
-    pub(crate) fn pairs(&self) -> &[(u32, u32)] {
-        &self.0
+    /// Returns the `(source, target)` pairs to visit: the selected ones, or else one for each database in `found`.
+    pub(crate) fn pairs(&self, found: impl IntoIterator<Item = u32>) -> Vec<(u32, u32)> {
+        if !self.is_identity() {
+            return self.0.clone();
+        }
+        BTreeSet::from_iter(found).into_iter().map(|db| (db, db)).collect()
+    }
+
+    /// Whether a source database maps to `db`.
+    pub(crate) fn is_target(&self, db: u32) -> bool {
+        self.is_identity() || self.0.iter().any(|(_, to)| *to == db)
     }
 
     /// Returns the target database of `db`, or `None` if it is excluded.
@@ -64,8 +76,7 @@ impl Databases {
             return Ok(Mapped::Same(db));
         }
         let name = args.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
-        let number =
-            |at: usize| args.get(at).and_then(|db| std::str::from_utf8(db).ok()?.parse::<u32>().ok());
+        let number = |at: usize| number_at::<u32>(args, at);
         let here = self.to(db);
         match name.as_slice() {
             b"FLUSHALL" => {
@@ -105,7 +116,7 @@ impl Databases {
 
 /// Replaces the database numbers at the given argument indexes.
 fn with_databases(db: u32, args: &[&[u8]], replacements: &[(usize, u32)]) -> Mapped {
-    let mut args: Vec<Vec<u8>> = args.iter().map(|arg| arg.to_vec()).collect();
+    let mut args = command(args);
     for (at, db) in replacements {
         args[*at] = db.to_string().into_bytes();
     }
@@ -129,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn chosen_databases_are_all_that_is_touched() {
+    fn commands_touch_only_the_selected_databases() {
         let databases = Databases::new(vec![(0, 5), (1, 1)]);
         let nothing: &[&str] = &[];
         for (db, line, expected) in [
@@ -158,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn all_databases_take_commands_as_they_are() {
+    fn the_identity_mapping_changes_no_command() {
         for line in ["FLUSHALL", "SWAPDB 0 1", "MOVE a 1", "EVAL x 0"] {
             assert_eq!(sent(&Databases::default(), 3, line), Ok(vec![format!("3: {line}")]));
         }

@@ -137,6 +137,14 @@ pub(crate) fn unless_rejected<T>(result: Result<T, Error>) -> Result<Option<T>, 
     }
 }
 
+/// As [`unless_rejected`], and also for a transient rejection.
+pub(crate) fn if_accepted<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Rejected { .. }) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// Quotes and escapes bytes for a message, truncating long ones.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 80;

@@ -55,14 +55,14 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
     let partial = path.with_file_name(partial);
     let result = download(source, &partial, observer).and_then(|exported| {
         fs::rename(&partial, path).map_err(Error::io(format!("renaming the finished export to {shown}")))?;
-        let dir = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let synced = File::open(dir).and_then(|folder| folder.sync_all());
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let synced = File::open(dir).and_then(|dir| dir.sync_all());
         synced.map_err(Error::io(format!("fsync of the directory of {shown}")))?;
         Ok(exported)
     });
     if result.is_err() {
         // A partial file is useless.
-        let _removed = fs::remove_file(&partial);
+        let _ = fs::remove_file(&partial);
     }
     result
 }
@@ -71,7 +71,7 @@ fn download(source: &Address, path: &Path, observer: &mut dyn Observer) -> Resul
     let copy = request_snapshot(source)?;
     let writing = || Error::io(format!("writing {}", path.display()));
     // A leftover file would keep its mode.
-    let _removed = fs::remove_file(path);
+    let _ = fs::remove_file(path);
     // The umask decides whether a backup job can read it through its group. It holds no users or passwords.
     let mut file = File::options().write(true).create_new(true).mode(0o640).open(path).map_err(writing())?;
     let bytes = receive(copy, &mut file, &path.display().to_string(), observer)?;

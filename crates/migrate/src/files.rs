@@ -120,7 +120,8 @@ fn restore_expiries(
     let mut progress = Progress { stage: Stage::Restore, ..Progress::default() };
     let restored = deferral::restore(target.addresses(), &deferral, databases, &mut |_, keys| {
         progress.keys += keys.len() as u64;
-        let _interrupted = observer.progress(&progress);
+        // An interruption must not stop this pass.
+        let _ = observer.progress(&progress);
         Ok(())
     });
     restored.map(drop).inspect_err(|_| {
@@ -170,10 +171,14 @@ impl<'a> Input<'a> {
                 // An RDB file is never empty, so its reader reports that.
                 if part.format == Format::Rdb || part.format == Format::Empty && !is_aof {
                     let mut reader = Reader::new(rest)?;
-                    add(
-                        &mut report.loaded,
-                        load(&mut reader, sink, databases, on_unsupported, &mut progress, observer)?,
-                    );
+                    report.loaded.add(load(
+                        &mut reader,
+                        sink,
+                        databases,
+                        on_unsupported,
+                        &mut progress,
+                        observer,
+                    )?);
                     if reader.is_at_end()? {
                         return Ok(());
                     }
@@ -236,18 +241,6 @@ fn compare(
     Ok(Some(all))
 }
 
-fn add(sum: &mut Loaded, more: Loaded) {
-    for (db, keys) in more.keys {
-        *sum.keys.entry(db).or_default() += keys;
-    }
-    sum.expiring += more.expiring;
-    sum.in_parts += more.in_parts;
-    sum.left_out += more.left_out;
-    sum.unsupported.extend(more.unsupported);
-    sum.functions += more.functions;
-    sum.checked |= more.checked;
-}
-
 fn content(part: &InputFile) -> Result<Box<dyn Read>, Error> {
     part.content().map_err(Error::io("seeking to the start"))
 }
@@ -277,100 +270,87 @@ mod tests {
     /// A dump without a key.
     const DUMP: &[u8] = b"REDIS0010\xff\0\0\0\0\0\0\0\0";
 
-    /// Imports a path into a server with a key, and compares both.
-    fn import(path: &Path, on_conflict: OnConflict) -> (Result<Report, Error>, Vec<String>) {
-        let server = Fake::start(|request| match request {
-            "INFO keyspace" => bulk("db0:keys=1,expires=0\r\n"),
+    /// Starts a server that runs `meanwhile` at each `INFO keyspace`, which follows the opening of the files.
+    fn empty_server(meanwhile: impl Fn() + Send + Sync + 'static) -> Fake {
+        Fake::start(move |request| match request {
+            "INFO keyspace" => {
+                meanwhile();
+                bulk("")
+            }
             _ => "+OK\r\n".into(),
-        });
-        let target = Target::open(&[server.address], on_conflict).expect("a target");
-        let mut told = Recorder(Vec::new());
+        })
+    }
+
+    /// Imports and verifies a path. Also returns the notes and warnings.
+    fn import_into(target: Target, path: &Path) -> (Result<Report, Error>, Vec<String>) {
+        let mut events = Recorder(Vec::new());
         let options = FileOptions { verify: true, ..FileOptions::default() };
-        (import_files(path, target, &options, &mut told), told.0)
+        (import_files(path, target, &options, &mut events), events.0)
     }
 
     #[test]
-    fn a_dump_that_is_replaced_meanwhile_is_read_as_it_was() {
-        let dir = tempfile::tempdir().expect("a folder");
+    fn a_dump_that_is_replaced_during_the_import_is_read_unchanged() {
+        let dir = tempfile::tempdir().expect("a directory");
         let (path, next) = (dir.path().join("dump.rdb"), dir.path().join("temp.rdb"));
         std::fs::write(&path, DUMP).expect("a file");
         std::fs::write(&next, b"REDIS0010\x00\x01s\x01v\xff\0\0\0\0\0\0\0\0").expect("a file");
         let replaced = path.clone();
-        let server = Fake::start(move |request| match request {
-            "INFO keyspace" => {
-                let _done_before = std::fs::rename(&next, &replaced);
-                bulk("")
-            }
-            _ => "+OK\r\n".into(),
-        });
-        let target = Target::open(&[server.address], OnConflict::Error).expect("a target");
-        let options = FileOptions { verify: true, ..FileOptions::default() };
-        let report =
-            import_files(&path, target, &options, &mut Recorder(Vec::new())).expect("it is imported");
+        let server = empty_server(move || drop(std::fs::rename(&next, &replaced)));
+        let report = import_into(server.target(OnConflict::Error), &path).0.expect("it is imported");
         assert_ne!(std::fs::read(&path).expect("a file"), DUMP);
-        assert_eq!(
-            (report.loaded.keys.values().sum::<u64>(), report.comparison.expect("it is compared").keys),
-            (0, 0)
-        );
+        assert_eq!((report.loaded.keys_total(), report.comparison.expect("it is compared").keys), (0, 0));
     }
 
     #[test]
-    fn parts_that_a_rewrite_removes_meanwhile_are_read_as_they_were() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let folder = dir.path().join("appendonlydir");
-        std::fs::create_dir(&folder).expect("a folder");
-        let write = |name: &str, bytes: &[u8]| std::fs::write(folder.join(name), bytes).expect("a file");
+    fn aof_parts_that_are_deleted_during_the_import_are_still_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let parts = dir.path().join("appendonlydir");
+        std::fs::create_dir(&parts).expect("a directory");
+        let write = |name: &str, bytes: &[u8]| std::fs::write(parts.join(name), bytes).expect("a file");
         write("a.manifest", b"file a.rdb seq 1 type b\nfile 1.aof seq 1 type i\nfile 2.aof seq 2 type i\n");
         write("a.rdb", DUMP);
         write("1.aof", b"");
         write("2.aof", b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n");
-        let removed = folder.clone();
-        let server = Fake::start(move |request| match request {
-            "INFO keyspace" => {
-                let _done_before = std::fs::remove_dir_all(&removed);
-                bulk("")
-            }
-            _ => "+OK\r\n".into(),
-        });
-        let target = Target::open(std::slice::from_ref(&server.address), OnConflict::Error);
-        let options = FileOptions { verify: true, ..FileOptions::default() };
-        let report = import_files(&folder, target.expect("a target"), &options, &mut Recorder(Vec::new()));
-        assert!(!folder.exists());
+        let removed = parts.clone();
+        let server = empty_server(move || drop(std::fs::remove_dir_all(&removed)));
+        let (report, _) = import_into(server.target(OnConflict::Error), &parts);
+        assert!(!parts.exists());
         assert_eq!(report.expect("it is imported").commands, 1);
         assert!(server.changes().contains(&"INCR n".to_owned()), "{:?}", server.changes());
     }
 
     #[test]
     fn unsupported_types_are_reported_before_any_write() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("dump.rdb");
         // A string, then an array of Redis 8.8.
         let dump = b"REDIS0014\x00\x01s\x01v\x1c\x01a\x01\x00\x00\x03\x02hi\xff\0\0\0\0\0\0\0\0";
         std::fs::write(&path, dump).expect("a file");
-        let server = Fake::start(|request| match request {
-            "INFO keyspace" => bulk(""),
-            _ => "+OK\r\n".into(),
-        });
+        let server = empty_server(|| ());
         let import = |skip_unsupported| {
-            let target = Target::open(std::slice::from_ref(&server.address), OnConflict::Error);
             let options = FileOptions { skip_unsupported, ..FileOptions::default() };
-            let mut told = Recorder(Vec::new());
-            (import_files(&path, target.expect("a target"), &options, &mut told), told.0)
+            let mut events = Recorder(Vec::new());
+            (import_files(&path, server.target(OnConflict::Error), &options, &mut events), events.0)
         };
         let (refused, _) = import(false);
         let error = refused.expect_err("an array has no counterpart").to_string();
         assert!(error.starts_with("key 'a' in database 0: an array. "), "{error}");
         assert_eq!(server.changes(), Vec::<String>::new());
-        let (report, told) = import(true);
+        let (report, events) = import(true);
         let loaded = report.expect("the rest is imported").loaded;
         assert_eq!((loaded.keys_total(), loaded.unsupported.total()), (1, 1));
-        assert_eq!(told, ["skipped key 'a' in database 0: an array"]);
+        assert_eq!(events, ["skipped key 'a' in database 0: an array"]);
         assert!(server.changes().iter().any(|request| request.starts_with("RESTORE s")));
     }
 
     #[test]
     fn empty_aof_is_valid() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let server = Fake::start(|request| match request {
+            "INFO keyspace" => bulk("db0:keys=1,expires=0\r\n"),
+            _ => "+OK\r\n".into(),
+        });
+        let import = |path: &Path, on_conflict| import_into(server.target(on_conflict), path);
+        let dir = tempfile::tempdir().expect("a directory");
         let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).expect("a file");
         write(
             "a.manifest",
@@ -381,13 +361,16 @@ mod tests {
         write("a.2.incr.aof", b"");
         // Without commands, nothing can conflict with the target's keys.
         for on_conflict in [OnConflict::Error, OnConflict::Skip] {
-            let (result, told) = import(dir.path(), on_conflict);
-            assert!(result.is_ok_and(|report| report.comparison.is_some()) && told.is_empty(), "{told:?}");
+            let (result, events) = import(dir.path(), on_conflict);
+            assert!(
+                result.is_ok_and(|report| report.comparison.is_some()) && events.is_empty(),
+                "{events:?}"
+            );
         }
         // A truncated tail gets a warning, and the data before it is verified.
         write("a.2.incr.aof", b"*2\r\n$4\r\nINCR\r\n$1");
-        let (result, told) = import(dir.path(), OnConflict::Replace);
-        assert!(result.is_ok_and(|report| report.comparison.is_some()) && told.len() == 1, "{told:?}");
+        let (result, events) = import(dir.path(), OnConflict::Replace);
+        assert!(result.is_ok_and(|report| report.comparison.is_some()) && events.len() == 1, "{events:?}");
         // A dump is never empty.
         write("a.1.base.rdb", b"");
         write("other.rdb", b"");

@@ -3,13 +3,12 @@
 
 use std::{io::Read, path::Path};
 
-use quorate_commands::{Settings, rdb as values};
-use quorate_keyspace::Seed;
+use quorate_commands::rdb::crc64;
 
 use crate::{
     Address, Databases, Error, Event, Observer, Progress, aof,
     deferral::Deferral,
-    rdb::{Item, Reader},
+    rdb::{Item, Reader, decode},
     sink::Discard,
 };
 
@@ -25,34 +24,32 @@ impl Read for ShortReads<'_> {
     }
 }
 
+/// Appends the items of a file, up to its end or an error.
+pub(crate) fn read_items(file: impl Read, items: &mut Vec<Item>) -> Result<(), Error> {
+    let mut reader = Reader::new(file)?;
+    while !matches!(items.last(), Some(Item::End { .. })) {
+        items.push(reader.next_item()?);
+    }
+    Ok(())
+}
+
 fn items(file: impl Read) -> (Vec<Item>, Option<String>) {
     let mut items = Vec::new();
-    let mut reader = match Reader::new(file) {
-        Ok(reader) => reader,
-        Err(error) => return (items, Some(error.to_string())),
-    };
-    while !matches!(items.last(), Some(Item::End { .. })) {
-        match reader.next_item() {
-            Ok(item) => items.push(item),
-            Err(error) => return (items, Some(error.to_string())),
-        }
-    }
-    (items, None)
+    let error = read_items(file, &mut items).err();
+    (items, error.map(|error| error.to_string()))
 }
 
 /// Parses an RDB file after fixing its checksum. The items must not depend on how the reads are split.
 pub fn rdb(file: &[u8]) -> bool {
     let Some((rest, _)) = file.split_last_chunk::<8>() else { return false };
-    let file = [rest, &values::crc64(rest).to_le_bytes()].concat();
+    let file = [rest, &crc64(rest).to_le_bytes()].concat();
     let whole = items(&file[..]);
     assert_eq!(format!("{whole:?}"), format!("{:?}", items(ShortReads(&file, 7))));
-    let settings = Settings::default();
-    let shape = values::LoadOptions { seed: Seed([7; 16]), settings: &settings };
     for item in &whole.0 {
         if let Item::Whole(_, payload) = item {
             let deferred = Deferral::default().defer_payload(payload);
-            let is_valid = values::restore(payload, shape).is_ok();
-            assert!(deferred.is_none_or(|deferred| is_valid && values::restore(&deferred, shape).is_ok()));
+            let is_valid = decode(payload).is_ok();
+            assert!(deferred.is_none_or(|deferred| is_valid && decode(&deferred).is_ok()));
         }
     }
     whole.1.is_none()
@@ -73,15 +70,8 @@ impl Observer for NullObserver {
 pub fn log(file: &[u8]) -> bool {
     let databases = Databases::default();
     let replay = |is_last| {
-        let mut commands = aof::Commands::new(ShortReads(file, 7), 0);
-        aof::replay(
-            &mut commands,
-            is_last,
-            &mut Discard,
-            &databases,
-            &mut Progress::default(),
-            &mut NullObserver,
-        )
+        let (mut commands, mut progress) = (aof::Commands::new(ShortReads(file, 7), 0), Progress::default());
+        aof::replay(&mut commands, is_last, &mut Discard, &databases, &mut progress, &mut NullObserver)
     };
     let (last, followed) = (replay(true), replay(false));
     assert!(followed.is_err() || followed.ok() == last.ok(), "a valid part is also valid as the last one");
@@ -91,9 +81,9 @@ pub fn log(file: &[u8]) -> bool {
 /// Parses an AOF manifest, which may name only files in its own directory.
 pub fn manifest(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
-    let Ok(files) = aof::parse_manifest(Path::new("folder/a.manifest"), text) else { return false };
+    let Ok(files) = aof::parse_manifest(Path::new("dir/a.manifest"), text) else { return false };
     for part in &files.parts {
-        assert_eq!(part.parent(), Some(Path::new("folder")), "{}", part.display());
+        assert_eq!(part.parent(), Some(Path::new("dir")), "{}", part.display());
     }
     true
 }

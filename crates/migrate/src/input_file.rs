@@ -17,7 +17,7 @@ const GZIP: &[u8] = b"\x1f\x8b";
 const HEAD_BYTES: u64 = 262;
 const TAR_MAGIC_OFFSET: usize = 257;
 
-/// Formats that are recognized but not read: the magic, and what to tell the user.
+/// Formats that are recognized but not read: the magic, and the message for the user.
 const OTHER_FORMATS: [(&[u8], &str); 10] = [
     (b"\x28\xb5\x2f\xfd", "it is compressed with zstd; decompress it with `zstd -d` first"),
     (b"\xfd7zXZ\0", "it is compressed with xz; decompress it with `xz -d` first"),

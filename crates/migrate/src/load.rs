@@ -34,6 +34,19 @@ impl Loaded {
     pub fn keys_total(&self) -> u64 {
         self.keys.values().sum()
     }
+
+    /// Adds the statistics of another file.
+    pub(crate) fn add(&mut self, more: Loaded) {
+        for (db, keys) in more.keys {
+            *self.keys.entry(db).or_default() += keys;
+        }
+        self.expiring += more.expiring;
+        self.in_parts += more.in_parts;
+        self.left_out += more.left_out;
+        self.unsupported.extend(more.unsupported);
+        self.functions += more.functions;
+        self.checked |= more.checked;
+    }
 }
 
 /// What to do about a key of an unsupported type.
@@ -107,11 +120,9 @@ pub(crate) fn load(
                 target.restore(&key, &payload)?;
             }
             Item::Begin(key, kind) => {
-                let Some(key) = wanted(key, databases, &mut loaded, progress) else {
-                    is_wanted = false;
-                    continue;
-                };
-                is_wanted = true;
+                let key = wanted(key, databases, &mut loaded, progress);
+                is_wanted = key.is_some();
+                let Some(key) = key else { continue };
                 loaded.in_parts += 1;
                 begin(target, &key, kind)?;
             }

@@ -1,6 +1,6 @@
 //! Decides whether a dump or the append-only files next to it hold the most recent data.
 //!
-//! The configuration that tells Redis which to load is not available, so the timestamps decide:
+//! The configuration that decides which of them Redis loads is not available, so the timestamps decide:
 //!
 //! - The AOF was written after the dump began: it was in use then, and also has the later writes.
 //! - The dump began after the last write to the AOF: it has everything in the AOF, whether that was still in use or had
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn newest_file_is_chosen_or_reported_as_unclear() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let [dump, base, log] = ["dump.rdb", "a.base.rdb", "a.aof"].map(|name| dir.path().join(name));
         // When the dump was begun and ended, the same of the base, and when the log was last written.
         for (dump_began, dump_ended, base_began, base_ended, written, expected) in [
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dump_was_begun_when_its_file_was_made() {
+    fn a_plausible_birth_time_is_the_start_of_a_dump() {
         let saved = |created: f64| FileTimes {
             began: Some(at(9.0)),
             created: Some(at(created)),

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_of_all_versions_are_told_apart() {
+    fn replies_of_all_versions_are_classified() {
         for (text, expected) in [
             ("ERR unknown command 'FUNCTION'", Rejection::UnknownCommand),
             ("ERR unknown command `FUNCTION`, with args beginning with: `LIST`, ", Rejection::UnknownCommand),

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use quorate_resp::Value;
 
-use crate::connection::request_name;
+use crate::connection::{request_name, slices};
 use crate::deferral::{Deferral, Scope};
 use crate::error::quoted;
 use crate::rdb::{Key, Part, Type};
@@ -184,7 +184,7 @@ impl Target {
         };
         let db = self.db;
         self.select(0)?;
-        self.command(&update.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+        self.command(&slices(&update))?;
         self.select(db)
     }
 
@@ -398,11 +398,8 @@ impl Sink for Target {
         }
         for (db, args) in commands {
             self.select(*db)?;
-            let mut args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-            let rewritten = self.deferral.as_mut().and_then(|deferral| deferral.rewrite(&args));
-            if let Some(rewritten) = &rewritten {
-                args = rewritten.iter().map(Vec::as_slice).collect();
-            }
+            let rewritten = self.deferral.as_mut().and_then(|deferral| deferral.rewrite(&slices(args)));
+            let args = slices(rewritten.as_ref().unwrap_or(args));
             self.send(&args, Expected::Replayed(request_name(&args)))?;
         }
         if is_transaction {

@@ -7,16 +7,17 @@
 //! Invariants: nothing is written to the target; memory is bounded by one value and two [`Duplicates`] sets.
 
 use std::collections::{BTreeSet, HashSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::Hash;
 
 use quorate_commands::rdb::{self, LoadOptions};
 use quorate_commands::{Args, EventClasses, Events, Route, State, WriteContext, resolve, write};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
-use crate::connection::request_name;
+use crate::compare::hashed;
+use crate::connection::{number_at, request_name, slices};
 use crate::deferral::Deferral;
-use crate::error::quoted;
+use crate::error::{if_accepted, quoted};
 use crate::rdb::{Key, Part, Type};
 use crate::rejection::Rejection;
 use crate::scan::libraries;
@@ -68,9 +69,7 @@ impl Duplicates {
     const TRACKED_MAX: usize = 900_000;
 
     fn is_repeated(&mut self, item: impl Hash) -> bool {
-        let mut hasher = DefaultHasher::new();
-        item.hash(&mut hasher);
-        let hash = hasher.finish();
+        let hash = hashed(item);
         if self.0.len() < Self::TRACKED_MAX { !self.0.insert(hash) } else { self.0.contains(&hash) }
     }
 }
@@ -149,24 +148,16 @@ impl<'a> Check<'a> {
 
     fn limit(&mut self, (name, default): (&str, usize)) -> Result<usize, Error> {
         let Some(target) = &mut self.target else { return Ok(default) };
-        match target.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
-            Ok(pair) => {
-                Ok(pair.as_array().and_then(|pair| pair.get(1)?.as_str()?.parse().ok()).unwrap_or(default))
-            }
-            // The user may not read settings, so only the target can tell.
-            Err(Error::Rejected { .. }) => Ok(usize::MAX),
-            Err(error) => Err(error),
-        }
+        // If the user may not read settings, the target enforces its limit itself.
+        let Some(value) = if_accepted(target.setting(name))? else { return Ok(usize::MAX) };
+        Ok(value.and_then(|value| value.parse().ok()).unwrap_or(default))
     }
 
     fn load_target_libraries(&mut self) -> Result<(), Error> {
         let Some(target) = self.target.as_mut().filter(|_| !self.has_libraries) else { return Ok(()) };
         self.has_libraries = true;
-        match libraries(target) {
-            Ok(found) => found.values().for_each(|code| drop(self.run(&[b"FUNCTION", b"LOAD", code]))),
-            Err(Error::Rejected { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        let found = if_accepted(libraries(target))?.unwrap_or_default();
+        found.values().for_each(|code| drop(self.run(&[b"FUNCTION", b"LOAD", code])));
         Ok(())
     }
 
@@ -174,7 +165,7 @@ impl<'a> Check<'a> {
         self.database(db)?;
         let sizes = || args.iter().map(|arg| arg.len());
         self.size(sizes().max().unwrap_or(0), sizes().sum(), || request_name(args))?;
-        let number = |index: usize| std::str::from_utf8(args.get(index)?).ok()?.parse::<u32>().ok();
+        let number = |index: usize| number_at::<u32>(args, index);
         let other_databases = match args[0].to_ascii_uppercase().as_slice() {
             b"FUNCTION" => self.load_target_libraries().map(|()| Vec::new())?,
             b"MOVE" => vec![number(2)],
@@ -302,11 +293,8 @@ impl Sink for Check<'_> {
             _ => {}
         }
         for (db, args) in commands {
-            let original: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-            match self.deferral.rewrite(&original) {
-                Some(args) => self.command(*db, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())?,
-                None => self.command(*db, &original)?,
-            }
+            let rewritten = self.deferral.rewrite(&slices(args));
+            self.command(*db, &slices(rewritten.as_ref().unwrap_or(args)))?;
         }
         Ok(())
     }
@@ -334,10 +322,7 @@ pub(crate) fn require_databases(
     target: &mut Connection,
     databases: &Databases,
 ) -> Result<(), Error> {
-    let found = match source.databases() {
-        Err(Error::Rejected { .. }) => Vec::new(),
-        found => found?,
-    };
+    let found = if_accepted(source.databases())?.unwrap_or_default();
     let mut needed =
         found.into_iter().filter_map(|(db, _)| databases.to(db)).filter(|db| *db >= DATABASES_MIN);
     needed.try_for_each(|db| require_database(Some(&mut *target), db))

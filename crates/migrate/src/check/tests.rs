@@ -7,8 +7,7 @@ use flate2::write::GzEncoder;
 use quorate_keyspace::{StreamId, StreamLimits, StreamValue, Value};
 
 use super::*;
-use crate::Target;
-use crate::fake::{Fake, Recorder, bulk};
+use crate::fake::{Fake, Recorder, bulk, bulks, scan_page};
 use crate::files::{FileOptions, Report, check_files, import_files};
 use crate::rdb::repair_stream;
 
@@ -19,10 +18,7 @@ fn rdb_file(items: &[u8]) -> Vec<u8> {
 
 /// An AOF whose first command is valid.
 fn aof(lines: &[&str]) -> Vec<u8> {
-    let command = |line: &&str| {
-        let args: Vec<String> = line.split(' ').map(bulk).collect();
-        format!("*{}\r\n{}", args.len(), args.concat())
-    };
+    let command = |line: &&str| bulks(&line.split(' ').collect::<Vec<_>>());
     ["SET first v"].iter().chain(lines).map(command).collect::<String>().into_bytes()
 }
 
@@ -47,7 +43,7 @@ fn import(bytes: &[u8], reply: fn(&str) -> Option<String>) -> (Result<Report, Er
         "SELECT 16" => "-ERR DB index is out of range\r\n".into(),
         _ => reply(request).unwrap_or_else(|| "+OK\r\n".into()),
     });
-    let target = Target::open(std::slice::from_ref(&server.address), OnConflict::Error).expect("a target");
+    let target = server.target(OnConflict::Error);
     let result = import_files(file.path(), target, &FileOptions::default(), &mut Recorder(Vec::new()));
     let reads = ["SELECT", "EXISTS", "SMEMBERS", "FUNCTION LIST"];
     let mut writes = server.changes();
@@ -96,7 +92,7 @@ fn conflicts_and_limits_of_the_target_are_found_before_anything_is_written() {
     let reply = |request: &str| match request {
         "INFO keyspace" => Some(bulk("db0:keys=1,expires=0\r\n")),
         "EXISTS mine" => Some(":1\r\n".into()),
-        "CONFIG GET proto-max-bulk-len" => Some(format!("*2\r\n{}{}", bulk("name"), bulk("1048576"))),
+        "CONFIG GET proto-max-bulk-len" => Some(bulks(&["name", "1048576"])),
         _ => None,
     };
     let large = [&b"\x00\x01k\x80\x00\x20\0\0"[..], &vec![b'v'; 2 << 20]].concat();
@@ -118,15 +114,14 @@ fn a_running_source_needs_its_databases_in_the_target() {
         "SELECT 20" => "-ERR DB index is out of range\r\n".into(),
         _ => "+OK\r\n".into(),
     });
-    let [mut source, mut target] =
-        [source, target].map(|server| Connection::open(&server.address).expect("a server"));
+    let [mut source, mut target] = [source, target].map(|server| server.connect());
     let error = require_databases(&mut source, &mut target, &Databases::default()).expect_err("database 20");
     assert!(error.to_string().contains("CONFIG SET databases 21"), "{error}");
     require_databases(&mut source, &mut target, &Databases::new(vec![(20, 17)])).expect("it is mapped");
 }
 
 #[test]
-fn what_redis_loads_is_imported() {
+fn files_that_redis_loads_are_imported() {
     let padded = [rdb_file(b""), vec![0; 40]].concat();
     let (report, warnings) = dry_run(&padded);
     assert!(
@@ -170,7 +165,7 @@ fn a_failed_replay_restores_the_expiries_that_it_deferred() {
             HAS_KEYS.store(true, Relaxed);
             Some("-OOM command not allowed\r\n".into())
         }
-        "SCAN 0 COUNT 1000" => Some(format!("*2\r\n{}*1\r\n{}", bulk("0"), bulk("first"))),
+        "SCAN 0 COUNT 1000" => Some(scan_page(&["first"])),
         "PEXPIRETIME first" => Some(":7000000000000000005\r\n".into()),
         _ => None,
     };

@@ -5,11 +5,10 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use quorate_commands::Settings;
-use quorate_commands::rdb::{self, LoadOptions, crc64_update};
-use quorate_keyspace::{Group, Item, Seed, StreamId, StreamValue, Value};
+use quorate_commands::rdb::{self, crc64_update};
+use quorate_keyspace::{Group, Item, StreamId, StreamValue, Value};
 
-use crate::rdb::{Part, Type, repair_stream};
+use crate::rdb::{Part, Type, decode, repair_stream};
 
 /// A value's digest and the expiries of its fields.
 #[derive(Debug, Clone, Copy)]
@@ -127,8 +126,8 @@ impl Digest {
     }
 }
 
-fn hashed(what: impl Hash) -> u64 {
-    // The hasher's keys are fixed, so both sides get the same hash.
+/// Hashes with fixed keys, so that equal items have equal hashes.
+pub(crate) fn hashed(what: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     what.hash(&mut hasher);
     hasher.finish()
@@ -144,8 +143,7 @@ pub(crate) fn of_payload(payload: &[u8]) -> Result<Fingerprint, rdb::Error> {
 
 /// Returns the fingerprint that a payload's value has in Redis before 7.0, whose streams lack some counters.
 pub(super) fn of_payload_before_7(payload: &[u8]) -> Result<Fingerprint, rdb::Error> {
-    let settings = Settings::default();
-    match rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &settings })? {
+    match decode(payload)? {
         stream @ Value::Stream(_) => of_payload(&rdb::dump_legacy(&stream)),
         value => Ok(of_value(&value, &Some)),
     }
@@ -157,9 +155,7 @@ pub(crate) fn of_payload_with(
     field_expiry: &dyn Fn(i64) -> Option<i64>,
 ) -> Result<Fingerprint, rdb::Error> {
     let repaired = repair_stream(payload);
-    let payload = repaired.as_deref().unwrap_or(payload);
-    let settings = Settings::default();
-    let value = rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &settings })?;
+    let value = decode(repaired.as_deref().unwrap_or(payload))?;
     Ok(of_value(&value, field_expiry))
 }
 
@@ -222,24 +218,12 @@ fn of_group(group: &Group) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use quorate_commands::rdb::crc64;
-
     use super::*;
-    use crate::rdb::{Item, Reader};
-
-    fn payload(kind: u8, value: &[u8]) -> Vec<u8> {
-        payload_of(10, kind, value)
-    }
-
-    fn payload_of(version: u8, kind: u8, value: &[u8]) -> Vec<u8> {
-        let mut payload = [&[kind][..], value, &[version, 0]].concat();
-        payload.extend(crc64(&payload).to_le_bytes());
-        payload
-    }
+    use crate::rdb::{Item, Reader, with_footer};
 
     #[test]
     fn payloads_of_all_rdb_versions_are_compared() {
-        let digest = |version| of_payload(&payload_of(version, 0, b"\x0212"));
+        let digest = |version| of_payload(&with_footer(0, b"\x0212", version));
         for version in [6, 11, 12, 15, 80, 99] {
             assert_eq!(digest(version), digest(10), "version {version}");
         }
@@ -247,7 +231,7 @@ mod tests {
 
     #[test]
     fn the_encoding_does_not_matter_and_the_content_does() {
-        let digest = |kind, value: &[u8]| of_payload(&payload(kind, value)).expect("a value");
+        let digest = |kind, value: &[u8]| of_payload(&with_footer(kind, value, 10)).expect("a value");
         let set = digest(2, b"\x02\x011\x012");
         assert_eq!(set, digest(2, b"\x02\x012\x011"));
         assert_eq!(set, digest(11, b"\x0c\x02\0\0\0\x02\0\0\0\x01\0\x02\0"));
@@ -262,7 +246,7 @@ mod tests {
     fn field_expiries_are_part_of_the_digest() {
         let digest = |first: i64, fields: &[u8]| {
             let value = [&first.to_le_bytes()[..], fields].concat();
-            of_payload(&payload_of(12, 24, &value)).expect("a hash")
+            of_payload(&with_footer(24, &value, 12)).expect("a hash")
         };
         let (some, all) =
             (digest(5, b"\x02\x01\x01a\x01b\x00\x01c\x01d"), digest(5, b"\x02\x01\x01a\x01b\x03\x01c\x01d"));
@@ -292,6 +276,6 @@ mod tests {
         while let Item::Part(part) = reader.next_item().expect("a part") {
             digest.add(&part);
         }
-        assert_eq!(digest.finish(), of_payload(&payload(2, &value)).expect("a set"));
+        assert_eq!(digest.finish(), of_payload(&with_footer(2, &value, 10)).expect("a set"));
     }
 }

@@ -13,8 +13,8 @@ use std::ops::RangeInclusive;
 use quorate_resp::Value;
 
 use self::digest::Digest;
-pub(crate) use self::digest::{Fingerprint, of_payload_with};
-pub(crate) use self::servers::{PTTL_TOLERANCE_MILLIS, compare_servers, only_in_target, parse_scan_page};
+pub(crate) use self::digest::{Fingerprint, hashed, of_payload_with};
+pub(crate) use self::servers::{PTTL_TOLERANCE_MILLIS, compare_servers, only_in_target};
 use crate::deferral::{Deferral, Scope};
 use crate::error::quoted;
 use crate::rdb::{Item, Key, Reader};
@@ -48,6 +48,9 @@ pub struct Comparison {
     pub examples: Vec<String>,
 }
 
+/// A key's fingerprint and expiry on one side; `None` if the key is missing.
+pub(crate) type Side = Option<(Fingerprint, Option<i64>)>;
+
 impl Comparison {
     fn differs(&mut self, db: u32, key: &[u8], how: &str) {
         self.different += 1;
@@ -55,12 +58,7 @@ impl Comparison {
             self.examples.push(format!("database {db}, key {}: {how}", quoted(key)));
         }
     }
-}
 
-/// A key's fingerprint and expiry on one side; `None` if the key is missing.
-pub(crate) type Side = Option<(Fingerprint, Option<i64>)>;
-
-impl Comparison {
     /// Merges another comparison into this one.
     pub(crate) fn add(&mut self, more: Comparison) {
         self.keys += more.keys;
@@ -93,11 +91,8 @@ impl Comparison {
             (Some((a, _)), Some((b, _))) if a != b => self.differs(db, key, "the values differ"),
             (Some((_, a)), Some((_, b))) => {
                 let shown = |at: &Option<i64>| at.map_or("none".to_owned(), |at| at.to_string());
-                self.differs(
-                    db,
-                    key,
-                    &format!("the expiry is {} in the source and {} in the target", shown(a), shown(b)),
-                );
+                let how = format!("the expiry is {} in the source and {} in the target", shown(a), shown(b));
+                self.differs(db, key, &how);
             }
         }
     }
@@ -128,10 +123,7 @@ pub(crate) fn compare_file(
                     Generation::Before7 => digest::of_payload_before_7(&payload),
                     Generation::Current => digest::of_payload(&payload),
                 };
-                let digest = digest.map_err(|error| Error::Corrupt {
-                    offset: key.offset,
-                    what: format!("key {}: {error}", quoted(&key.name)),
-                })?;
+                let digest = digest.map_err(|error| key.corrupt(error))?;
                 batch.push((key, digest));
             }
             Item::Begin(key, kind) => parts = Some((key, Digest::new(kind))),
@@ -146,8 +138,11 @@ pub(crate) fn compare_file(
                 observer.progress(progress)?;
                 return Ok(comparison);
             }
-            Item::Aux { .. } | Item::Function(_) | Item::Module(_) | Item::Empty(_) => {}
-            Item::Unsupported(..) => {}
+            Item::Aux { .. }
+            | Item::Function(_)
+            | Item::Module(_)
+            | Item::Empty(_)
+            | Item::Unsupported(..) => {}
         }
         if batch.len() >= KEYS_PER_PIPELINE {
             progress.keys += batch.len() as u64;

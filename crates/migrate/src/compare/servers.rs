@@ -3,9 +3,8 @@
 //! Every key that a `SCAN` of either side returns is fetched from both. A scan can miss keys that are created or
 //! deleted meanwhile, so the caller must have stopped all writes.
 
-use quorate_resp::Value;
-
 use super::{Comparison, KEYS_PER_PIPELINE, Side, queue_fetch, read_fetch, read_time};
+use crate::cursor::Cursor;
 use crate::deferral::{Deferral, Scope};
 use crate::live::PROGRESS_KEY;
 use crate::{Connection, Databases, Error, Observer, Progress};
@@ -37,15 +36,14 @@ pub(crate) fn compare_servers(
     for from in dbs {
         let Some(to) = databases.to(from) else { continue };
         for is_reverse in [false, true] {
-            let mut cursor = b"0".to_vec();
-            loop {
+            let mut cursor = Cursor::new();
+            while !cursor.is_done {
                 on_page(source)?;
                 source.select(from)?;
                 target.select(to)?;
                 let walked = if is_reverse { &mut *target } else { &mut *source };
                 let count = KEYS_PER_PIPELINE.to_string();
-                let reply = walked.call(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
-                let (next, mut keys) = parse_scan_page(&reply);
+                let mut keys = cursor.scan(walked, &[b"COUNT", count.as_bytes()])?;
                 keys.retain(|key| !key.starts_with(PROGRESS_KEY));
                 if is_reverse {
                     // The forward pass has compared the others.
@@ -56,22 +54,10 @@ pub(crate) fn compare_servers(
                     progress.keys += keys.len() as u64;
                     observer.progress(progress)?;
                 }
-                if next == b"0" || next.is_empty() {
-                    break;
-                }
-                cursor = next;
             }
         }
     }
     Ok(comparison)
-}
-
-/// The cursor and the keys of a page of `SCAN`.
-pub(crate) fn parse_scan_page(reply: &Value) -> (Vec<u8>, Vec<Vec<u8>>) {
-    let parts = reply.as_array().unwrap_or_default();
-    let cursor = parts.first().and_then(Value::as_bytes).unwrap_or_default().to_vec();
-    let keys = parts.get(1).and_then(Value::as_array).unwrap_or_default();
-    (cursor, keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect())
 }
 
 /// Returns those of `keys` that the source's selected database lacks.
@@ -146,8 +132,8 @@ fn align(source: &Side, target: &mut Side) -> Option<i64> {
             let difference = std::mem::replace(here, *there).abs_diff(*there);
             (difference > PTTL_TOLERANCE_MILLIS).then_some(*there)
         }
-        // The key has expired in the source. It is left to expire in the target, because it cannot be told apart from a
-        // key that was not imported.
+        // The key has expired in the source. It is left to expire in the target, because it looks like a key that was not
+        // imported.
         (None, Some((_, Some(here)))) => {
             *here = 0;
             None
@@ -161,30 +147,19 @@ mod tests {
     use super::super::digest::Fingerprint;
     use super::*;
 
-    fn fingerprint(digest: u64) -> Fingerprint {
-        Fingerprint { digest, first_expiry: None, end: None }
-    }
-
     #[test]
     fn expiries_are_aligned_with_an_old_source() {
         let aligned = |source: Side, mut target: Side| (align(&source, &mut target), target);
+        let side = |digest, expires| Some((Fingerprint::from_digest(digest), expires));
+        let source = side(1, Some(90_000));
         // A minute late, then 3 ms late.
-        assert_eq!(
-            aligned(Some((fingerprint(1), Some(90_000))), Some((fingerprint(1), Some(150_000)))),
-            (Some(90_000), Some((fingerprint(1), Some(90_000))))
-        );
-        assert_eq!(
-            aligned(Some((fingerprint(1), Some(90_000))), Some((fingerprint(1), Some(90_003)))),
-            (None, Some((fingerprint(1), Some(90_000))))
-        );
-        assert_eq!(
-            aligned(None, Some((fingerprint(1), Some(90_000)))),
-            (None, Some((fingerprint(1), Some(0))))
-        );
+        assert_eq!(aligned(source, side(1, Some(150_000))), (Some(90_000), source));
+        assert_eq!(aligned(source, side(1, Some(90_003))), (None, source));
+        assert_eq!(aligned(None, source), (None, side(1, Some(0))));
         // These differ, and stay different.
-        for target in [Some((fingerprint(2), Some(150_000))), Some((fingerprint(1), None)), None] {
-            assert_eq!(aligned(Some((fingerprint(1), Some(90_000))), target), (None, target));
+        for target in [side(2, Some(150_000)), side(1, None), None] {
+            assert_eq!(aligned(source, target), (None, target));
         }
-        assert_eq!(aligned(None, Some((fingerprint(1), None))), (None, Some((fingerprint(1), None))));
+        assert_eq!(aligned(None, side(1, None)), (None, side(1, None)));
     }
 }

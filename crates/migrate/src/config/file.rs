@@ -16,6 +16,7 @@ use quorate_resp::{Decoder, Limits};
 use super::server::Version;
 use super::source::{SourceConfig, copied_setting, parse_user, split_user_line};
 use crate::Event;
+use crate::connection::{command, slices};
 use crate::error::quoted;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -245,13 +246,7 @@ impl Parser<'_> {
         };
         for (place, line) in content_lines(path, &text) {
             match split_user_line(line) {
-                Some((name, rules)) => {
-                    self.found.users.push((
-                        place,
-                        name.to_vec(),
-                        rules.into_iter().map(<[u8]>::to_vec).collect(),
-                    ));
-                }
+                Some((name, rules)) => self.found.users.push((place, name.to_vec(), command(&rules))),
                 None => self.problem(&place, "expected: user NAME RULE..."),
             }
         }
@@ -264,7 +259,7 @@ impl Parser<'_> {
         let all_channels = all_channels.or(from_server).or(version.map(|version| version < (7, 0)));
         let (mut names, mut without_channels) = (BTreeSet::new(), Vec::new());
         for (place, name, rules) in users {
-            let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+            let rules = slices(&rules);
             if !names.insert(name.clone()) {
                 self.problem(&place, "this user is listed twice");
                 continue;

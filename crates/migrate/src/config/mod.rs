@@ -24,6 +24,7 @@ use quorate_resp::Value;
 
 use self::plan::{ADMIN_USER, Cluster, Plan};
 pub use self::source::{CONFIG_NOT_IMPORTED, ConfigSources, SourceConfig, note_left_behind};
+use crate::connection::{Command, slices, try_each};
 use crate::live::with_retries;
 use crate::{Address, Connection, Error, Event, Observer};
 
@@ -147,15 +148,11 @@ impl ConfigImport {
 
     /// Connects to any node. If it rejects the credentials, tries those that an earlier run has put in their place.
     fn log_in(&mut self) -> Result<Connection, Error> {
-        let mut last = Error::Usage("no target address given; use --to HOST:PORT".into());
-        for target in self.targets.clone() {
-            last = match Connection::open(&target) {
-                Ok(connection) => return Ok(connection),
-                Err(error) => error,
+        try_each(&self.targets.clone(), |target| {
+            let error = match Connection::open(target) {
+                Err(error) if !error.is_transient() && error.rejection().is_some() => error,
+                result => return result,
             };
-            if last.is_transient() || last.rejection().is_none() {
-                continue;
-            }
             let admin = target.password.clone().map(|password| (Some(ADMIN_USER.to_owned()), password));
             for (user, password) in admin.into_iter().chain(self.source.logins.iter().cloned()) {
                 let with_login = |address: &Address| Address {
@@ -163,24 +160,19 @@ impl ConfigImport {
                     password: Some(password.clone()),
                     ..address.clone()
                 };
-                if let Ok(connection) = Connection::open(&with_login(&target)) {
+                if let Ok(connection) = Connection::open(&with_login(target)) {
                     self.targets = self.targets.iter().map(with_login).collect();
                     return Ok(connection);
                 }
             }
-        }
-        Err(last)
+            Err(error)
+        })
     }
 }
 
-/// The arguments of one command.
-type Command = Vec<Vec<u8>>;
-
 fn queue_transaction(connection: &mut Connection, commands: &[Command]) -> Result<(), Error> {
     connection.call(&[b"MULTI"])?;
-    commands.iter().try_for_each(|command| {
-        connection.call(&command.iter().map(Vec::as_slice).collect::<Vec<_>>()).map(drop)
-    })
+    commands.iter().try_for_each(|command| connection.call(&slices(command)).map(drop))
 }
 
 fn run_transaction(connection: &mut Connection, commands: &[Command]) -> Result<(), Error> {

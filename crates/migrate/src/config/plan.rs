@@ -7,9 +7,10 @@ use quorate_commands::settings::{Setting, Value};
 use quorate_commands::{DEFAULT_USER, PasswordHash, User};
 use quorate_keyspace::DATABASES_MAX;
 
+use super::ConfigChanges;
 use super::server::user_lines;
 use super::source::{SourceConfig, copied_setting, default_value, parse_user, unrestricted_user};
-use super::{Command, ConfigChanges};
+use crate::connection::{Command, command};
 use crate::error::quoted;
 use crate::{Connection, Error, Event};
 
@@ -62,8 +63,8 @@ impl Cluster {
                 cluster.settings.insert(setting.name, value);
             }
         }
-        let used = connection.info("memory")?.into_iter().find(|(name, _)| name == "used_memory");
-        cluster.used_memory_bytes = used.and_then(|(_, bytes)| bytes.parse().ok()).unwrap_or(0);
+        let used = connection.info_field("memory", "used_memory")?;
+        cluster.used_memory_bytes = used.and_then(|bytes| bytes.parse().ok()).unwrap_or(0);
         Ok(cluster)
     }
 }
@@ -232,8 +233,7 @@ impl Plan {
             rules.retain(|rule| !rule.starts_with(b"#") && rule != b"on" && rule != b"nopass");
             set_user(name, rules)
         };
-        let delete =
-            (!self.users.is_empty()).then(|| vec![b"ACL".to_vec(), b"DELUSER".to_vec(), name.to_vec()]);
+        let delete = (!self.users.is_empty()).then(|| command(&[b"ACL", b"DELUSER", name]));
         self.users.iter().map(permissions).chain(delete).collect()
     }
 
@@ -272,13 +272,13 @@ fn with_rules(user: &User, more: &[&[u8]]) -> Option<User> {
 }
 
 fn set_user(name: &[u8], rules: Vec<Vec<u8>>) -> Command {
-    [vec![b"ACL".to_vec(), b"SETUSER".to_vec(), name.to_vec(), b"reset".to_vec()], rules].concat()
+    [command(&[b"ACL", b"SETUSER", name, b"reset"]), rules].concat()
 }
 
 fn config_set(settings: Vec<(String, String)>) -> Option<Command> {
     let args: Command =
         settings.into_iter().flat_map(|(name, value)| [name, value].map(String::into_bytes)).collect();
-    (!args.is_empty()).then(|| [vec![b"CONFIG".to_vec(), b"SET".to_vec()], args].concat())
+    (!args.is_empty()).then(|| [command(&[b"CONFIG", b"SET"]), args].concat())
 }
 
 #[cfg(any(test, fuzzing))]

@@ -14,8 +14,8 @@ pub(super) type Version = (u32, u32);
 
 /// Returns the server's version, if it shows it.
 pub(super) fn version(connection: &mut Connection) -> Result<Option<Version>, Error> {
-    let info = unless_rejected(connection.info("server"))?.unwrap_or_default();
-    Ok(info.iter().find(|(name, _)| name == "redis_version").and_then(|(_, version)| {
+    let version = unless_rejected(connection.info_field("server", "redis_version"))?.flatten();
+    Ok(version.and_then(|version| {
         let mut numbers = version.split('.').map(|number| number.parse().ok());
         Some((numbers.next()??, numbers.next()??))
     }))

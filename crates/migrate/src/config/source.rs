@@ -116,7 +116,7 @@ impl SourceConfig {
     }
 }
 
-/// Tells the user which users and settings an import of data leaves behind.
+/// Reports which users and settings an import of data leaves behind.
 ///
 /// # Errors
 /// The source does not respond in time. The import itself reports any other failure.

@@ -4,6 +4,7 @@
 //! left unchanged, for the target to reject.
 
 use super::{Deferral, Scope};
+use crate::connection::{command, number_at};
 use crate::rdb::repair_stream;
 
 /// How a command counts time.
@@ -28,7 +29,7 @@ impl Deferral {
             return None;
         }
         let time = expiry_argument(&name, args).and_then(|(index, scope, unit)| {
-            let deferred = self.defer_in(unit, scope, integer(args.get(index)?)?)?;
+            let deferred = self.defer_in(unit, scope, number_at(args, index)?)?;
             Some((index, deferred.to_string().into_bytes()))
         });
         let payload = args.get(3).filter(|_| name.starts_with(b"RESTORE"));
@@ -37,7 +38,7 @@ impl Deferral {
         if time.is_none() && payload.is_none() {
             return None;
         }
-        let mut rewritten: Vec<Vec<u8>> = args.iter().map(|arg| arg.to_vec()).collect();
+        let mut rewritten = command(args);
         for (index, arg) in time.into_iter().chain(payload.map(|payload| (3, payload))) {
             rewritten[index] = arg;
         }
@@ -74,12 +75,12 @@ fn expiry_argument(name: &[u8], args: &[&[u8]]) -> Option<(usize, Scope, Unit)> 
         b"SET" => option(3, Scope::Key),
         b"GETEX" => option(2, Scope::Key),
         b"MSETEX" => {
-            let pairs = usize::try_from(integer(args.get(1)?)?).ok()?;
+            let pairs = usize::try_from(number_at::<i64>(args, 1)?).ok()?;
             option(pairs.checked_mul(2)?.checked_add(2)?, Scope::Key)
         }
         b"HSETEX" | b"HGETEX" => option(2, Scope::Field),
         // A TTL of 0 means no expiry.
-        b"RESTORE" | b"RESTORE-ASKING" if integer(args.get(2)?)? > 0 => {
+        b"RESTORE" | b"RESTORE-ASKING" if number_at::<i64>(args, 2)? > 0 => {
             let is_absolute = args.iter().skip(4).any(|arg| arg.eq_ignore_ascii_case(b"ABSTTL"));
             Some((2, Scope::Key, if is_absolute { PXAT } else { PX }))
         }
@@ -108,8 +109,4 @@ fn expiry_option(args: &[&[u8]], mut index: usize) -> Option<(usize, Unit)> {
         };
         return Some((index + 1, unit));
     }
-}
-
-fn integer(arg: &[u8]) -> Option<i64> {
-    std::str::from_utf8(arg).ok()?.parse().ok()
 }

@@ -20,13 +20,12 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use quorate_commands::Settings;
-use quorate_commands::rdb::{self, LoadOptions, kind};
-use quorate_keyspace::{Millis, Seed};
+use quorate_commands::rdb::{self, kind};
+use quorate_keyspace::Millis;
 
 pub use self::restore::restore_expiries;
 pub(crate) use self::restore::{KeyExpiries, restore};
-use crate::rdb::FIELD_EXPIRES_MAX;
+use crate::rdb::{FIELD_EXPIRES_MAX, decode};
 use crate::{Connection, Error};
 
 /// Starts with the name of the progress key, so the verification skips it.
@@ -128,9 +127,7 @@ impl Deferral {
         if !(kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX).contains(payload.first()?) {
             return None;
         }
-        let settings = Settings::default();
-        let mut value =
-            rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &settings }).ok()?;
+        let mut value = decode(payload).ok()?;
         let hash = value.as_hash_mut()?;
         let expiring: Vec<_> =
             hash.iter_with_expiries().filter_map(|(field, _, at)| Some((field.to_vec(), at?))).collect();

@@ -5,10 +5,9 @@
 use quorate_resp::Value;
 
 use super::{Deferral, HAS_FIELDS, HAS_KEYS, MARKER_KEY, RESTORING, Scope};
-use crate::compare::parse_scan_page;
-use crate::connection::request_name;
+use crate::connection::{Command, command, request_name, slices};
+use crate::cursor::Cursor;
 use crate::live::{PROGRESS_KEY, delete_progress, with_retries};
-use crate::others::database_pairs;
 use crate::{Address, Connection, Databases, Error, Observer, Progress, Stage};
 
 /// Batch sizes of `SCAN` and `HSCAN`.
@@ -68,14 +67,11 @@ struct Pass<'a> {
     restored: &'a mut u64,
 }
 
-type Command = Vec<Vec<u8>>;
-
 impl Pass<'_> {
     fn run(&mut self, databases: &Databases, on_page: OnPage<'_>) -> Result<(), Error> {
         self.target.call(&[b"SADD", MARKER_KEY, RESTORING.as_bytes()])?;
         let found: Vec<u32> = self.target.databases()?.into_iter().map(|(db, _)| db).collect();
-        let imported = database_pairs(databases, found.iter().copied());
-        for &db in found.iter().filter(|db| imported.iter().any(|(_, to)| to == *db)) {
+        for &db in found.iter().filter(|db| databases.is_target(**db)) {
             self.target.select(db)?;
             if self.deferral.members.contains(HAS_KEYS) {
                 self.scan(&[b"COUNT", KEYS_PER_PAGE], |pass, keys| pass.keys(db, keys, on_page))?;
@@ -104,16 +100,12 @@ impl Pass<'_> {
         options: &[&[u8]],
         mut each: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut cursor = b"0".to_vec();
-        loop {
-            let (next, keys) =
-                parse_scan_page(&self.target.call(&[&[b"SCAN", &cursor[..]], options].concat())?);
+        let mut cursor = Cursor::new();
+        while !cursor.is_done {
+            let keys = cursor.scan(&mut self.target, options)?;
             each(self, keys)?;
-            if is_last(&next) {
-                return Ok(());
-            }
-            cursor = next;
         }
+        Ok(())
     }
 
     fn keys(&mut self, db: u32, keys: Vec<Vec<u8>>, on_page: OnPage<'_>) -> Result<(), Error> {
@@ -134,27 +126,26 @@ impl Pass<'_> {
         keys: Vec<Vec<u8>>,
         on_page: &mut dyn FnMut() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut open: Vec<_> = keys.into_iter().map(|key| (key, b"0".to_vec())).collect();
+        let mut open: Vec<_> = keys.into_iter().map(|key| (key, Cursor::new())).collect();
         loop {
             on_page()?;
             if open.is_empty() {
                 return Ok(());
             }
-            let scan = |(key, cursor): &(Vec<u8>, Vec<u8>)| {
-                command(&[b"HSCAN", key, cursor, b"COUNT", FIELDS_PER_PAGE, b"NOVALUES"])
+            let scan = |(key, cursor): &(Vec<u8>, Cursor)| {
+                command(&[b"HSCAN", key, &cursor.position, b"COUNT", FIELDS_PER_PAGE, b"NOVALUES"])
             };
             let mut found = Vec::new();
             for (reply, (key, cursor)) in
                 self.pipeline(open.iter().map(scan).collect())?.iter().zip(&mut open)
             {
-                let (next, fields) = parse_scan_page(reply);
-                *cursor = next;
+                let fields = cursor.advance(reply);
                 if !fields.is_empty() {
                     found.push((key.clone(), fields));
                 }
             }
             self.fields(&found)?;
-            open.retain(|(_, cursor)| !is_last(cursor));
+            open.retain(|(_, cursor)| !cursor.is_done);
         }
     }
 
@@ -168,15 +159,8 @@ impl Pass<'_> {
         for ((key, fields), reply) in hashes.iter().zip(&replies) {
             for (field, reply) in fields.iter().zip(reply.as_array().unwrap_or_default()) {
                 let Some(at) = self.original(Scope::Field, reply) else { continue };
-                commands.push(command(&[
-                    b"HPEXPIREAT",
-                    key,
-                    at.to_string().as_bytes(),
-                    b"XX",
-                    b"FIELDS",
-                    b"1",
-                    field,
-                ]));
+                let at = at.to_string();
+                commands.push(command(&[b"HPEXPIREAT", key, at.as_bytes(), b"XX", b"FIELDS", b"1", field]));
             }
         }
         *self.restored += commands.len() as u64;
@@ -193,22 +177,12 @@ impl Pass<'_> {
         const IN_FLIGHT_MAX: usize = 2048;
         let mut replies = Vec::with_capacity(commands.len());
         for chunk in commands.chunks(IN_FLIGHT_MAX) {
-            let chunk: Vec<Vec<&[u8]>> =
-                chunk.iter().map(|args| args.iter().map(Vec::as_slice).collect()).collect();
-            chunk.iter().try_for_each(|args| self.target.queue(args))?;
+            chunk.iter().try_for_each(|args| self.target.queue(&slices(args)))?;
             self.target.flush()?;
-            for args in &chunk {
-                replies.push(self.target.receive_checked(|| request_name(args))?);
+            for args in chunk {
+                replies.push(self.target.receive_checked(|| request_name(&slices(args)))?);
             }
         }
         Ok(replies)
     }
-}
-
-fn command(args: &[&[u8]]) -> Command {
-    args.iter().map(|arg| arg.to_vec()).collect()
-}
-
-fn is_last(cursor: &[u8]) -> bool {
-    cursor.is_empty() || cursor == b"0"
 }

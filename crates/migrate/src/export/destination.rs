@@ -3,7 +3,7 @@
 //! Features are probed with read commands, because Valkey's `redis_version` does not follow its features.
 
 use crate::compare::Generation;
-use crate::connection::major_version;
+use crate::connection::{field, major_version};
 use crate::error::unless_rejected;
 use crate::live::fence;
 use crate::load::Loaded;
@@ -31,8 +31,7 @@ impl Destination {
     pub(super) fn inspect(address: &Address, flush: bool) -> Result<Destination, Error> {
         let mut connection = Connection::open(address)?;
         let info = connection.info("default")?;
-        let field =
-            |wanted: &str| info.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
+        let field = |name: &str| field(&info, name);
         let major = major_version(&info, "redis_version").unwrap_or(0);
         let unsuitable = if field("quorate_version").is_some() {
             Some("it is a Quorate node; export a file and import that instead")
@@ -113,6 +112,5 @@ impl Destination {
 
 /// Reads a numeric setting, if the server has it and shows it.
 fn number(connection: &mut Connection, name: &str) -> Result<Option<u64>, Error> {
-    let pairs = unless_rejected(connection.settings(name))?.unwrap_or_default();
-    Ok(pairs.first().and_then(|(_, value)| value.parse().ok()))
+    Ok(unless_rejected(connection.setting(name))?.flatten().and_then(|value| value.parse().ok()))
 }

@@ -12,8 +12,8 @@ pub(super) fn save(connection: &mut Connection, observer: &mut dyn Observer) -> 
     if field(connection, "aof_enabled")? == "1" {
         return Ok(());
     }
-    let save_points = unless_rejected(connection.settings("save"))?.unwrap_or_default();
-    let problem = if save_points.first().is_none_or(|(_, points)| points.is_empty()) {
+    let save_points = unless_rejected(connection.setting("save"))?.flatten();
+    let problem = if save_points.is_none_or(|points| points.is_empty()) {
         "it shows neither save points nor an append-only file"
     } else if background_save(connection, observer)? {
         return Ok(());
@@ -49,6 +49,5 @@ fn wait_for_save(connection: &mut Connection, observer: &mut dyn Observer) -> Re
 
 /// Reads a field of `INFO persistence`. A missing one is empty.
 fn field(connection: &mut Connection, wanted: &str) -> Result<String, Error> {
-    let found = connection.info("persistence")?.into_iter().find(|(name, _)| name == wanted);
-    Ok(found.map(|(_, value)| value).unwrap_or_default())
+    Ok(connection.info_field("persistence", wanted)?.unwrap_or_default())
 }

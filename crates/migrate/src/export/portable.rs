@@ -8,21 +8,18 @@
 
 use std::collections::BTreeMap;
 
-use quorate_commands::Settings;
-use quorate_commands::rdb::{self, FieldExpiries, LoadOptions};
-use quorate_keyspace::{HashValue, Seed, Value};
+use quorate_commands::rdb::{self, FieldExpiries};
+use quorate_keyspace::{HashValue, Value};
 
 use super::destination::Destination;
 use crate::compare::Generation;
 use crate::error::quoted;
-use crate::rdb::{Key, Part, Type, with_footer};
+use crate::rdb::{FOOTER_BYTES, Key, Part, Type, decode, with_footer};
 use crate::sink::Sink;
 use crate::{Error, Target};
 
 /// The RDB version of Redis 4.0. Version 9 added only streams.
 const VERSION_REDIS_4: u16 = 8;
-/// A payload ends with its version and its checksum.
-const FOOTER_BYTES: usize = 2 + 8;
 
 /// Finds the values that a Redis cannot hold.
 pub(super) struct Check<'a> {
@@ -87,7 +84,7 @@ impl<'a> Check<'a> {
 
 impl Sink for Check<'_> {
     fn restore(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
-        let value = decode(key, payload)?;
+        let value = decode(payload).map_err(|error| key.corrupt(error))?;
         self.value(key, matches!(value, Value::Stream(_)), expiring_hash(&value).is_some(), payload.len());
         Ok(())
     }
@@ -144,7 +141,7 @@ pub(super) struct Writer<'a> {
 
 impl Sink for Writer<'_> {
     fn restore(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
-        let value = decode(key, payload)?;
+        let value = decode(payload).map_err(|error| key.corrupt(error))?;
         if let Some(hash) = expiring_hash(&value) {
             let pairs = hash.iter_with_expiries().map(|(field, value, _)| (field.to_vec(), value.to_vec()));
             let expiries =
@@ -188,14 +185,6 @@ impl Sink for Writer<'_> {
     fn finish(&mut self) -> Result<(), Error> {
         self.target.finish()
     }
-}
-
-fn decode(key: &Key, payload: &[u8]) -> Result<Value, Error> {
-    let options = LoadOptions { seed: Seed([0; 16]), settings: &Settings::default() };
-    rdb::restore(payload, options).map_err(|error| Error::Corrupt {
-        offset: key.offset,
-        what: format!("key {}: {error}", quoted(&key.name)),
-    })
 }
 
 fn expiring_hash(value: &Value) -> Option<&HashValue> {

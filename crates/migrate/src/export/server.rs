@@ -124,10 +124,8 @@ struct Snapshot {
 impl Snapshot {
     fn start(&mut self, stage: Stage) -> Result<(Reader<&File>, Progress), Error> {
         self.file.rewind().map_err(Error::io("reading the snapshot"))?;
-        Ok((
-            Reader::new(&self.file)?,
-            Progress { stage, bytes_total: Some(self.bytes), ..Progress::default() },
-        ))
+        let progress = Progress { stage, bytes_total: Some(self.bytes), ..Progress::default() };
+        Ok((Reader::new(&self.file)?, progress))
     }
 
     fn load(
@@ -147,13 +145,7 @@ impl Snapshot {
         observer: &mut dyn Observer,
     ) -> Result<Comparison, Error> {
         let (mut reader, mut progress) = self.start(Stage::Compare)?;
-        compare_file(
-            &mut reader,
-            target.connection()?,
-            generation,
-            &Databases::default(),
-            &mut progress,
-            observer,
-        )
+        let server = target.connection()?;
+        compare_file(&mut reader, server, generation, &Databases::default(), &mut progress, observer)
     }
 }

@@ -104,11 +104,12 @@ pub(super) struct Applier {
 impl Applier {
     pub(super) fn new(
         addresses: Vec<Address>,
+        source: &Address,
         connection: Connection,
         applied: Position,
-        excluded: ExcludedKeys,
         deferral: Deferral,
     ) -> Applier {
+        let excluded = ExcludedKeys::new(source);
         Applier { addresses, connection, applied, commands: 0, writes: 0, missed: 0, excluded, deferral }
     }
 
@@ -350,8 +351,7 @@ pub(super) fn route(
     position: &mut Position,
     databases: &Databases,
     batch: &mut Batch,
-    excluded: &mut ExcludedKeys,
-    deferral: &mut Deferral,
+    Applier { excluded, deferral, .. }: &mut Applier,
     observer: &mut dyn Observer,
 ) -> Result<bool, Error> {
     let is = |name: &str| request.arg(0).eq_ignore_ascii_case(name.as_bytes());
@@ -401,10 +401,9 @@ mod tests {
 
     /// Applies commands as one batch. Returns the result and the number of warnings.
     fn apply_to(target: &Fake, commands: &[&[&str]]) -> (Result<(), Error>, usize) {
-        let connection = Connection::open(&target.address).expect("a connection");
-        let aside = ExcludedKeys::new(&target.address);
+        let addresses = vec![target.address.clone()];
         let mut applier =
-            Applier::new(vec![target.address.clone()], connection, position(10), aside, Deferral::default());
+            Applier::new(addresses, &target.address, target.connect(), position(10), Deferral::default());
         let mut batch = Batch::default();
         for args in commands {
             batch.push(0, Request::from_args(args.iter().copied()));
@@ -416,12 +415,12 @@ mod tests {
 
     /// Applies one command; gives the result, what was sent, and how many warnings there were.
     fn apply(
-        answer: impl Fn(&str, usize) -> String + Send + Sync + 'static,
+        respond: impl Fn(&str, usize) -> String + Send + Sync + 'static,
     ) -> (Result<(), Error>, Vec<String>, usize) {
         let ends = AtomicUsize::new(0);
         let target = Fake::start(move |request| match request.split(' ').next().unwrap_or_default() {
-            "EXEC" => answer("EXEC", ends.fetch_add(1, Ordering::Relaxed)),
-            "GET" => answer("GET", ends.load(Ordering::Relaxed)),
+            "EXEC" => respond("EXEC", ends.fetch_add(1, Ordering::Relaxed)),
+            "GET" => respond("GET", ends.load(Ordering::Relaxed)),
             "RENAME" | "SET" => "+QUEUED\r\n".into(),
             _ => "+OK\r\n".into(),
         });

@@ -13,7 +13,6 @@ use super::sentinels::Sentinels;
 use super::{LiveOptions, drain, source_offset};
 use crate::compare::{compare_servers, read_time};
 use crate::deferral::{KeyExpiries, restore};
-use crate::others::database_pairs;
 use crate::{Address, Comparison, Connection, Error, Event, Observer, Progress, Stage};
 
 /// How long a source that cannot be paused must go without writes.
@@ -83,11 +82,8 @@ pub(super) fn cut_over(
     let CutOverState { control, observer, fence, .. } = state;
     let done = done.and_then(|done| {
         if paused && done.paused_on.is_none() && control.call(&[b"CLIENT", b"UNPAUSE"]).is_err() {
-            observer.event(Event::Warning(
-                "CLIENT UNPAUSE failed on the source; the pause ends by itself within a \
-                                           minute"
-                    .into(),
-            ));
+            let what = "CLIENT UNPAUSE failed on the source; the pause ends by itself within a minute";
+            observer.event(Event::Warning(what.into()));
         }
         let pause = start.elapsed();
         sentinels.as_mut().map_or(Ok(()), Sentinels::check_no_failover)?;
@@ -154,14 +150,13 @@ impl CutOverState<'_> {
         **progress = Progress { stage: Stage::Restore, ..Progress::default() };
         let sends_relative_times = control.major_version()?.is_some_and(|major| major < MAJOR_ABSOLUTE_TIMES);
         let restored = restore(&options.targets, &applier.deferral, &options.databases, &mut |db, keys| {
-            let mut sources =
-                database_pairs(&options.databases, [db]).into_iter().filter(|(_, to)| *to == db);
+            let mut sources = options.databases.pairs([db]).into_iter().filter(|(_, to)| *to == db);
             // If the source is lost now, the target still has all of its data.
             if let (true, Some((from, _)), None) = (sends_relative_times, sources.next(), sources.next()) {
-                let _corrected = correct_expiries(control, from, keys);
+                let _ = correct_expiries(control, from, keys);
             }
-            let _renewed = renew(control, renews_pause, renewed);
-            let _acknowledged = link.acknowledge_if_due(link.position.offset);
+            let _ = renew(control, renews_pause, renewed);
+            let _ = link.acknowledge_if_due(link.position.offset);
             progress.keys += keys.len() as u64;
             observer.progress(progress)
         });

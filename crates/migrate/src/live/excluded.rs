@@ -24,7 +24,7 @@ use quorate_resp::Request;
 use super::LiveOptions;
 use super::apply::{Batch, PROGRESS_KEY, is_removal};
 use super::types::is_unsupported;
-use crate::connection::request_name;
+use crate::connection::{number_at, request_name};
 use crate::error::quoted;
 use crate::rejection::Rejection;
 use crate::scan::copy_keys;
@@ -133,7 +133,7 @@ impl ExcludedKeys {
     /// Handles a flush or swap of databases, and returns whether the command is one. A flushed database has no
     /// differing keys. The target's set may be flushed or moved too, so it is rewritten.
     fn apply_flush_or_swap(&mut self, db: u32, args: &[&[u8]]) -> bool {
-        let number = |i: usize| args.get(i).and_then(|db| std::str::from_utf8(db).ok()?.parse::<u32>().ok());
+        let number = |i: usize| number_at::<u32>(args, i);
         match args[0].to_ascii_uppercase().as_slice() {
             b"FLUSHALL" => self.keys.clear(),
             b"FLUSHDB" => self.keys.retain(|(of, _)| *of != db),
@@ -253,7 +253,7 @@ fn set_member((db, key): &Key) -> Vec<u8> {
 fn keys_of(db: u32, args: &[&[u8]]) -> Vec<Key> {
     let Ok(command) = resolve(Args::new(args)) else { return Vec::new() };
     let found = keys(command, Args::new(args)).unwrap_or_default();
-    let number = |i: usize| args.get(i).and_then(|db| std::str::from_utf8(db).ok()?.parse::<u32>().ok());
+    let number = |i: usize| number_at::<u32>(args, i);
     let there = match args[0].to_ascii_uppercase().as_slice() {
         b"MOVE" => number(2),
         b"COPY" => {
@@ -270,7 +270,7 @@ fn keys_of(db: u32, args: &[&[u8]]) -> Vec<Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake::{Fake, Recorder, bulk};
+    use crate::fake::{Fake, Recorder, bulks};
 
     /// Returns the applied commands and the warnings for a stream. `NEW` is an unsupported command.
     fn applied(stream: &[&str]) -> (Vec<String>, Vec<String>) {
@@ -279,30 +279,30 @@ mod tests {
             "TYPE v" => "+vectorset\r\n".into(),
             _ if request.starts_with("TYPE") => "+string\r\n".into(),
             _ if request.starts_with("COMMAND GETKEYS NEW ") => {
-                format!("*1\r\n{}", bulk(&request["COMMAND GETKEYS NEW ".len()..]))
+                bulks(&[&request["COMMAND GETKEYS NEW ".len()..]])
             }
             _ => "+OK\r\n".into(),
         });
-        let mut aside = ExcludedKeys::new(&source.address);
-        let (mut told, mut applied) = (Recorder(Vec::new()), Vec::new());
+        let mut excluded = ExcludedKeys::new(&source.address);
+        let (mut warnings, mut applied) = (Recorder(Vec::new()), Vec::new());
         let line =
             |request: &Request| request.args().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ");
         for command in stream {
             let (db, command) = command.split_once(": ").expect("a database and a command");
             let request = Request::from_args(command.split(' '));
             let db = db.parse().expect("a database");
-            let passed = aside.filter(db, request, &Databases::default(), &mut told).expect("it goes on");
+            let passed = excluded.filter(db, request, &Databases::default(), &mut warnings).expect("a reply");
             applied.extend(passed.iter().map(line));
-            applied.extend(aside.pending_updates.drain(..).map(|request| line(&request)));
+            applied.extend(excluded.pending_updates.drain(..).map(|request| line(&request)));
         }
-        (applied, told.0)
+        (applied, warnings.0)
     }
 
     #[test]
     fn key_touched_by_an_unsupported_command_is_excluded() {
         const LIST: &str = "quorate:import:progress:aside";
         let sadd = |key: &str| format!("SADD {LIST} {key}");
-        let (sent, told) = applied(&[
+        let (sent, warnings) = applied(&[
             "0: SET k 1",
             "0: NEW k",
             "0: APPEND k 2",
@@ -317,7 +317,7 @@ mod tests {
         let expected =
             ["SET k 1".into(), sadd("0 k"), "APPEND k 2".into(), sadd("0 l"), "SET m 3".into(), sadd("2 l")];
         assert_eq!(sent, expected);
-        assert_eq!(told.len(), 1, "{told:?}");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
     }
 
     #[test]
@@ -354,11 +354,11 @@ mod tests {
 
     #[test]
     fn unsupported_type_gets_a_warning() {
-        let (sent, told) = applied(&["0: NEW", "0: NEW v", "0: NEW v"]);
+        let (sent, warnings) = applied(&["0: NEW", "0: NEW v", "0: NEW v"]);
         assert_eq!(sent, ["SADD quorate:import:progress:aside 0 v"]);
         assert!(
-            told.len() == 2 && told[0].contains("has no keys") && told[1].contains("vectorset"),
-            "{told:?}"
+            warnings.len() == 2 && warnings[0].contains("has no keys") && warnings[1].contains("vectorset"),
+            "{warnings:?}"
         );
     }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::with_retries;
-use crate::error::unless_rejected;
+use crate::error::{if_accepted, unless_rejected};
 use crate::{Address, Connection, Error, Event, Observer};
 
 /// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
@@ -32,11 +32,7 @@ pub(crate) struct Fence {
 impl Fence {
     /// Reads the current settings.
     pub(crate) fn new(control: &mut Connection) -> Result<Fence, Error> {
-        let mut setting = |name: &str| {
-            let pair = control.call(&[b"CONFIG", b"GET", name.as_bytes()])?;
-            let value = pair.as_array().and_then(|pair| pair.get(1)?.as_str());
-            Ok::<_, Error>(value.unwrap_or("0").to_owned())
-        };
+        let mut setting = |name: &str| control.setting(name).map(|value| value.unwrap_or_else(|| "0".into()));
         let (replicas, lag) = (setting(REPLICAS)?, setting(LAG)?);
         let replicas = if replicas == FENCE_REPLICAS { "0".to_owned() } else { replicas };
         Ok(Fence { replicas, lag })
@@ -63,11 +59,7 @@ fn configure(control: &mut Connection, name: &str, value: &str) -> Result<(), Er
 /// Starts or renews a pause of writes. Returns false if the source rejects the command.
 pub(crate) fn pause(control: &mut Connection, time: Duration) -> Result<bool, Error> {
     let millis = time.as_millis().to_string();
-    match control.call(&[b"CLIENT", b"PAUSE", millis.as_bytes(), b"WRITE"]) {
-        Ok(_) => Ok(true),
-        Err(Error::Rejected { .. }) => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(if_accepted(control.call(&[b"CLIENT", b"PAUSE", millis.as_bytes(), b"WRITE"]))?.is_some())
 }
 
 /// Removes the fence and the pause. Uses a new connection, because the old one may be broken or have replies pending.
@@ -75,15 +67,12 @@ pub(crate) fn release(source: &Address, fence: Option<&Fence>, observer: &mut dy
     let release = || {
         let mut control = Connection::open(source)?;
         fence.map_or(Ok(()), |fence| fence.undo(&mut control))?;
-        match control.call(&[b"CLIENT", b"UNPAUSE"]) {
-            // Like the pause of writes, the command requires Redis 6.2.
-            Err(Error::Rejected { .. }) => Ok(()),
-            result => result.map(drop),
-        }
+        // Like the pause of writes, the command requires Redis 6.2.
+        if_accepted(control.call(&[b"CLIENT", b"UNPAUSE"])).map(drop)
     };
     let Some(fence) = fence else {
         // A pause alone ends by itself.
-        let _released = release();
+        let _ = release();
         return;
     };
     if let Err(error) = with_retries(release) {
@@ -114,19 +103,19 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::*;
-    use crate::fake::{Fake, Recorder, bulk};
+    use crate::fake::{Fake, Recorder, bulks};
 
     #[test]
     fn leftover_fence_is_not_restored_as_a_setting() {
         let broke = AtomicBool::new(false);
         let source = Fake::start(move |request| match request {
-            "CONFIG GET min-replicas-to-write" => format!("*2\r\n{}{}", bulk(REPLICAS), bulk(FENCE_REPLICAS)),
-            "CONFIG GET min-replicas-max-lag" => format!("*2\r\n{}{}", bulk(LAG), bulk("0")),
+            "CONFIG GET min-replicas-to-write" => bulks(&[REPLICAS, FENCE_REPLICAS]),
+            "CONFIG GET min-replicas-max-lag" => bulks(&[LAG, "0"]),
             // The first attempt to undo the fence loses its connection.
             "CONFIG SET min-replicas-to-write 0" if !broke.swap(true, Ordering::Relaxed) => String::new(),
             _ => "+OK\r\n".into(),
         });
-        let mut control = Connection::open(&source.address).expect("a connection");
+        let mut control = source.connect();
         let fence = Fence::new(&mut control).expect("the settings");
         fence.set(&mut control).expect("a fence");
         let mut events = Recorder(Vec::new());

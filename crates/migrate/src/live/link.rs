@@ -6,14 +6,15 @@
 //! source  commands, each counted by its bytes: the offset      us   REPLCONF ACK offset
 //! ```
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
+use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use quorate_client::Socket;
 use quorate_resp::{Decoder, Limits, Request, encode_request};
 
-use crate::error::quoted;
+use crate::error::{if_accepted, quoted};
 use crate::rdb::Reader;
 use crate::{Address, Connection, Error};
 
@@ -58,9 +59,9 @@ impl Position {
 }
 
 /// The reply to `PSYNC`.
-pub(super) enum PsyncReply {
-    /// A full resync; the snapshot follows on this connection.
-    Full { connection: Connection, end: TransferEnd, position: Position },
+pub(super) enum Resync<T> {
+    /// A full resync, with the snapshot that follows.
+    Full(T),
     /// A partial resync.
     Continue(Link),
 }
@@ -71,10 +72,11 @@ pub(super) enum TransferEnd {
     Mark(Vec<u8>),
 }
 
-/// A [`PsyncReply`] whose snapshot is ready to be parsed.
-pub(super) enum Resync {
-    Full(Dump),
-    Continue(Link),
+impl TransferEnd {
+    /// The snapshot's length, if the source announced it.
+    pub(super) fn bytes_total(&self) -> Option<u64> {
+        if let TransferEnd::Len(len) = self { Some(*len) } else { None }
+    }
 }
 
 /// A snapshot, and the stream that follows it.
@@ -100,10 +102,10 @@ pub(super) struct Link {
 }
 
 /// Starts replication at `from`, or with a full resync.
-pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync, Error> {
+pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync<Dump>, Error> {
     let (connection, end, position) = match psync(source, from)? {
-        PsyncReply::Continue(link) => return Ok(Resync::Continue(link)),
-        PsyncReply::Full { connection, end, position } => (connection, end, position),
+        Resync::Continue(link) => return Ok(Resync::Continue(link)),
+        Resync::Full(unread) => unread,
     };
     let name = connection.name().to_owned();
     let (stream, ahead) = connection.into_parts(TRANSFER_TIMEOUT)?;
@@ -111,7 +113,10 @@ pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync
 }
 
 /// Performs the handshake, and leaves the snapshot unread.
-pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncReply, Error> {
+pub(super) fn psync(
+    source: &Address,
+    from: Option<&Position>,
+) -> Result<Resync<(Connection, TransferEnd, Position)>, Error> {
     let mut connection = Connection::open(source)?;
     let name = connection.name().to_owned();
     let port = LISTENING_PORT.as_bytes();
@@ -120,11 +125,8 @@ pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncRe
         &[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"],
         &[b"REPLCONF", b"version", VERSION],
     ] {
-        match connection.call(args) {
-            // Older servers reject some of these.
-            Ok(_) | Err(Error::Rejected { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        // Older servers reject some of these.
+        if_accepted(connection.call(args))?;
     }
     let (id, next) = match from {
         Some(position) => (position.id.clone(), (position.offset + 1).to_string()),
@@ -142,13 +144,13 @@ pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncRe
             let offset = offset.parse().map_err(|_| unexpected(&line))?;
             let position = Position { id: id.to_owned(), offset, db: 0 };
             let end = read_transfer_header(&mut connection)?;
-            Ok(PsyncReply::Full { connection, end, position })
+            Ok(Resync::Full((connection, end, position)))
         }
         (Some("+CONTINUE"), id, _) => {
             let position = from.ok_or_else(|| unexpected(&line))?;
             let id = id.unwrap_or(&position.id).to_owned();
             let (stream, ahead) = connection.into_parts(POLL_TIMEOUT)?;
-            Link::new(stream, ahead, Position { id, ..position.clone() }, name).map(PsyncReply::Continue)
+            Link::new(stream, ahead, Position { id, ..position.clone() }, name).map(Resync::Continue)
         }
         _ if line.starts_with('-') => {
             Err(Error::Rejected { who: name.clone(), request: "PSYNC".into(), text: line[1..].to_owned() })
@@ -184,10 +186,7 @@ fn read_transfer_header(connection: &mut Connection) -> Result<TransferEnd, Erro
 impl Dump {
     /// The snapshot's length, if the source announced it.
     pub(super) fn bytes_total(&self) -> Option<u64> {
-        match self.end {
-            TransferEnd::Len(len) => Some(len),
-            TransferEnd::Mark(_) => None,
-        }
+        self.end.bytes_total()
     }
 
     /// Returns the stream that follows the snapshot, which must have been read to its end.
@@ -219,21 +218,11 @@ impl Dump {
 
 impl Link {
     fn new(stream: Socket, ahead: Vec<u8>, position: Position, name: String) -> Result<Link, Error> {
-        stream
-            .tcp()
-            .set_read_timeout(Some(POLL_TIMEOUT))
-            .map_err(Error::lost(format!("reading from {name}")))?;
-        let base = position.offset;
-        let received = BytesMut::from(&ahead[..]);
-        Ok(Link {
-            stream,
-            received,
-            decoder: Decoder::new(Limits::default()),
-            position,
-            base,
-            acknowledged: None,
-            name,
-        })
+        let timeout = stream.tcp().set_read_timeout(Some(POLL_TIMEOUT));
+        timeout.map_err(Error::lost(format!("reading from {name}")))?;
+        let (base, received) = (position.offset, BytesMut::from(&ahead[..]));
+        let decoder = Decoder::new(Limits::default());
+        Ok(Link { stream, received, decoder, position, base, acknowledged: None, name })
     }
 
     /// Returns the next complete command in the buffer, and advances `position` past it.
@@ -256,17 +245,9 @@ impl Link {
         let read = self.stream.read(&mut self.received[at..]);
         self.received.truncate(at + *read.as_ref().unwrap_or(&0));
         match read {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted
-                ) =>
-            {
-                Ok(())
-            }
-            read => read.map(drop),
+            Err(error) if matches!(error.kind(), WouldBlock | TimedOut | Interrupted) => Ok(()),
+            read => read.map(drop).map_err(Error::lost(format!("reading from {}", self.name))),
         }
-        .map_err(Error::lost(format!("reading from {}", self.name)))
     }
 
     /// Acknowledges `offset` if an acknowledgement is due. A source drops a replica that sends none.

@@ -28,11 +28,10 @@ use std::time::{Duration, Instant};
 use self::apply::{Applier, Batch, route, settle_progress, write_progress};
 pub(crate) use self::apply::{PROGRESS_KEY, delete_progress};
 pub use self::cut_over::CutOver;
-use self::excluded::ExcludedKeys;
 use self::link::{Link, Position, Resync, resync};
 pub(crate) use self::snapshot::{SnapshotStream, request_snapshot};
 use crate::check::require_databases;
-use crate::connection::RECONNECT_TIMEOUT;
+use crate::connection::{RECONNECT_TIMEOUT, field};
 use crate::deferral::{ADVICE, Deferral};
 use crate::load::{Loaded, OnUnsupported, load};
 use crate::sink::Sink;
@@ -87,7 +86,7 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
         return Err(Error::Usage(what.into()));
     }
     let mut control = Connection::open(&options.source)?;
-    if control.info("server")?.iter().any(|(name, _)| name == "quorate_version") {
+    if control.info_field("server", "quorate_version")?.is_some() {
         let what = "the source is a Quorate node, which --from does not support; run `quorate export` and import the \
                     file";
         return Err(Error::Usage(what.into()));
@@ -187,11 +186,8 @@ impl Import<'_> {
                         );
                         observer.event(Event::Warning(what));
                     }
-                    return Ok(LiveReport {
-                        loaded: std::mem::take(&mut self.loaded),
-                        commands: applier.commands,
-                        cut_over,
-                    });
+                    let loaded = std::mem::take(&mut self.loaded);
+                    return Ok(LiveReport { loaded, commands: applier.commands, cut_over });
                 }
                 Err(error) if error.is_broken_connection() => {
                     observer.event(Event::Warning(format!("{error}; reconnecting to the source")));
@@ -223,18 +219,14 @@ impl Import<'_> {
                 Resync::Continue(link) => {
                     let what = format!("partial resync accepted at offset {}", link.position.offset);
                     observer.event(Event::Note(what));
-                    let mut connection = into_connection(target)?;
-                    let mut excluded = ExcludedKeys::new(&options.source);
-                    excluded.load(&mut connection)?;
-                    let deferral = Deferral::load(&mut connection)?;
-                    if deferral.was_restoring() {
+                    let mut applier = self.applier(target, &link, Deferral::default())?;
+                    applier.excluded.load(&mut applier.connection)?;
+                    applier.deferral = Deferral::load(&mut applier.connection)?;
+                    if applier.deferral.was_restoring() {
                         let what = "expiries were restored during an earlier run, so keys may have expired too early; the \
                                     cutover verifies every key, even with --no-verify";
                         observer.event(Event::Warning(what.into()));
                     }
-                    let place = link.position.clone();
-                    let applier =
-                        Applier::new(options.targets.clone(), connection, place, excluded, deferral);
                     return Ok((link, applier));
                 }
                 Resync::Full(dump) => dump,
@@ -268,16 +260,8 @@ impl Import<'_> {
                         "the snapshot of {keys} keys is loaded; following the replication stream"
                     )));
                     let deferral = target.take_deferral();
-                    let mut connection = into_connection(target)?;
-                    write_progress(&mut connection, &link.position)?;
-                    let excluded = ExcludedKeys::new(&options.source);
-                    let applier = Applier::new(
-                        options.targets.clone(),
-                        connection,
-                        link.position.clone(),
-                        excluded,
-                        deferral,
-                    );
+                    let mut applier = self.applier(target, &link, deferral)?;
+                    write_progress(&mut applier.connection, &link.position)?;
                     return Ok((link, applier));
                 }
                 Err(error) if error.is_broken_connection() && full_syncs < FULL_SYNCS_MAX => {
@@ -286,13 +270,19 @@ impl Import<'_> {
                         "{error}; starting another full sync. If this repeats, raise `client-output-buffer-limit \
                          replica` on the source"
                     )));
-                    let on_conflict = options.on_conflict;
-                    target = with_retries(|| Target::open(&options.targets, on_conflict))?;
+                    target = with_retries(|| Target::open(&options.targets, options.on_conflict))?;
                     from = None;
                 }
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Waits for the target's outstanding replies, and continues with the stream on its connection.
+    fn applier(&self, mut target: Target, link: &Link, deferral: Deferral) -> Result<Applier, Error> {
+        target.finish()?;
+        let LiveOptions { source, targets, .. } = self.options;
+        Ok(Applier::new(targets.clone(), source, target.into_connection(), link.position.clone(), deferral))
     }
 
     /// Flushes previously imported data before a new snapshot is loaded.
@@ -348,11 +338,6 @@ impl Import<'_> {
     }
 }
 
-fn into_connection(mut target: Target) -> Result<Connection, Error> {
-    target.finish()?;
-    Ok(target.into_connection())
-}
-
 /// Applies the buffered commands, and acknowledges the applied offset.
 fn drain(
     link: &mut Link,
@@ -367,15 +352,8 @@ fn drain(
         let next = link.next()?;
         let has_more = next.is_some();
         if let Some(request) = next {
-            wants_acknowledgement |= route(
-                request,
-                &mut link.position,
-                databases,
-                &mut batch,
-                &mut applier.excluded,
-                &mut applier.deferral,
-                observer,
-            )?;
+            wants_acknowledgement |=
+                route(request, &mut link.position, databases, &mut batch, applier, observer)?;
             applier.writes += applier.excluded.take_skipped_writes();
         } else if !batch.is_whole() {
             // The rest of a transaction is on its way.
@@ -401,8 +379,8 @@ fn drain(
 /// Returns the source's replication offset. Fails for a replica: neither a pause nor a fence stops its master's writes,
 /// which would be lost.
 fn source_offset(control: &mut Connection) -> Result<u64, Error> {
-    let pairs = control.info("replication")?;
-    let field = |name: &str| pairs.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value);
+    let info = control.info("replication")?;
+    let field = |name: &str| field(&info, name).unwrap_or_default();
     if field("role") == "slave" {
         return Err(Error::Usage(format!(
             "{} is a replica of {}:{}, which would keep accepting writes after the cutover; import from that master \

@@ -5,7 +5,7 @@
 
 use super::LiveOptions;
 use crate::command_stats::CommandStats;
-use crate::others::{database_pairs, describe_key, target_only_keys};
+use crate::target_keys::{describe_key, target_only_keys};
 use crate::{Connection, Error, Event, Observer, OnConflict};
 
 /// Warns about unsupported write commands that the source has run.
@@ -32,11 +32,10 @@ pub(super) fn check_target(
     target: &mut Connection,
     observer: &mut dyn Observer,
 ) -> Result<(), Error> {
-    let found = target.databases()?;
-    let moved = database_pairs(&options.databases, found.iter().map(|(db, _)| *db));
-    let occupied: Vec<String> = found
+    let occupied: Vec<String> = target
+        .databases()?
         .iter()
-        .filter(|(db, _)| moved.iter().any(|(_, to)| to == db))
+        .filter(|(db, _)| options.databases.is_target(*db))
         .map(|(db, keys)| format!("{keys} keys in database {db}"))
         .collect();
     let what = match options.on_conflict {

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
 
+use crate::error::if_accepted;
 use crate::{Address, Connection, Error};
 
 const CHANNEL: &[u8] = b"__sentinel__:hello";
@@ -52,29 +53,18 @@ impl Sentinels {
     /// # Errors
     /// Some Sentinels cannot be distinguished from other clients, or send no hello.
     pub(crate) fn discover(source: &Address, control: &mut Connection) -> Result<Option<Sentinels>, Error> {
-        let clients = match control.call(&[b"CLIENT", b"LIST"]) {
-            Ok(clients) => clients,
-            // A source that refuses this refuses the pause too.
-            Err(Error::Rejected { .. }) => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let marks: BTreeSet<_> =
-            sentinels_in(&clients).iter().filter_map(Client::id_prefix).map(str::to_owned).collect();
-        if marks.is_empty() {
-            return if hello_subscribers(control)? == 0 {
-                Ok(None)
-            } else {
-                Err(unidentified_error(control.name()))
+        // A source that rejects this rejects the pause too.
+        let Some(clients) = if_accepted(control.call(&[b"CLIENT", b"LIST"]))? else { return Ok(None) };
+        let id_prefixes: BTreeSet<_> = sentinels_in(&clients).map(|client| client.id_prefix).collect();
+        if id_prefixes.is_empty() {
+            return match hello_subscribers(control)? {
+                0 => Ok(None),
+                _ => Err(unidentified_error(control.name())),
             };
         }
-        let mut greetings = Connection::open(source)?;
-        greetings.call(&[b"SUBSCRIBE", CHANNEL])?;
-        let mut sentinels = Sentinels {
-            source: source.clone(),
-            hellos: greetings,
-            id_prefixes: marks,
-            views: BTreeMap::new(),
-        };
+        let mut hellos = Connection::open(source)?;
+        hellos.call(&[b"SUBSCRIBE", CHANNEL])?;
+        let mut sentinels = Sentinels { source: source.clone(), hellos, id_prefixes, views: BTreeMap::new() };
         sentinels.views = sentinels.listen()?;
         Ok(Some(sentinels))
     }
@@ -126,20 +116,20 @@ impl Sentinels {
     /// Waits for the next hello of every Sentinel.
     fn listen(&mut self) -> Result<BTreeMap<(String, String), View>, Error> {
         let deadline = Instant::now() + HELLO_TIMEOUT;
-        let (mut views, mut silent) = (BTreeMap::new(), self.id_prefixes.clone());
-        while !silent.is_empty() {
+        let (mut views, mut missing) = (BTreeMap::new(), self.id_prefixes.clone());
+        while !missing.is_empty() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(Error::Diverged(format!(
                     "{} of {} Sentinels that monitor the source are unresponsive and may have promoted another \
                      master; check them and run the import again",
-                    silent.len(),
+                    missing.len(),
                     self.id_prefixes.len()
                 )));
             }
             let Some(message) = self.hellos.receive_within(left)? else { continue };
             if let Some((id, name, view)) = parse_hello(&message) {
-                silent.retain(|mark| !id.starts_with(mark.as_str()));
+                missing.retain(|prefix| !id.starts_with(prefix.as_str()));
                 views.insert((id, name), view);
             }
         }
@@ -158,7 +148,7 @@ impl Drop for Guard {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            let _panicked = thread.join();
+            let _ = thread.join();
         }
     }
 }
@@ -166,60 +156,34 @@ impl Drop for Guard {
 /// Kills the Sentinels' connections that the pause blocks.
 fn kill_blocked(control: &mut Connection) -> Result<(), Error> {
     let clients = control.call(&[b"CLIENT", b"LIST"])?;
-    for client in sentinels_in(&clients).iter().filter(|client| client.is_blocked()) {
-        match control.call(&[b"CLIENT", b"KILL", b"ID", client.id.as_bytes()]) {
-            // It may have closed already.
-            Ok(_) | Err(Error::Rejected { .. }) => {}
-            Err(error) => return Err(error),
-        }
+    for client in sentinels_in(&clients).filter(|client| client.is_blocked) {
+        // It may have closed already.
+        if_accepted(control.call(&[b"CLIENT", b"KILL", b"ID", client.id.as_bytes()]))?;
     }
     Ok(())
 }
 
 /// A Sentinel's command connection, as `CLIENT LIST` shows it.
-#[derive(Debug, Default)]
 struct Client {
     id: String,
-    name: String,
-    flags: String,
+    /// The prefix of the run id, from the name `sentinel-PREFIX-cmd`.
+    id_prefix: String,
+    is_blocked: bool,
 }
 
-impl Client {
-    /// Returns the prefix of the run id from the name `sentinel-PREFIX-cmd`.
-    fn id_prefix(&self) -> Option<&str> {
-        self.name.strip_prefix("sentinel-")?.strip_suffix("-cmd")
-    }
-
-    fn is_blocked(&self) -> bool {
-        self.flags.contains('b')
-    }
-}
-
-fn sentinels_in(clients: &Value) -> Vec<Client> {
-    let lines = String::from_utf8_lossy(clients.as_bytes().unwrap_or_default());
-    lines.lines().map(client).filter(|client| client.id_prefix().is_some()).collect()
-}
-
-fn client(line: &str) -> Client {
-    let mut client = Client::default();
-    for (field, value) in line.split(' ').filter_map(|pair| pair.split_once('=')) {
-        match field {
-            "id" => client.id = value.to_owned(),
-            "name" => client.name = value.to_owned(),
-            "flags" => client.flags = value.to_owned(),
-            _ => {}
-        }
-    }
-    client
+fn sentinels_in(clients: &Value) -> impl Iterator<Item = Client> {
+    clients.as_bytes().unwrap_or_default().split(|byte| *byte == b'\n').filter_map(|line| {
+        let line = String::from_utf8_lossy(line.trim_ascii_end());
+        let field = |name: &str| line.split(' ').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default();
+        let id_prefix = field("name=").strip_prefix("sentinel-")?.strip_suffix("-cmd")?.to_owned();
+        Some(Client { id: field("id=").to_owned(), id_prefix, is_blocked: field("flags=").contains('b') })
+    })
 }
 
 /// Returns the number of subscribers of the hello channel.
 fn hello_subscribers(control: &mut Connection) -> Result<i64, Error> {
-    match control.call(&[b"PUBSUB", b"NUMSUB", CHANNEL]) {
-        Ok(counts) => Ok(counts.as_array().and_then(|counts| counts.get(1)?.as_integer()).unwrap_or(0)),
-        Err(Error::Rejected { .. }) => Ok(0),
-        Err(error) => Err(error),
-    }
+    let counts = if_accepted(control.call(&[b"PUBSUB", b"NUMSUB", CHANNEL]))?;
+    Ok(counts.and_then(|counts| counts.as_array()?.get(1)?.as_integer()).unwrap_or(0))
 }
 
 fn unidentified_error(source: &str) -> Error {
@@ -234,26 +198,21 @@ fn parse_hello(message: &Value) -> Option<(String, String, View)> {
     let text = message.as_array()?.get(2)?.as_str()?;
     let fields: Vec<_> = text.split(',').collect();
     let [_, _, id, _, name, host, port, epoch] = fields[..] else { return None };
-    Some((
-        id.to_owned(),
-        name.to_owned(),
-        View { address: format!("{host}:{port}"), epoch: epoch.to_owned() },
-    ))
+    let view = View { address: format!("{host}:{port}"), epoch: epoch.to_owned() };
+    Some((id.to_owned(), name.to_owned(), view))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::fake::{Fake, bulk};
+    use crate::fake::{Fake, bulk, bulks};
 
     const IDS: [&str; 2] = ["1111111122222222", "3333333344444444"];
 
-    /// A source with two Sentinels. Each hello reports the next of `ports` as the master's.
-    fn watched(flags: &'static str, ports: Vec<u16>) -> Fake {
-        let ports = Mutex::new(ports.into_iter());
+    /// A source with two Sentinels, whose hellos report these ports as the master's.
+    fn watched(flags: &'static str, ports: [u16; 2]) -> Fake {
         Fake::start(move |request| match request {
             "CLIENT LIST" => {
                 let client = |(id, run): (usize, &str)| {
@@ -267,68 +226,59 @@ mod tests {
                 bulk(&format!("{lines}{others}"))
             }
             "SUBSCRIBE __sentinel__:hello" => {
-                let said = "*3\r\n$9\r\nsubscribe\r\n$18\r\n__sentinel__:hello\r\n:1\r\n".to_owned();
-                let ports = ports.lock().expect("no panic").by_ref().collect::<Vec<_>>();
-                let greetings = ports.chunks(2).flat_map(|both| IDS.iter().zip(both));
-                said + &greetings
-                    .map(|(id, port)| {
-                        let text = format!("10.0.0.1,26379,{id},0,mymaster,10.0.0.2,{port},3");
-                        format!("*3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n{}", bulk(&text))
-                    })
-                    .collect::<String>()
+                let hellos = IDS.iter().zip(ports).map(|(id, port)| {
+                    let text = format!("10.0.0.1,26379,{id},0,mymaster,10.0.0.2,{port},3");
+                    bulks(&["message", "__sentinel__:hello", &text])
+                });
+                format!(
+                    "*3\r\n$9\r\nsubscribe\r\n$18\r\n__sentinel__:hello\r\n:1\r\n{}",
+                    String::from_iter(hellos)
+                )
             }
             _ => "+PONG\r\n".into(),
         })
     }
 
-    fn sentinels(source: &Fake) -> Sentinels {
-        let mut control = Connection::open(&source.address).expect("a connection");
-        Sentinels::discover(&source.address, &mut control).expect("an answer").expect("Sentinels")
-    }
-
     #[test]
-    fn another_master_is_noticed() {
-        let source = watched("N", vec![6379, 6379]);
-        let mut before = sentinels(&source);
+    fn a_new_master_is_detected() {
+        let source = watched("N", [6379, 6379]);
+        let found = Sentinels::discover(&source.address, &mut source.connect());
+        let mut before = found.expect("a reply").expect("Sentinels");
         assert_eq!((before.count(), before.views.len()), (2, 2));
         // The later hellos arrive on a separate connection.
         for (port, expected) in [(6379, true), (6380, false)] {
-            let later = watched("N", vec![6379, port]);
-            let mut greetings = Connection::open(&later.address).expect("a connection");
-            greetings.queue(&[b"SUBSCRIBE", CHANNEL]).expect("room");
-            greetings.flush().expect("a connection");
-            before.hellos = greetings;
-            let views = before.listen().expect("greetings");
+            before.hellos = watched("N", [6379, port]).connect();
+            before.hellos.send(&[b"SUBSCRIBE", CHANNEL]).expect("a connection");
+            let views = before.listen().expect("hellos");
             assert_eq!(views == before.views, expected, "{port}");
         }
     }
 
     #[test]
     fn only_blocked_sentinel_connections_are_killed() {
-        let source = watched("N", vec![6379, 6379]);
-        let mut control = Connection::open(&source.address).expect("a connection");
-        kill_blocked(&mut control).expect("an answer");
-        assert_eq!(source.changes(), ["CLIENT LIST"]);
-        let source = watched("b", vec![6379, 6379]);
-        let mut control = Connection::open(&source.address).expect("a connection");
-        kill_blocked(&mut control).expect("an answer");
-        assert_eq!(source.changes(), ["CLIENT LIST", "CLIENT KILL ID 0", "CLIENT KILL ID 1"]);
+        let requests = |flags| {
+            let source = watched(flags, [6379, 6379]);
+            kill_blocked(&mut source.connect()).expect("a reply");
+            source.changes()
+        };
+        assert_eq!(requests("N"), ["CLIENT LIST"]);
+        assert_eq!(requests("b"), ["CLIENT LIST", "CLIENT KILL ID 0", "CLIENT KILL ID 1"]);
     }
 
     #[test]
     fn unidentifiable_sentinels_are_an_error() {
-        let asked = AtomicUsize::new(0);
+        let queries = AtomicUsize::new(0);
         let source = Fake::start(move |request| match request {
             "CLIENT LIST" => bulk("id=1 name= flags=N cmd=ping\n"),
             _ if request.starts_with("PUBSUB NUMSUB") => {
-                let count = asked.fetch_add(1, Ordering::Relaxed);
+                let count = queries.fetch_add(1, Ordering::Relaxed);
                 format!("*2\r\n$18\r\n__sentinel__:hello\r\n:{count}\r\n")
             }
             _ => "+PONG\r\n".into(),
         });
-        let mut control = Connection::open(&source.address).expect("a connection");
-        let mut look = || Sentinels::discover(&source.address, &mut control);
-        assert!(matches!(look(), Ok(None)));
-        assert!(matches!(look(), Err(Error::Usage(what)) if what.contains("CLIENT SETNAME")));
+        let mut control = source.connect();
+        let mut discover = || Sentinels::discover(&source.address, &mut control);
+        assert!(matches!(discover(), Ok(None)));
+        assert!(matches!(discover(), Err(Error::Usage(what)) if what.contains("CLIENT SETNAME")));
     }
 }

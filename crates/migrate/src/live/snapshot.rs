@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read};
 
 use quorate_client::Socket;
 
-use super::link::{MARK_BYTES, PsyncReply, TRANSFER_TIMEOUT, TransferEnd, psync};
+use super::link::{MARK_BYTES, Resync, TRANSFER_TIMEOUT, TransferEnd, psync};
 use crate::{Address, Error};
 
 /// A snapshot that is being received.
@@ -22,11 +22,9 @@ pub(crate) struct SnapshotStream {
 /// # Errors
 /// The source is unreachable or rejects the request.
 pub(crate) fn request_snapshot(source: &Address) -> Result<SnapshotStream, Error> {
-    let PsyncReply::Full { connection, end, .. } = psync(source, None)? else {
-        return Err(Error::Protocol {
-            who: source.name(),
-            what: "+CONTINUE in reply to a request for a full sync".into(),
-        });
+    let Resync::Full((connection, end, _)) = psync(source, None)? else {
+        let what = "+CONTINUE in reply to a request for a full sync".into();
+        return Err(Error::Protocol { who: source.name(), what });
     };
     let name = connection.name().to_owned();
     let (stream, buffered) = connection.into_parts(TRANSFER_TIMEOUT)?;
@@ -36,10 +34,7 @@ pub(crate) fn request_snapshot(source: &Address) -> Result<SnapshotStream, Error
 impl SnapshotStream {
     /// The snapshot's length, if the source announced it.
     pub(crate) fn bytes_total(&self) -> Option<u64> {
-        match self.end {
-            TransferEnd::Len(len) => Some(len),
-            TransferEnd::Mark(_) => None,
-        }
+        self.end.bytes_total()
     }
 
     /// Returns the next bytes of the snapshot, or `None` at its end.
@@ -101,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_found_however_the_bytes_come() {
+    fn the_end_is_found_however_the_input_is_split() {
         let mark = [b'm'; MARK_BYTES];
         let data: Vec<u8> = (0..200u8).flat_map(|byte| [byte, b'm']).collect();
         let sent = [&data[..], &mark, b"behind"].concat();

@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::fake::{Fake, Recorder, bulk};
+use crate::fake::{Fake, Recorder, bulk, scan_page};
 
 fn options(source: &Address) -> LiveOptions {
     LiveOptions {
@@ -14,6 +14,28 @@ fn options(source: &Address) -> LiveOptions {
         fence: true,
         skip_unsupported: false,
     }
+}
+
+/// The replies of a master at offset 10.
+fn master(request: &str) -> String {
+    match request {
+        "PING" => "+PONG\r\n".into(),
+        "INFO replication" => bulk("role:master\r\nmaster_repl_offset:10\r\n"),
+        "INFO server" => bulk("redis_version:7.0.15\r\n"),
+        _ => "+OK\r\n".into(),
+    }
+}
+
+/// A target without keys. `progress` supplies its replies for the progress key.
+fn resumed_target(progress: impl Fn(usize) -> String + Send + Sync + 'static) -> Vec<Address> {
+    let reads = AtomicUsize::new(0);
+    let target = Fake::start(move |request| match request {
+        "GET quorate:import:progress" => progress(reads.fetch_add(1, Ordering::Relaxed)),
+        "EXEC" => "*1\r\n+OK\r\n".into(),
+        "INFO keyspace" => bulk(""),
+        _ => "+OK\r\n".into(),
+    });
+    vec![target.address]
 }
 
 fn usage_error(options: &LiveOptions) -> String {
@@ -45,23 +67,20 @@ fn replica_is_rejected_as_a_source() {
 /// Imports from a source that rejects `PSYNC` into a target with one key. Returns the error and the warnings.
 fn import_into_non_empty(options: LiveOptions, source_has_it: bool) -> (Error, Vec<String>) {
     let source = Fake::start(move |request| match request {
-        "PING" => "+PONG\r\n".into(),
-        "INFO replication" => bulk("role:master\r\nmaster_repl_offset:10\r\n"),
-        "INFO server" => bulk("redis_version:7.0.15\r\n"),
         "EXISTS mine" => format!(":{}\r\n", u8::from(source_has_it)),
         _ if request.starts_with("PSYNC") => "-ERR unknown command\r\n".into(),
-        _ => "+OK\r\n".into(),
+        _ => master(request),
     });
     let target = Fake::start(|request| match request {
         "GET quorate:import:progress" => "$-1\r\n".into(),
         "INFO keyspace" => bulk("db3:keys=1,expires=0\r\n"),
-        _ if request.starts_with("SCAN") => format!("*2\r\n{}*1\r\n{}", bulk("0"), bulk("mine")),
+        _ if request.starts_with("SCAN") => scan_page(&["mine"]),
         _ => "+OK\r\n".into(),
     });
     let (source, targets) = (source.address.clone(), vec![target.address.clone()]);
-    let mut told = Recorder(Vec::new());
-    let result = import_live(&LiveOptions { source, targets, ..options }, &mut told);
-    (result.expect_err("there is no copy"), told.0)
+    let mut events = Recorder(Vec::new());
+    let result = import_live(&LiveOptions { source, targets, ..options }, &mut events);
+    (result.expect_err("there is no copy"), events.0)
 }
 
 #[test]
@@ -77,47 +96,34 @@ fn extra_target_keys_are_reported_before_the_snapshot() {
     for (options, source_has_it, warnings) in
         [(replacing, true, 0), (elsewhere, false, 0), (unseen, false, 1)]
     {
-        let (error, told) = import_into_non_empty(options, source_has_it);
+        let (error, events) = import_into_non_empty(options, source_has_it);
         assert!(
             matches!(error, Error::PsyncRejected { .. }) && error.to_string().contains("--by-scan"),
             "{error}"
         );
-        assert_eq!(told.len(), warnings, "{told:?}");
+        assert_eq!(events.len(), warnings, "{events:?}");
     }
 }
 
 /// Imports database 0 from a source whose connection breaks after a write to another database. Returns the `PSYNC`
 /// requests. `progress` supplies the target's replies for the progress key.
 fn psyncs(progress: impl Fn(usize) -> String + Send + Sync + 'static) -> Vec<String> {
-    let asked = AtomicUsize::new(0);
+    let attempts = AtomicUsize::new(0);
     let source = Fake::start(move |request| match request {
-        "PING" => "+PONG\r\n".into(),
-        "INFO replication" => bulk("role:master\r\nmaster_repl_offset:10\r\n"),
-        "INFO server" => bulk("redis_version:7.0.15\r\n"),
-        _ if request.starts_with("PSYNC") => match asked.fetch_add(1, Ordering::Relaxed) {
+        _ if request.starts_with("PSYNC") => match attempts.fetch_add(1, Ordering::Relaxed) {
             0 => "+CONTINUE\r\n".into(),
             _ => "-ERR that is all\r\n".into(),
         },
         "REPLCONF ACK 10" => ELSEWHERE.into(),
         _ if request.starts_with("REPLCONF ACK") => String::new(),
-        _ => "+OK\r\n".into(),
+        _ => master(request),
     });
-    let looks = AtomicUsize::new(0);
-    let target = Fake::start(move |request| match request {
-        "GET quorate:import:progress" => progress(looks.fetch_add(1, Ordering::Relaxed)),
-        "EXEC" => "*1\r\n+OK\r\n".into(),
-        "INFO keyspace" => bulk(""),
-        _ => "+OK\r\n".into(),
-    });
-    let databases = Databases::new(vec![(0, 0)]);
-    let targets = vec![target.address.clone()];
-    let result = import_live(
-        &LiveOptions { targets, databases, ..options(&source.address) },
-        &mut Recorder(Vec::new()),
-    );
-    let is_asked_twice =
+    let (targets, databases) = (resumed_target(progress), Databases::new(vec![(0, 0)]));
+    let options = LiveOptions { targets, databases, ..options(&source.address) };
+    let result = import_live(&options, &mut Recorder(Vec::new()));
+    let has_resumed =
         matches!(&result, Err(Error::PsyncRejected { text, .. }) if text.contains("that is all"));
-    assert!(is_asked_twice, "{result:?}");
+    assert!(has_resumed, "{result:?}");
     source.changes().into_iter().filter(|line| line.starts_with("PSYNC")).collect()
 }
 
@@ -130,17 +136,17 @@ fn broken_stream_resumes_after_excluded_writes() {
     let behind = format!("PSYNC x {}", 11 + ELSEWHERE.len());
     assert_eq!(psyncs(|_| bulk("x 10 0")), ["PSYNC x 11", &behind]);
     // A batch was in flight.
-    let further = |looks| bulk(if looks == 0 { "x 10 0" } else { "x 500 0" });
+    let further = |reads| bulk(if reads == 0 { "x 10 0" } else { "x 500 0" });
     assert_eq!(psyncs(further), ["PSYNC x 11", "PSYNC x 501"]);
     // The target has lost its progress key.
-    let forgotten = |looks| if looks == 0 { bulk("x 10 0") } else { "$-1\r\n".into() };
+    let forgotten = |reads| if reads == 0 { bulk("x 10 0") } else { "$-1\r\n".into() };
     assert_eq!(psyncs(forgotten), ["PSYNC x 11", "PSYNC ? -1"]);
 }
 
 #[test]
 fn an_election_of_the_target_does_not_end_an_import_whose_stream_broke() {
     let behind = format!("PSYNC x {}", 11 + ELSEWHERE.len());
-    let electing = |looks| if looks == 1 { "-CLUSTERDOWN no leader\r\n".into() } else { bulk("x 10 0") };
+    let electing = |reads| if reads == 1 { "-CLUSTERDOWN no leader\r\n".into() } else { bulk("x 10 0") };
     assert_eq!(psyncs(electing), ["PSYNC x 11", &behind]);
 }
 
@@ -160,29 +166,21 @@ impl Observer for ImmediateCutOver {
 #[test]
 fn ignored_first_ack_is_repeated_during_the_cutover() {
     const NOTHING_YET: &str = "\r\n";
-    let told = AtomicUsize::new(0);
+    let acks = AtomicUsize::new(0);
     let source = Fake::start(move |request| match request {
-        "PING" => "+PONG\r\n".into(),
         "INFO replication" => {
             let offset = 10 + NOTHING_YET.len() + ELSEWHERE.len();
             bulk(&format!("role:master\r\nmaster_repl_offset:{offset}\r\n"))
         }
-        "INFO server" => bulk("redis_version:7.0.15\r\n"),
         _ if request.starts_with("PSYNC") => "+CONTINUE\r\n".into(),
-        _ if request.starts_with("REPLCONF ACK") => match told.fetch_add(1, Ordering::Relaxed) {
+        _ if request.starts_with("REPLCONF ACK") => match acks.fetch_add(1, Ordering::Relaxed) {
             1 => ELSEWHERE.into(),
             _ => NOTHING_YET.into(),
         },
-        _ => "+OK\r\n".into(),
-    });
-    let target = Fake::start(|request| match request {
-        "GET quorate:import:progress" => bulk("x 10 0"),
-        "EXEC" => "*1\r\n+OK\r\n".into(),
-        "INFO keyspace" => bulk(""),
-        _ => "+OK\r\n".into(),
+        _ => master(request),
     });
     let options = LiveOptions {
-        targets: vec![target.address.clone()],
+        targets: resumed_target(|_| bulk("x 10 0")),
         databases: Databases::new(vec![(0, 0)]),
         verify: false,
         fence: false,

@@ -6,8 +6,8 @@
 
 use quorate_keyspace::ValueType;
 
-use crate::compare::parse_scan_page;
 use crate::connection::major_version;
+use crate::cursor::Cursor;
 use crate::rdb::{Key, describe_type};
 use crate::{Connection, Databases, Error, Event, Observer, Progress, Stage, Unsupported};
 
@@ -68,9 +68,9 @@ fn walk(
     let mut progress = Progress { stage: Stage::Check, ..Progress::default() };
     for (db, _) in source.databases()?.into_iter().filter(|(db, _)| databases.to(*db).is_some()) {
         source.select(db)?;
-        let mut cursor = b"0".to_vec();
-        loop {
-            let (next, keys) = parse_scan_page(&source.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])?);
+        let mut cursor = Cursor::new();
+        while !cursor.is_done {
+            let keys = cursor.scan(source, &[b"COUNT", KEYS_PER_PAGE])?;
             for key in &keys {
                 source.queue(&[b"TYPE", key])?;
             }
@@ -85,10 +85,6 @@ fn walk(
             }
             progress.keys += keys.len() as u64;
             observer.progress(&progress)?;
-            cursor = next;
-            if cursor.is_empty() || cursor == b"0" {
-                break;
-            }
         }
     }
     Ok(found)
@@ -115,10 +111,9 @@ mod tests {
             request if request.starts_with("SCAN") => scan.into(),
             _ => "+OK\r\n".into(),
         });
-        let mut told = Recorder(Vec::new());
-        let mut connection = Connection::open(&source.address).expect("a connection");
-        let found = check(&mut connection, &Databases::default(), &mut told);
-        (found.map_or_else(|error| error.to_string(), |()| told.0.concat()), source.changes().len())
+        let mut warnings = Recorder(Vec::new());
+        let found = check(&mut source.connect(), &Databases::default(), &mut warnings);
+        (found.map_or_else(|error| error.to_string(), |()| warnings.0.concat()), source.changes().len())
     }
 
     #[test]
@@ -126,16 +121,20 @@ mod tests {
         const KEYS: &str = "*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n";
         const LUA: &str = "module:name=lua,ver=1\r\n";
         const VECTORS: &str = "module:name=vectorset,ver=1\r\n";
-        for (server, modules, asks) in [
+        for (server, modules, is_scanned) in [
             ("redis_version:7.2.4\r\n", "", false),
             ("redis_version:7.2.4\r\nvalkey_version:8.1.0\r\n", LUA, false),
             ("redis_version:7.2.4\r\nvalkey_version:9.1.0\r\n", LUA, true),
             ("redis_version:7.2.4\r\n", VECTORS, true),
             ("redis_version:8.2.0\r\n", VECTORS, true),
         ] {
-            let (text, asked) = check_source(server, modules, KEYS, "vectorset");
-            assert_eq!(text.starts_with("key 'b' in database 0: a vector set. "), asks, "{server}: {text}");
-            assert_eq!(asked > 0, asks, "{server}");
+            let (text, requests) = check_source(server, modules, KEYS, "vectorset");
+            assert_eq!(
+                text.starts_with("key 'b' in database 0: a vector set. "),
+                is_scanned,
+                "{server}: {text}"
+            );
+            assert_eq!(requests > 0, is_scanned, "{server}");
         }
         assert_eq!(check_source("redis_version:8.2.0\r\n", VECTORS, KEYS, "hash").0, "");
         // A source that rejects the scan gets a warning.

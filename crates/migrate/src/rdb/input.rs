@@ -116,12 +116,17 @@ impl<R: Read> Input<R> {
     /// Skips a string.
     pub(super) fn skip_string(&mut self) -> Result<(), Error> {
         let len = self.string_bytes()?;
-        if len > STRING_BYTES_MAX {
-            return Err(
-                self.corrupt(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
-            );
-        }
+        self.check_string_bytes(len)?;
         self.skip(len)
+    }
+
+    fn check_string_bytes(&self, len: u64) -> Result<(), Error> {
+        match len {
+            ..=STRING_BYTES_MAX => Ok(()),
+            _ => {
+                Err(self.corrupt(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)")))
+            }
+        }
     }
 
     /// Reads a score in the text form of Redis before 4.0.
@@ -147,11 +152,7 @@ impl<R: Read> Source for Input<R> {
     }
 
     fn take(&mut self, len: u64) -> Result<Vec<u8>, Error> {
-        if len > STRING_BYTES_MAX {
-            return Err(
-                self.corrupt(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
-            );
-        }
+        self.check_string_bytes(len)?;
         let mut taken = Vec::new();
         let mut left = len as usize;
         while left > 0 {

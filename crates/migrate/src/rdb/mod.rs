@@ -37,7 +37,9 @@ use self::input::Input;
 pub(crate) use self::newer::describe_type;
 use self::newer::{Support, support};
 pub(crate) use self::repair::repair_stream;
-pub(crate) use self::value::{FIELD_EXPIRES_MAX, PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER, with_footer};
+pub(crate) use self::value::{
+    FIELD_EXPIRES_MAX, FOOTER_BYTES, PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER, decode, with_footer,
+};
 pub use self::value::{Part, Type};
 use crate::Error;
 use crate::error::quoted;
@@ -94,6 +96,13 @@ pub struct Key {
     pub frequency: Option<u8>,
     /// The file offset of its type byte.
     pub offset: u64,
+}
+
+impl Key {
+    /// Returns the error for a value of this key that cannot be decoded.
+    pub(crate) fn corrupt(&self, cause: quorate_commands::rdb::Error) -> Error {
+        Error::Corrupt { offset: self.offset, what: format!("key {}: {cause}", quoted(&self.name)) }
+    }
 }
 
 /// An item of an RDB file.
@@ -169,13 +178,9 @@ impl<R: Read> Reader<R> {
         let digits = digits.filter(|digits| digits.iter().all(u8::is_ascii_digit));
         let version = digits.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
         let Some(version) = version else {
-            return Err(Error::Corrupt {
-                offset: 0,
-                what: format!(
-                    "invalid RDB header {}: expected REDIS or VALKEY and a version number",
-                    quoted(&head)
-                ),
-            });
+            let head = quoted(&head);
+            let what = format!("invalid RDB header {head}: expected REDIS or VALKEY and a version number");
+            return Err(Error::Corrupt { offset: 0, what });
         };
         if version == 0 {
             return Err(unsupported(5, "an RDB file of version 0"));
@@ -215,13 +220,11 @@ impl<R: Read> Reader<R> {
             return self.end();
         }
         if let Some(open) = &mut self.open {
-            return Ok(match open.part(&mut self.input)? {
-                Some(part) => Item::Part(part),
-                None => {
-                    self.open = None;
-                    Item::Complete
-                }
-            });
+            let part = open.part(&mut self.input)?;
+            if part.is_none() {
+                self.open = None;
+            }
+            return Ok(part.map_or(Item::Complete, Item::Part));
         }
         let mut key = Key::default();
         loop {
@@ -252,10 +255,8 @@ impl<R: Read> Reader<R> {
                 FREQUENCY => key.frequency = Some(self.input.byte()?),
                 END => return self.end(),
                 FUNCTION_BEFORE => {
-                    return Err(unsupported(
-                        key.offset,
-                        "a function library in the format of a Redis 7 pre-release",
-                    ));
+                    let what = "a function library in the format of a Redis 7 pre-release";
+                    return Err(unsupported(key.offset, what));
                 }
                 TEMPLATE if self.is_of(Dialect::Redis) => self.template()?,
                 KEY_MODULES if self.is_of(Dialect::Redis) => self.key_modules()?,

@@ -1,12 +1,10 @@
 use std::path::Path;
 
 use proptest::prelude::*;
-use quorate_commands::Settings;
-use quorate_commands::rdb::{LoadOptions, crc64, restore};
-use quorate_keyspace::Seed;
+use quorate_commands::rdb::crc64;
 
 use super::*;
-use crate::fuzzing::ShortReads;
+use crate::fuzzing::{ShortReads, read_items};
 
 /// A file of this version around these bytes.
 fn file(version: u32, items: &[u8]) -> Vec<u8> {
@@ -21,24 +19,16 @@ fn file(version: u32, items: &[u8]) -> Vec<u8> {
 }
 
 fn items(file: &[u8]) -> Result<Vec<Item>, Error> {
-    let mut reader = Reader::new(ShortReads(file, 3))?;
     let mut items = Vec::new();
-    loop {
-        items.push(reader.next_item()?);
-        if let Some(Item::End { .. }) = items.last() {
-            return Ok(items);
-        }
-    }
+    read_items(ShortReads(file, 3), &mut items).map(|()| items)
 }
 
 /// The keys of a file, each with its database and what its value is when it is restored.
 fn keys(file: &[u8]) -> String {
-    let settings = Settings::default();
-    let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
     let mut texts = Vec::new();
     for item in items(file).expect("a whole file") {
         if let Item::Whole(key, payload) = item {
-            let value = restore(&payload, shape).expect("a value");
+            let value = decode(&payload).expect("a value");
             let expires = key.expires.map(|at| format!("@{at}")).unwrap_or_default();
             texts.push(format!("{}:{}{expires}={}", key.db, key.name.escape_ascii(), value.type_name()));
         }
@@ -77,16 +67,15 @@ fn all_types() -> Vec<u8> {
     [&b"\xfa\x09redis-ver\x057.0.1\xfe\x00\xfb\x40\x17\x02"[..], &named(values)].concat()
 }
 
+/// Reads the export that is a fixture of `quorate-commands` for this format version.
+fn export(version: &str) -> Vec<u8> {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../commands/fixtures");
+    std::fs::read(fixtures.join(version).join("export")).expect("a fixture")
+}
+
 /// Valid files, as seeds for fuzzing.
 pub(crate) fn samples() -> Vec<Vec<u8>> {
-    let fixture =
-        |file: &str| std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("a fixture");
-    vec![
-        file(11, &all_types()),
-        file(15, &newer_types()),
-        fixture("../commands/fixtures/v1/export"),
-        fixture("../commands/fixtures/v2/export"),
-    ]
+    vec![file(11, &all_types()), file(15, &newer_types()), export("v1"), export("v2")]
 }
 
 /// Keys with these types and values, each named by its number.
@@ -145,8 +134,6 @@ const OTHERS: [(u32, u8, &[u8], &str); 5] = [
 
 #[test]
 fn newer_supported_types_are_read() {
-    let settings = Settings::default();
-    let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
     let (mut hashes, mut consumers) = (Vec::new(), Vec::new());
     let mut types = Vec::new();
     for item in items(&file(15, &newer_types())).expect("a whole file") {
@@ -154,7 +141,7 @@ fn newer_supported_types_are_read() {
         // Any target that knows the types of Redis 7.2 takes them.
         let version = u16::from_le_bytes([payload[payload.len() - 10], payload[payload.len() - 9]]);
         assert!(version <= 11 && payload[0] <= 21, "{payload:?}");
-        let value = restore(&payload, shape).expect("a value");
+        let value = decode(&payload).expect("a value");
         types.push(value.type_name());
         if let Some(hash) = value.as_hash() {
             hashes
@@ -210,8 +197,7 @@ fn every_type_and_encoding_is_read() {
 /// A test of `quorate-commands` compares it with what is written today.
 #[test]
 fn an_export_of_the_released_version_is_read() {
-    let export = concat!(env!("CARGO_MANIFEST_DIR"), "/../commands/fixtures/v1/export");
-    let export = std::fs::read(export).expect("the fixture");
+    let export = export("v1");
     let text = keys(&export);
     for (kind, count) in [("string", 7), ("hash", 2), ("list", 2), ("set", 3), ("zset", 3), ("stream", 2)] {
         let found = text.split(' ').filter(|key| key.ends_with(&format!("={kind}"))).count();
@@ -224,8 +210,7 @@ fn an_export_of_the_released_version_is_read() {
 /// As above, of version 12.
 #[test]
 fn an_export_with_expiries_of_fields_is_read() {
-    let export = concat!(env!("CARGO_MANIFEST_DIR"), "/../commands/fixtures/v2/export");
-    let export = std::fs::read(export).expect("the fixture");
+    let export = export("v2");
     assert!(export.starts_with(b"REDIS0012"));
     assert_eq!(keys(&export).split(' ').filter(|key| key.ends_with("=hash")).count(), 3);
 }
@@ -256,7 +241,7 @@ fn opcodes_and_key_metadata_are_parsed() {
 }
 
 #[test]
-fn values_without_elements_are_told_apart() {
+fn empty_collections_are_reported() {
     let bytes = b"\x04\x01h\x00\x0e\x01l\x01\x0b\x0b\0\0\0\x0a\0\0\0\0\0\xff\x0e\x01e\x00\x00\x01s\x00";
     let names = items(&file(10, bytes)).expect("a whole file").into_iter().filter_map(|item| match item {
         Item::Empty(key) => Some(key.name),
@@ -292,9 +277,9 @@ fn errors_name_the_cause_and_the_offset() {
         &file(10, b"\x01\x01k\x81\x7f\xff\xff\xff\xff\xff\xff\xff\x01a"),
         "byte 24: corrupt data: unknown string encoding 63",
     );
-    let mut damaged = file(10, b"\x00\x01k\x01v");
-    damaged[13] = b'w';
-    check(&damaged, "byte 15: checksum mismatch");
+    let mut corrupt = file(10, b"\x00\x01k\x01v");
+    corrupt[13] = b'w';
+    check(&corrupt, "byte 15: checksum mismatch");
 }
 
 #[test]
@@ -324,30 +309,27 @@ fn large_values_come_in_parts() {
         scores.extend(format!("{member:08}").as_bytes());
         scores.extend(f64::from(member).to_le_bytes());
     }
-    let mut reader = Reader::new(&*file(10, &[plain, list, scores].concat())).map(|mut reader| {
-        let mut lens = Vec::new();
-        loop {
-            match reader.next_item().expect("an item") {
-                Item::Begin(_, kind) => lens.push((kind, 0, 0)),
-                Item::Part(part) => {
-                    let (bytes, count) = match &part {
-                        Part::Elements(elements) => (elements.iter().map(Vec::len).sum(), elements.len()),
-                        Part::Pairs(pairs) => (0, pairs.len()),
-                        Part::Scores(scores) => (scores.len() * 10, scores.len()),
-                        Part::Expiries(expiries) => (0, expiries.len()),
-                    };
-                    assert!(bytes <= PART_BYTES + WHOLE_BYTES_MAX / 2, "a part of {bytes}");
-                    let last = lens.last_mut().expect("a value has begun");
-                    last.1 += bytes;
-                    last.2 += count;
-                }
-                Item::Complete => {}
-                Item::End { .. } => return lens,
-                other => panic!("{other:?}"),
+    let (mut found, mut lens) = (Vec::new(), Vec::new());
+    read_items(&*file(10, &[plain, list, scores].concat()), &mut found).expect("a whole file");
+    for item in found {
+        match item {
+            Item::Begin(_, kind) => lens.push((kind, 0, 0)),
+            Item::Part(part) => {
+                let (bytes, count) = match &part {
+                    Part::Elements(elements) => (elements.iter().map(Vec::len).sum(), elements.len()),
+                    Part::Pairs(pairs) => (0, pairs.len()),
+                    Part::Scores(scores) => (scores.len() * 10, scores.len()),
+                    Part::Expiries(expiries) => (0, expiries.len()),
+                };
+                assert!(bytes <= PART_BYTES + WHOLE_BYTES_MAX / 2, "a part of {bytes}");
+                let last = lens.last_mut().expect("a value has begun");
+                last.1 += bytes;
+                last.2 += count;
             }
+            Item::Complete | Item::End { .. } => {}
+            other => panic!("{other:?}"),
         }
-    });
-    let lens = reader.as_mut().expect("a file");
+    }
     assert_eq!(lens[0], (Type::String, 2 * WHOLE_BYTES_MAX, 2 * WHOLE_BYTES_MAX / PART_BYTES));
     assert_eq!(lens[1], (Type::List, 3 * WHOLE_BYTES_MAX / 2, 3));
     assert_eq!(lens[2], (Type::SortedSet, 1_000_000, 100_000));
@@ -402,9 +384,7 @@ fn fields_keep_their_expiries() {
         let (small, large) = (value(3), value(FIELDS));
         let found = items(&file(version, &small)).expect("a whole file");
         let Some(Item::Whole(_, payload)) = found.first() else { panic!("{found:?}") };
-        let settings = Settings::default();
-        let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
-        let restored = restore(payload, shape).expect("a value");
+        let restored = decode(payload).expect("a value");
         let hash = restored.as_hash().expect("a hash");
         for n in 0..3 {
             let expires = hash.expires(format!("f{n:08}").as_bytes()).expect("a field");
@@ -447,7 +427,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_after_the_header_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         for head in [b"REDIS0011", b"REDIS0015", b"VALKEY082"] {
-            let _answer = items(&[head, &bytes[..]].concat());
+            let _ = items(&[head, &bytes[..]].concat());
         }
     }
 
@@ -464,21 +444,19 @@ proptest! {
     /// Without a checksum, corruption reaches the value decoders of both the parser and the node.
     #[test]
     fn corruption_without_a_checksum_does_not_panic(
-        damage in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..6),
+        changes in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..6),
         is_newer in any::<bool>(),
     ) {
         let mut file = if is_newer { file(15, &newer_types()) } else { file(11, &all_types()) };
-        for (at, byte) in damage {
+        for (at, byte) in changes {
             let at = at.index(file.len() - 9 - 9) + 9;
             file[at] = byte;
         }
         let end = file.len() - 8;
         file[end..].fill(0);
-        let settings = Settings::default();
-        let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
         for item in items(&file).unwrap_or_default() {
             if let Item::Whole(_, payload) = item {
-                let _answer = restore(&payload, shape);
+                let _ = decode(&payload);
             }
         }
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_commands::Settings;
 use quorate_commands::rdb::kind::*;
 use quorate_commands::rdb::{self, LoadOptions, Source, crc64};
-use quorate_keyspace::Seed;
+use quorate_keyspace::{Seed, Value};
 
 use super::input::Input;
 use super::newer::{HASH_TEMPLATE_LISTPACK_REFERENCE, HASH_TEMPLATE_REFERENCE};
@@ -32,6 +32,8 @@ pub(crate) const PAYLOAD_VERSION_NEWER: u16 = 11;
 const PAYLOAD_VERSION_EXPIRIES: u16 = 12;
 const PAYLOAD_VERSION_VALKEY: u16 = 80;
 const PAYLOAD_VERSION_STREAM_5: u16 = 14;
+/// A payload ends with its version and its checksum.
+pub(crate) const FOOTER_BYTES: usize = 2 + 8;
 /// A private number for Valkey's hash with field expiries, whose real number Redis uses for another format.
 const HASH_VALKEY: u8 = HASH_METADATA_PRE_GA | 0x80;
 
@@ -250,6 +252,11 @@ fn payload(kind: u8, value: &[u8]) -> Vec<u8> {
     with_footer(kind, value, version)
 }
 
+/// Decodes a `DUMP` payload as a server with default settings does.
+pub(crate) fn decode(payload: &[u8]) -> Result<Value, rdb::Error> {
+    rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &Settings::default() })
+}
+
 /// Builds a `DUMP` payload from a type and its encoded value.
 pub(crate) fn with_footer(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
     let mut payload = Vec::with_capacity(value.len() + 11);
@@ -425,9 +432,7 @@ fn repaired(stream: Vec<u8>) -> Vec<u8> {
 /// Re-encodes a stream with released entries in the format of older servers.
 fn as_older(kind: u8, record: &[u8]) -> Option<Vec<u8>> {
     let newer = repaired(with_footer(kind, record, PAYLOAD_VERSION_STREAM_5));
-    let settings = Settings::default();
-    let value = rdb::restore(&newer, LoadOptions { seed: Seed([0; 16]), settings: &settings }).ok()?;
-    Some(rdb::dump(&value))
+    Some(rdb::dump(&decode(&newer).ok()?))
 }
 
 /// Decoded elements that have not been returned yet.

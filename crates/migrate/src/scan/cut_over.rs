@@ -11,6 +11,7 @@ use super::Import;
 use super::events::Events;
 use super::mirror::{SyncMode, SyncStats};
 use crate::command_stats::WriteCounters;
+use crate::error::if_accepted;
 use crate::live::cut_over::{cannot_fence_error, fence_rejects_all};
 use crate::live::fence::{FINAL_PAUSE_DURATION, Fence, PAUSE_DURATION, pause, release};
 use crate::live::sentinels::Sentinels;
@@ -39,7 +40,7 @@ impl Observer for PauseRenewer<'_> {
             if pause(control, PAUSE_DURATION).is_err()
                 && let Ok(mut again) = Connection::open(&self.source)
             {
-                let _paused = pause(&mut again, PAUSE_DURATION);
+                let _ = pause(&mut again, PAUSE_DURATION);
                 *control = again;
             }
         }
@@ -102,8 +103,7 @@ impl Import<'_> {
     fn catch_up(&mut self, start: Instant, observer: &mut dyn Observer) -> Result<(), Error> {
         let mut passes = 0;
         loop {
-            let Import { source, command_stats, .. } = self;
-            let before = source.call(|source| command_stats.writes(source))?;
+            let before = self.write_counters()?;
             // Without a pass over all keys, the events are the only record of what has changed.
             self.events.iter().filter(|_| !self.options.verify).for_each(Events::catch_up);
             // Later changes are not covered by this pass.
@@ -119,8 +119,7 @@ impl Import<'_> {
             self.report.functions =
                 self.functions.copy(&mut self.source, &mut self.target, &mut self.report.caveats)?;
             passes += 1;
-            let Import { source, command_stats, .. } = self;
-            let still = source.call(|source| command_stats.writes(source))?.none_since(&before);
+            let still = self.write_counters()?.none_since(&before);
             let has_more = self.events.as_ref().is_some_and(|events| !Events::is_quiet(events));
             self.report.changed += different;
             if still != Some(false) && !has_more && (different == 0 || !self.options.verify) {
@@ -151,9 +150,7 @@ impl Import<'_> {
         observer: &mut dyn Observer,
     ) -> Result<Comparison, Error> {
         let SyncStats { mut comparison, differing: wrong, .. } = found;
-        let Import { source, command_stats, .. } = self;
-        let is_unchanged =
-            source.call(|source| command_stats.writes(source))?.none_since(before) == Some(true);
+        let is_unchanged = self.write_counters()?.none_since(before) == Some(true);
         if wrong.is_empty() || wrong.len() as u64 != comparison.different || !is_unchanged {
             return Ok(comparison);
         }
@@ -171,22 +168,18 @@ impl Import<'_> {
         if !self.options.fence {
             return Ok(());
         }
-        let Import { source, command_stats, .. } = self;
-        let before = source.call(|source| command_stats.writes(source))?;
-        let set =
-            Fence::new(&mut source.connection).and_then(|new| fence.insert(new).set(&mut source.connection));
-        match set {
-            Ok(()) => self.report.fenced = fence_rejects_all(&mut source.connection, is_watched)?,
-            Err(Error::Rejected { .. }) => {}
-            Err(error) => return Err(error),
+        let before = self.write_counters()?;
+        let source = &mut self.source.connection;
+        if if_accepted(Fence::new(source).and_then(|new| fence.insert(new).set(source)))?.is_some() {
+            self.report.fenced = fence_rejects_all(source, is_watched)?;
         }
         if !self.report.fenced && is_watched {
             return Err(cannot_fence_error());
         }
-        if !self.report.fenced && self.report.paused && pause(&mut source.connection, FINAL_PAUSE_DURATION)? {
+        if !self.report.fenced && self.report.paused && pause(source, FINAL_PAUSE_DURATION)? {
             self.report.paused_on = Some(FINAL_PAUSE_DURATION);
         }
-        if source.call(|source| command_stats.writes(source))?.none_since(&before) == Some(false) {
+        if self.write_counters()?.none_since(&before) == Some(false) {
             return Err(Error::Diverged(
                 "the source accepted a write after the last pass; cutover aborted. Stop its clients and run the \
                  import again"

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 
 use super::pieces::{bytes_of, items};
+use crate::error::if_accepted;
 use crate::{Address, Connection, Error};
 
 /// Limit on tracked keys.
@@ -59,7 +60,7 @@ pub(super) struct Events {
 struct Shared {
     changed: Mutex<Changed>,
     stopped: AtomicBool,
-    /// The number of the last `PING` that [`Events::catch_up`] has requested, and of the last one that was answered.
+    /// The number of the last `PING` that [`Events::catch_up`] has requested, and of the last one with a reply.
     ping: AtomicU64,
     pong: AtomicU64,
 }
@@ -80,23 +81,14 @@ impl Events {
         source: &Address,
         control: &mut Connection,
     ) -> Result<Result<Events, Unavailable>, Error> {
-        let is_known = match control.call(&[b"CONFIG", b"GET", b"notify-keyspace-events"]) {
-            Ok(pair) => {
-                let kinds = pair.as_array().and_then(|pair| pair.get(1)?.as_str()).unwrap_or_default();
-                if !covers_all_changes(kinds) {
-                    return Ok(Err(Unavailable::Disabled(kinds.to_owned())));
-                }
-                true
-            }
-            Err(Error::Rejected { .. }) => false,
-            Err(error) => return Err(error),
-        };
+        let kinds = if_accepted(control.setting("notify-keyspace-events"))?.map(Option::unwrap_or_default);
+        let is_known = kinds.is_some();
+        if let Some(kinds) = kinds.filter(|kinds| !covers_all_changes(kinds)) {
+            return Ok(Err(Unavailable::Disabled(kinds)));
+        }
         let mut subscriber = match EventSubscriber::open(source) {
-            Ok(ear) => ear,
-            Err(Error::Rejected { text, .. }) => {
-                return Ok(Err(Unavailable::Rejected(text)));
-            }
-            Err(error) => return Err(error),
+            Err(Error::Rejected { text, .. }) => return Ok(Err(Unavailable::Rejected(text))),
+            subscriber => subscriber?,
         };
         if !is_known && !probe(control, &mut subscriber)? {
             return Ok(Err(Unavailable::ProbeFailed));
@@ -216,11 +208,9 @@ fn probe(control: &mut Connection, subscriber: &mut EventSubscriber) -> Result<b
         let replies = control.call(&[b"EXEC"])?;
         Ok(!replies.is_null() && items(&replies).iter().all(|reply| reply.as_error().is_none()))
     };
-    match transaction() {
-        Ok(true) => {}
-        // A user without write permission cannot run the probe.
-        Ok(false) | Err(Error::Rejected { .. }) => return Ok(false),
-        Err(error) => return Err(error),
+    // A user without write permission cannot run the probe.
+    if if_accepted(transaction())? != Some(true) {
+        return Ok(false);
     }
     let mut missing: HashSet<String> =
         commands.iter().map(|command| String::from_utf8_lossy(command[0]).to_lowercase()).collect();
@@ -239,7 +229,7 @@ struct EventSubscriber {
     connection: Connection,
     last_received: Instant,
     is_pinged: bool,
-    /// The number of the last numbered `PING` that was sent, and of the last one that was answered.
+    /// The number of the last numbered `PING` that was sent, and of the last one with a reply.
     ping: u64,
     pong: u64,
 }
@@ -301,7 +291,7 @@ fn event(message: &Value) -> Option<(u32, Vec<u8>, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake::{Fake, bulk};
+    use crate::fake::{Fake, bulk, bulks};
 
     #[test]
     fn every_event_class_is_required() {
@@ -325,18 +315,15 @@ mod tests {
             _ if request.starts_with("EXISTS") => format!(":{}\r\n", u8::from(is_there)),
             _ if request.starts_with("PSUBSCRIBE") => {
                 let name = format!("quorate:import:events:{}", std::process::id());
-                let event = |event: &&str| {
-                    let channel = bulk(&format!("__keyevent@0__:{event}"));
-                    format!("*4\r\n{}{}{channel}{}", bulk("pmessage"), bulk("x"), bulk(&name))
-                };
+                let event =
+                    |event: &&str| bulks(&["pmessage", "x", &format!("__keyevent@0__:{event}"), &name]);
                 let begun = format!("*3\r\n{}{}:1\r\n", bulk("psubscribe"), bulk("x"));
                 begun + &sent.iter().map(event).collect::<String>()
             }
             "EXEC" => "*1\r\n+OK\r\n".into(),
             _ => "+OK\r\n".into(),
         });
-        let mut control = Connection::open(&source.address).expect("a connection");
-        let events = Events::listen(&source.address, &mut control).expect("an answer");
+        let events = Events::listen(&source.address, &mut source.connect()).expect("a reply");
         (events.is_ok(), source.changes())
     }
 
@@ -346,7 +333,7 @@ mod tests {
         assert!(listened(ALL, false).0);
         assert!(!listened(&ALL[..3], false).0);
         // An existing key is not touched.
-        let (is_listened, asked) = listened(ALL, true);
-        assert!(!is_listened && !asked.iter().any(|line| line.starts_with("MULTI")), "{asked:?}");
+        let (is_listened, requests) = listened(ALL, true);
+        assert!(!is_listened && !requests.iter().any(|line| line.starts_with("MULTI")), "{requests:?}");
     }
 }

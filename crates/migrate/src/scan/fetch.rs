@@ -10,7 +10,8 @@ use quorate_resp::Value;
 use super::pieces::{Details, Piece, PiecesDigest, ValueReader, bytes_of};
 use crate::compare::{Fingerprint, of_payload_with, read_time};
 use crate::connection::major_version;
-use crate::error::quoted;
+use crate::error::{if_accepted, quoted};
+use crate::rdb::FOOTER_BYTES;
 use crate::rejection::Rejection;
 use crate::{Connection, Error};
 
@@ -22,8 +23,6 @@ const GROUP_BYTES: usize = 8 << 20;
 const ELEMENT_BYTES: usize = 2048;
 /// The number of round trips in which values are read by type concurrently.
 const ROUNDS: usize = 8;
-/// The size of a payload's footer: its version and its checksum.
-pub(super) const FOOTER_BYTES: usize = 10;
 /// A key that is assumed not to exist.
 const PROBE_KEY: &[u8] = b"quorate:import:nobody";
 
@@ -42,10 +41,7 @@ pub(crate) struct Capabilities {
 impl Capabilities {
     /// Probes the server with requests for a missing key, which are cheap and change nothing.
     pub(crate) fn probe(server: &mut Connection) -> Result<Capabilities, Error> {
-        let version = server.info("server").or_else(|error| match error {
-            Error::Rejected { .. } => Ok(Vec::new()),
-            error => Err(error),
-        })?;
+        let version = if_accepted(server.info("server"))?.unwrap_or_default();
         let major = major_version(&version, "redis_version");
         // Any error other than "unknown command" shows that the server has this command of Redis 7.0.
         let is_new = match server.call(&[b"PEXPIRETIME", PROBE_KEY]) {
@@ -260,12 +256,10 @@ fn by_type(
     }
     let mut bytes = 0;
     for _ in 0..ROUNDS {
-        let mut asked = Vec::with_capacity(open.len());
-        for (_, walk) in &open {
-            asked.push(walk.queue_requests(server)?);
-        }
+        let counts =
+            open.iter().map(|(_, walk)| walk.queue_requests(server)).collect::<Result<Vec<_>, _>>()?;
         server.flush()?;
-        for ((i, walk), count) in open.iter_mut().zip(asked) {
+        for ((i, walk), count) in open.iter_mut().zip(counts) {
             let pieces = take(server, walk, &keys[*i], count)?;
             bytes += pieces.iter().map(Piece::len).sum::<usize>();
             if let Fetched::Pieces(all, _) = &mut found[*i] {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::pieces::{bytes_of, items};
+use super::pieces::{field, items};
 use super::reconnecting::Reconnecting;
 use crate::error::quoted;
 use crate::rejection::Rejection;
@@ -71,11 +71,7 @@ impl Functions {
 
 pub(crate) fn libraries(server: &mut Connection) -> Result<Libraries, Error> {
     let reply = server.call(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
-    let field = |library: &quorate_resp::Value, name: &str| {
-        let mut pairs = items(library).chunks_exact(2);
-        let pair = pairs.find(|pair| pair[0].as_str() == Some(name));
-        pair.map(|pair| bytes_of(&pair[1]).to_vec()).unwrap_or_default()
-    };
-    let libraries = items(&reply).iter();
-    Ok(libraries.map(|library| (field(library, "library_name"), field(library, "library_code"))).collect())
+    let name_and_code =
+        |library| (field(library, "library_name").to_vec(), field(library, "library_code").to_vec());
+    Ok(items(&reply).iter().map(name_and_code).collect())
 }

@@ -4,13 +4,13 @@
 //! gets its name only when it is complete.
 
 use bytes::Bytes;
-use quorate_commands::rdb::{crc64, kind};
+use quorate_commands::rdb::kind;
 
-use super::fetch::{Capabilities, FOOTER_BYTES, Fetched, digest_in_parts, fetch, read_in_parts};
+use super::fetch::{Capabilities, Fetched, digest_in_parts, fetch, read_in_parts};
 use super::pieces::Command;
 use super::write::{Writer, name};
 use crate::compare::{Fingerprint, PTTL_TOLERANCE_MILLIS, Side, only_in_target, read_time};
-use crate::rdb::{PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER, repair_stream};
+use crate::rdb::{FOOTER_BYTES, PAYLOAD_VERSION, PAYLOAD_VERSION_NEWER, repair_stream, with_footer};
 use crate::rejection::Rejection;
 use crate::target::staging_key;
 use crate::{Comparison, Connection, Error};
@@ -287,15 +287,13 @@ fn command<const N: usize>(args: [&[u8]; N]) -> Command {
 /// Lowers a payload's version to the oldest that has its type, so that a target older than the source accepts it. New
 /// versions have only added types.
 fn with_oldest_version(payload: &Bytes) -> Bytes {
-    let value = payload.len().checked_sub(FOOTER_BYTES).map(|end| &payload[..end]);
-    let version = match value.and_then(<[u8]>::first) {
-        Some(&kind) if kind < kind::SET_LISTPACK => PAYLOAD_VERSION,
-        Some(&kind) if kind <= kind::STREAM_3 => PAYLOAD_VERSION_NEWER,
-        _ => return payload.clone(),
-    };
-    let mut old = [value.unwrap_or_default(), &version.to_le_bytes()].concat();
-    old.extend(crc64(&old).to_le_bytes());
-    old.into()
+    match payload[..payload.len().saturating_sub(FOOTER_BYTES)].split_first() {
+        Some((&kind, value)) if kind < kind::SET_LISTPACK => with_footer(kind, value, PAYLOAD_VERSION).into(),
+        Some((&kind, value)) if kind <= kind::STREAM_3 => {
+            with_footer(kind, value, PAYLOAD_VERSION_NEWER).into()
+        }
+        _ => payload.clone(),
+    }
 }
 
 /// Treats the expiries as equal if they are within the tolerance of `PTTL`.

@@ -36,10 +36,12 @@ use self::reconnecting::Reconnecting;
 use self::workers::{WorkerConfig, Workers};
 use self::write::{GUARD_KEY, Writer};
 use crate::check::require_databases;
-use crate::command_stats::{CommandStats, optional_info};
+use crate::command_stats::CommandStats;
+use crate::connection::field;
 use crate::deferral::{ADVICE, Deferral};
+use crate::error::{if_accepted, unless_rejected};
 use crate::live::cut_over::check_fence;
-use crate::others::{database_pairs, describe_key, target_only_keys};
+use crate::target_keys::{describe_key, target_only_keys};
 use crate::{
     Address, Comparison, Connection, Databases, Error, Event, Observer, OnConflict, Progress, Stage,
 };
@@ -95,7 +97,7 @@ pub struct ScanOptions {
     pub connections: usize,
     /// Cut over automatically once fewer keys than this change per pass, or per second with keyspace notifications.
     pub cut_over_below_keys: Option<u64>,
-    /// Go on until a pass over all keys finds no difference.
+    /// Continue until a pass over all keys finds no difference.
     pub verify: bool,
     /// Leave the source rejecting writes.
     pub fence: bool,
@@ -220,34 +222,26 @@ struct InitialState {
 
 /// Rejects one shard of a Redis Cluster, and adds caveats for a source that is a replica or evicts keys.
 fn check_source(source: &mut Reconnecting, caveats: &mut Vec<String>) -> Result<(), Error> {
-    let section = |source: &mut Reconnecting, name: &str| source.call(|source| optional_info(source, name));
-    let field = |pairs: &Option<Vec<(String, String)>>, name: &str| {
-        let pair = pairs.iter().flatten().find(|(key, _)| key == name);
-        pair.map(|(_, value)| value.clone()).unwrap_or_default()
+    let section = |source: &mut Reconnecting, name: &str| {
+        source.call(|source| unless_rejected(source.info(name))).map(Option::unwrap_or_default)
     };
-    let cluster = section(source, "cluster")?;
-    if field(&cluster, "cluster_enabled") == "1" {
-        let size = source.call(|source| match source.call(&[b"CLUSTER", b"INFO"]) {
-            Err(Error::Rejected { .. }) => Ok(None),
-            info => Ok(info?.as_str().and_then(|info| {
-                info.lines().find_map(|line| line.strip_prefix("cluster_size:")?.trim().parse::<u32>().ok())
-            })),
-        })?;
-        if size.is_some_and(|size| size > 1) {
+    if field(&section(source, "cluster")?, "cluster_enabled") == Some("1") {
+        let info = source.call(|source| if_accepted(source.call(&[b"CLUSTER", b"INFO"])))?;
+        let size = |line: &str| line.strip_prefix("cluster_size:")?.trim().parse::<u32>().ok();
+        if info.and_then(|info| info.as_str()?.lines().find_map(size)).is_some_and(|size| size > 1) {
             let what = "the source is one of several masters of a Redis Cluster and holds only some of the keys; \
                         import an RDB file from each master, with --on-conflict replace";
             return Err(Error::Usage(what.into()));
         }
     }
-    let replication = section(source, "replication")?;
-    if field(&replication, "role") == "slave" {
+    if field(&section(source, "replication")?, "role") == Some("slave") {
         caveats.push(
             "the source is a replica: writes that it had not yet received from its master are missing".into(),
         );
     }
     let memory = section(source, "memory")?;
-    let policy = field(&memory, "maxmemory_policy");
-    if !["", "noeviction"].contains(&policy.as_str()) && field(&memory, "maxmemory") != "0" {
+    let policy = field(&memory, "maxmemory_policy").unwrap_or_default();
+    if !["", "noeviction"].contains(&policy) && field(&memory, "maxmemory") != Some("0") {
         caveats.push(format!(
             "the source evicts keys ({policy}): keys that were evicted before they were copied are missing"
         ));
@@ -275,11 +269,7 @@ fn begin(
             return Ok(InitialState { mode: SyncMode::Compare, guard: empty, target_only: HashSet::new() });
         }
         Some(_) => false,
-        None => {
-            let found = target.call(|target| target.databases())?;
-            let moved = database_pairs(databases, found.iter().map(|(db, _)| *db));
-            found.iter().all(|(db, _)| !moved.iter().any(|(_, to)| to == db))
-        }
+        None => !target.call(Connection::databases)?.iter().any(|(db, _)| databases.is_target(*db)),
     };
     if is_empty {
         return Ok(InitialState { mode: SyncMode::New, guard: empty, target_only: HashSet::new() });

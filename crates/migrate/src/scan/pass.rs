@@ -4,10 +4,10 @@ use super::Import;
 use super::events::{Events, Keys};
 use super::mirror::{SyncMode, SyncStats};
 use super::write::GUARD_KEY;
-use crate::command_stats::optional_info;
-use crate::compare::parse_scan_page;
+use crate::command_stats::WriteCounters;
+use crate::cursor::Cursor;
 use crate::deferral::MARKER_KEY;
-use crate::others::database_pairs;
+use crate::error::unless_rejected;
 use crate::{Connection, Error, Observer, Progress, Stage};
 
 const KEYS_PER_PAGE: &[u8] = b"500";
@@ -27,7 +27,7 @@ impl Import<'_> {
         self.workers.begin(mode);
         let mut found = self.source.call(databases)?;
         found.extend(self.target.call(databases)?);
-        for pair in database_pairs(&self.options.databases, found) {
+        for pair in self.options.databases.pairs(found) {
             self.walk(pair, false, observer)?;
             if mode != SyncMode::New {
                 self.walk(pair, true, observer)?;
@@ -41,12 +41,12 @@ impl Import<'_> {
         let (server, db) = if is_target { (&mut self.target, pair.1) } else { (&mut self.source, pair.0) };
         let mut breaks = server.reconnects;
         let mut run = if is_target { None } else { server.call(run_id)? };
-        let mut cursor = b"0".to_vec();
-        loop {
+        let mut cursor = Cursor::new();
+        while !cursor.is_done {
             let server = if is_target { &mut self.target } else { &mut self.source };
-            let reply = server.call(|server| {
+            let mut keys = server.call(|server| {
                 server.select(db)?;
-                server.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])
+                cursor.scan(server, &[b"COUNT", KEYS_PER_PAGE])
             })?;
             if !is_target && server.reconnects > breaks {
                 breaks = server.reconnects;
@@ -54,22 +54,18 @@ impl Import<'_> {
                 // A cursor is meaningless on another server, such as a promoted replica.
                 if now.is_none() || now != run {
                     run = now;
-                    cursor = b"0".to_vec();
+                    cursor = Cursor::new();
                     continue;
                 }
             }
-            let (next, mut keys) = parse_scan_page(&reply);
             if is_target {
                 keys.retain(|key| {
                     key != GUARD_KEY && key != MARKER_KEY && !self.target_only.contains(&(db, key.clone()))
                 });
             }
             self.workers.submit(pair, keys, is_target, &mut self.progress, observer)?;
-            if next.is_empty() || next == b"0" {
-                return Ok(());
-            }
-            cursor = next;
         }
+        Ok(())
     }
 
     /// Synchronizes the given keys, by source database.
@@ -83,11 +79,14 @@ impl Import<'_> {
         self.workers.finish(&mut self.progress, observer)
     }
 
+    pub(super) fn write_counters(&mut self) -> Result<WriteCounters, Error> {
+        self.source.call(|source| self.command_stats.writes(source))
+    }
+
     /// Returns the changed keys, if the events cover all changes.
     pub(super) fn changed_keys(&mut self) -> Result<Option<Keys>, Error> {
         let Some(keys) = self.events.as_ref().map(Events::take) else { return Ok(None) };
-        let Import { source, command_stats, .. } = self;
-        let flushes = source.call(|source| command_stats.writes(source))?.flushes;
+        let flushes = self.write_counters()?.flushes;
         let before = std::mem::replace(&mut self.flushes, flushes);
         let has_gap = std::mem::take(&mut self.has_gap) || before != flushes;
         Ok(keys.filter(|_| !has_gap))
@@ -96,7 +95,7 @@ impl Import<'_> {
 
 /// The databases that a server has.
 fn databases(server: &mut Connection) -> Result<Vec<u32>, Error> {
-    if optional_info(server, "keyspace")?.is_some() {
+    if unless_rejected(server.info("keyspace"))?.is_some() {
         return Ok(server.databases()?.into_iter().map(|(db, _)| db).collect());
     }
     let mut found = Vec::new();
@@ -112,7 +111,6 @@ fn databases(server: &mut Connection) -> Result<Vec<u32>, Error> {
 
 /// Returns the server's `run_id`, if it reports one.
 fn run_id(server: &mut Connection) -> Result<Option<String>, Error> {
-    let pairs = optional_info(server, "server")?.unwrap_or_default();
-    let run = pairs.into_iter().find(|(name, _)| name == "run_id").map(|(_, run)| run);
+    let run = unless_rejected(server.info_field("server", "run_id"))?.flatten();
     Ok(run.filter(|run| run.bytes().any(|byte| byte != b'0')))
 }

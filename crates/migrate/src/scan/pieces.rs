@@ -20,6 +20,7 @@ use bytes::Bytes;
 use quorate_keyspace::ValueType;
 use quorate_resp::Value;
 
+use crate::compare::hashed;
 use crate::{Connection, Error};
 
 /// The size of a piece of a string. It is fixed, so that both sides split at the same offsets.
@@ -108,9 +109,7 @@ impl PiecesDigest {
     }
 
     pub(super) fn finish(self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        (self.ordered, self.unordered, self.count).hash(&mut hasher);
-        hasher.finish()
+        hashed((self.ordered, self.unordered, self.count))
     }
 }
 
@@ -455,7 +454,7 @@ pub(super) fn items(value: &Value) -> &[Value] {
 }
 
 /// Looks up `name` in a flat array of names and values.
-fn field(pairs: &Value, name: &str) -> Bytes {
+pub(super) fn field(pairs: &Value, name: &str) -> Bytes {
     let mut pairs = items(pairs).chunks_exact(2);
     pairs.find(|pair| pair[0].as_str() == Some(name)).map(|pair| bytes_of(&pair[1])).unwrap_or_default()
 }

@@ -10,7 +10,7 @@ use crate::{Address, Connection, Error};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// A connection to the first of some addresses that answers.
+/// A connection to the first reachable address of a list.
 pub(super) struct Reconnecting {
     addresses: Vec<Address>,
     pub(super) connection: Connection,

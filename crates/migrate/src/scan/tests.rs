@@ -6,11 +6,7 @@ use quorate_resp::Value;
 
 use super::pieces::{Details, PiecesDigest, ValueReader};
 use super::*;
-use crate::fake::{Fake, Recorder, bulk};
-
-fn array(items: &[&str]) -> String {
-    format!("*{}\r\n{}", items.len(), items.concat())
-}
+use crate::fake::{Fake, Recorder, bulk, bulks, scan_page};
 
 fn options(source: &Fake, target: &Fake) -> ScanOptions {
     ScanOptions {
@@ -29,14 +25,14 @@ fn options(source: &Fake, target: &Fake) -> ScanOptions {
 fn with_a_string(info: &'static str) -> impl Fn(&str) -> String + Send + Sync + 'static {
     move |request| match request {
         "PING" => "+PONG\r\n".into(),
-        "TIME" => array(&[&bulk("1700000000"), &bulk("0")]),
+        "TIME" => bulks(&["1700000000", "0"]),
         "TYPE a" => "+string\r\n".into(),
         "PTTL a" => ":-1\r\n".into(),
         "EXISTS a" => ":1\r\n".into(),
         "COMMAND INFO" => "*0\r\n".into(),
         "INFO keyspace" => bulk("db0:keys=1,expires=0\r\n"),
         _ if request.starts_with("GETRANGE a 0 ") => bulk("text"),
-        _ if request.starts_with("SCAN") => array(&[&bulk("0"), &array(&[&bulk("a")])]),
+        _ if request.starts_with("SCAN") => scan_page(&["a"]),
         _ if request.starts_with("SELECT") => "+OK\r\n".into(),
         _ if request.starts_with("INFO") => bulk(info),
         _ => "-NOPERM this user has no permissions to run the command\r\n".into(),
@@ -60,11 +56,7 @@ fn read_only_source_is_copied_with_caveats() {
     let compared = report.comparison.expect("a comparison");
     assert_eq!((compared.same, compared.different), (1, 0));
     for expected in ["is a replica", "write counters", "still accepts writes", "function libraries"] {
-        assert!(
-            report.caveats.iter().any(|unseen| unseen.contains(expected)),
-            "{expected}: {:?}",
-            report.caveats
-        );
+        assert!(report.caveats.concat().contains(expected), "{expected}: {:?}", report.caveats);
     }
     let written = target.changes();
     let written: Vec<_> =
@@ -73,7 +65,7 @@ fn read_only_source_is_copied_with_caveats() {
 }
 
 #[test]
-fn a_target_with_keys_is_refused_before_anything_is_read() {
+fn a_target_with_keys_is_rejected_before_anything_is_read() {
     let source = Fake::start(with_a_string("redis_version:7.0.0\r\n"));
     let held = with_a_string("");
     let target = Fake::start(move |request| match request {
@@ -90,7 +82,7 @@ fn a_target_with_keys_is_refused_before_anything_is_read() {
 }
 
 #[test]
-fn one_of_several_masters_is_refused() {
+fn one_of_several_masters_is_rejected() {
     let held = with_a_string("cluster_enabled:1\r\n");
     let source = Fake::start(move |request| match request {
         "CLUSTER INFO" => bulk("cluster_state:ok\r\ncluster_size:3\r\n"),
@@ -140,11 +132,9 @@ fn a_payload_that_the_target_does_not_read_is_copied_by_its_type() {
         "EXEC" => "*3\r\n+OK\r\n+OK\r\n+OK\r\n".into(),
         _ => "+OK\r\n".into(),
     });
-    let ways =
-        Capabilities::probe(&mut Connection::open(&source.address).expect("a source")).expect("its ways");
+    let capabilities = Capabilities::probe(&mut source.connect()).expect("replies");
     let writer = Writer::open(std::slice::from_ref(&target.address), b"x").expect("a target");
-    let mut mirror =
-        Mirror::new(Connection::open(&source.address).expect("a source"), writer, ways).expect("both");
+    let mut mirror = Mirror::new(source.connect(), writer, capabilities).expect("both");
     let job = Job { from: 0, to: 0, keys: vec![b"a".to_vec()], mode: SyncMode::New };
     assert_eq!(mirror.sync(&job).expect("a copy").changed, 1);
     let building: Vec<_> =
@@ -172,7 +162,7 @@ fn texts(texts: &[&str]) -> Value {
 }
 
 #[test]
-fn values_are_equal_however_their_parts_come() {
+fn a_digest_does_not_depend_on_page_boundaries() {
     let page = |cursor: &str, items: &[&str]| {
         Value::Array(vec![Value::Bulk(Bytes::copy_from_slice(cursor.as_bytes())), texts(items)])
     };

@@ -11,7 +11,6 @@
 //! jobs wait in a lane.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel};
@@ -20,6 +19,7 @@ use std::time::{Duration, Instant};
 use super::fetch::Capabilities;
 use super::mirror::{Job, Mirror, SyncMode, SyncStats};
 use super::write::Writer;
+use crate::compare::hashed;
 use crate::connection::RECONNECT_TIMEOUT;
 use crate::rejection::Rejection;
 use crate::target::staging_key;
@@ -50,6 +50,9 @@ enum WorkerEvent {
     Failed(Error),
 }
 
+/// A lane, the source and the target database, and whether the keys come from a scan of the target.
+type Route = (usize, u32, u32, bool);
+
 /// The lanes.
 pub(super) struct Workers {
     lanes: Vec<SyncSender<Job>>,
@@ -57,8 +60,8 @@ pub(super) struct Workers {
     stopped: Arc<AtomicBool>,
     /// Jobs that are not done.
     open: usize,
-    /// Keys that do not fill a job yet, by lane, source database, target database and side.
-    waiting: HashMap<(usize, u32, u32, bool), Vec<Vec<u8>>>,
+    /// Keys that do not fill a job yet.
+    waiting: HashMap<Route, Vec<Vec<u8>>>,
     mode: SyncMode,
     stats: SyncStats,
 }
@@ -69,9 +72,9 @@ impl Workers {
         let stopped = Arc::new(AtomicBool::new(false));
         let lanes = (0..lanes.max(1)).map(|_| {
             let (lane, jobs) = sync_channel(JOBS_MAX);
-            let (plan, tell, stopped) = (config.clone(), sender.clone(), Arc::clone(&stopped));
+            let (config, events, stopped) = (config.clone(), sender.clone(), Arc::clone(&stopped));
             // The threads are never joined: one may be blocked on an unreachable server.
-            std::thread::spawn(move || work(&plan, &jobs, &tell, &stopped));
+            std::thread::spawn(move || work(&config, &jobs, &events, &stopped));
             lane
         });
         Workers {
@@ -101,17 +104,12 @@ impl Workers {
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
         for key in keys {
-            let lane = self.lane(from, &key);
-            let group = self.waiting.entry((lane, from, to, from_target)).or_default();
-            group.push(key);
-            if group.len() >= KEYS_MAX {
-                let keys = std::mem::take(group);
-                self.send(
-                    lane,
-                    Job { from, to, keys, mode: self.mode_for(from_target) },
-                    progress,
-                    observer,
-                )?;
+            let route = (self.lane(from, &key), from, to, from_target);
+            let waiting = self.waiting.entry(route).or_default();
+            waiting.push(key);
+            if waiting.len() >= KEYS_MAX {
+                let keys = std::mem::take(waiting);
+                self.send(route, keys, progress, observer)?;
             }
         }
         self.poll_events(Duration::ZERO, progress, observer)
@@ -123,14 +121,9 @@ impl Workers {
         progress: &mut Progress,
         observer: &mut dyn Observer,
     ) -> Result<SyncStats, Error> {
-        for ((lane, from, to, from_target), keys) in std::mem::take(&mut self.waiting) {
+        for (route, keys) in std::mem::take(&mut self.waiting) {
             if !keys.is_empty() {
-                self.send(
-                    lane,
-                    Job { from, to, keys, mode: self.mode_for(from_target) },
-                    progress,
-                    observer,
-                )?;
+                self.send(route, keys, progress, observer)?;
             }
         }
         while self.open > 0 {
@@ -139,25 +132,21 @@ impl Workers {
         Ok(std::mem::take(&mut self.stats))
     }
 
-    fn mode_for(&self, from_target: bool) -> SyncMode {
-        if from_target { SyncMode::TargetOnly } else { self.mode }
-    }
-
     /// Returns a key's lane. A staging key shares the lane of its final key.
     fn lane(&self, db: u32, key: &[u8]) -> usize {
         let key = key.strip_prefix(&staging_key(b"")[..]).unwrap_or(key);
-        let mut hasher = DefaultHasher::new();
-        (db, key).hash(&mut hasher);
-        (hasher.finish() % self.lanes.len() as u64) as usize
+        (hashed((db, key)) % self.lanes.len() as u64) as usize
     }
 
     fn send(
         &mut self,
-        lane: usize,
-        mut job: Job,
+        (lane, from, to, from_target): Route,
+        keys: Vec<Vec<u8>>,
         progress: &mut Progress,
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
+        let mut job =
+            Job { from, to, keys, mode: if from_target { SyncMode::TargetOnly } else { self.mode } };
         loop {
             match self.lanes[lane].try_send(job) {
                 Ok(()) => {
@@ -213,10 +202,8 @@ impl Drop for Workers {
 fn work(config: &WorkerConfig, jobs: &Receiver<Job>, events: &Sender<WorkerEvent>, stopped: &AtomicBool) {
     let mut mirror = None;
     while let Ok(job) = jobs.recv() {
-        let event = match run_job(config, &mut mirror, &job, events, stopped) {
-            Ok(tally) => WorkerEvent::Done(tally),
-            Err(error) => WorkerEvent::Failed(error),
-        };
+        let event = run_job(config, &mut mirror, &job, events, stopped)
+            .map_or_else(WorkerEvent::Failed, WorkerEvent::Done);
         let has_failed = matches!(event, WorkerEvent::Failed(_));
         if events.send(event).is_err() || has_failed {
             return;
@@ -254,7 +241,7 @@ fn run_job(
         *mirror = None;
         if !std::mem::replace(&mut has_warned, true) && !is_concurrent_change(&error) {
             // Nobody listens once the import has ended.
-            let _told = events.send(WorkerEvent::Retrying(format!("{error}; retrying")));
+            let _ = events.send(WorkerEvent::Retrying(format!("{error}; retrying")));
         }
         std::thread::sleep(RETRY_BACKOFF);
     }

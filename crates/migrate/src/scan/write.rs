@@ -7,11 +7,10 @@
 //! A write whose connection broke must not take effect later and overwrite a newer one. So every connection watches a
 //! guard key, and a new connection first rewrites that key, which aborts all transactions still in flight.
 
-use bytes::Bytes;
 use quorate_resp::Value;
 
 use super::pieces::Command;
-use crate::connection::request_name;
+use crate::connection::{request_name, slices, try_each};
 use crate::{Address, Connection, Error};
 
 /// The key that every connection watches. While it exists, the target's keys belong to an import.
@@ -28,18 +27,11 @@ pub(super) struct Writer {
 impl Writer {
     /// Connects to the first reachable address, and aborts the in-flight transactions of earlier connections.
     pub(super) fn open(addresses: &[Address], guard: &[u8]) -> Result<Writer, Error> {
-        let mut last = Error::Usage("no target address given; use --to HOST:PORT".into());
-        for address in addresses {
-            let opened = Connection::open(address).and_then(|mut connection| {
-                connection.call(&[b"SET", GUARD_KEY, guard])?;
-                Writer::watching(connection, GUARD_KEY)
-            });
-            match opened {
-                Ok(writer) => return Ok(writer),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        try_each(addresses, |address| {
+            let mut connection = Connection::open(address)?;
+            connection.call(&[b"SET", GUARD_KEY, guard])?;
+            Writer::watching(connection, GUARD_KEY)
+        })
     }
 
     /// Uses an existing connection, guarded by a key that the caller rewrites to abort its transactions.
@@ -77,8 +69,7 @@ impl Writer {
         connection.queue(&[b"MULTI"])?;
         connection.queue(&[b"SELECT", db.to_string().as_bytes()])?;
         for command in commands {
-            let args: Vec<&[u8]> = command.iter().map(Bytes::as_ref).collect();
-            connection.queue(&args)?;
+            connection.queue(&slices(command))?;
         }
         connection.queue(&[b"SELECT", b"0"])?;
         connection.queue(&[b"EXEC"])?;
@@ -112,6 +103,5 @@ impl Writer {
 
 /// Formats the command and its key for a message.
 pub(super) fn name(command: &Command) -> String {
-    let args: Vec<&[u8]> = command.iter().map(Bytes::as_ref).collect();
-    request_name(&args)
+    request_name(&slices(command))
 }
