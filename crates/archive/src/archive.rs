@@ -86,11 +86,8 @@ impl Archive {
         let objects = self.list(cluster, "", None).await?;
         let record = self.get(cluster, Name::Cluster, |_, body| body::decode_cluster(body)).await?;
         let directory = self.location().describe(&cluster.to_string());
-        Ok(self
-            .store
-            .blocking
-            .run(move || (Timeline::new(cluster, directory, record, &objects), objects))
-            .await)
+        let build = move || (Timeline::new(cluster, directory, record, &objects), objects);
+        Ok(self.store.blocking.run(build).await)
     }
 
     /// Lists one of a cluster's directories, or all with `""`, optionally from an index on. The keys are relative to

@@ -20,7 +20,7 @@ use crate::{ClusterId, Error, Plan, Target, Timeline};
 
 /// A cluster that kept running during a drill has outlived the copy after this long.
 const DRILL_SURVIVAL_MS_MIN: i64 = 5 * 60_000;
-/// Any other cluster needs this much uptime after its relative's end: a drill may go on after the original is lost.
+/// Any other cluster needs this much uptime after its relative's end: a drill may continue after the original is lost.
 const SURVIVAL_MS_MIN: i64 = 24 * 3_600_000;
 
 /// The timelines of all clusters in an archive.

@@ -86,12 +86,8 @@ impl Archive {
         progress(Progress { done, total });
         while let Some(part) = reader.next().await? {
             done += part.len() as u64;
-            file = self
-                .store
-                .blocking
-                .run(move || file.write_all(&part).map(|()| file))
-                .await
-                .map_err(failed)?;
+            let write = move || file.write_all(&part).map(|()| file);
+            file = self.store.blocking.run(write).await.map_err(failed)?;
             progress(Progress { done, total });
         }
         Ok(())
@@ -242,13 +238,8 @@ impl<T> Drop for Download<T> {
 
 impl<T: Send + 'static> Prefetcher<T> {
     fn new(archive: &Archive, cluster: ClusterId, decode: fn(Name, Bytes) -> Checked<T>) -> Self {
-        Prefetcher {
-            archive: archive.clone(),
-            cluster,
-            decode,
-            queue: VecDeque::new(),
-            downloads: VecDeque::new(),
-        }
+        let archive = archive.clone();
+        Prefetcher { archive, cluster, decode, queue: VecDeque::new(), downloads: VecDeque::new() }
     }
 
     fn restart(&mut self, files: impl Iterator<Item = (Name, u64)>) {

@@ -40,14 +40,8 @@ impl Archive {
     /// The store is unreachable or denies a deletion. The next call deletes the rest.
     pub async fn prune(&self, cluster: ClusterId, now_ms: i64, retention: Duration) -> Result<Pruned, Error> {
         let (timeline, objects) = self.scan(cluster).await?;
-        let (timeline, expired) = self
-            .store
-            .blocking
-            .run(move || {
-                let expired = select(&timeline, objects, now_ms, retention);
-                (timeline, expired)
-            })
-            .await;
+        let select = move || (select(&timeline, objects, now_ms, retention), timeline);
+        let (expired, timeline) = self.store.blocking.run(select).await;
         if expired.is_empty() {
             return Ok(Pruned { files: 0, bytes: 0, timeline });
         }
@@ -96,7 +90,7 @@ pub(crate) fn select(
     let anchor = timeline.complete_snapshots().rfind(|snapshot| Some(snapshot.at.time_ms) <= start_ms);
     let anchor = anchor.map(|snapshot| snapshot.at.index);
     let is_before_anchor = |index: u64| anchor.is_some_and(|anchor| index < anchor);
-    // The last segment and any gap after it stay, because they tell the next leader where to continue.
+    // The last segment and any gap after it stay, because they show the next leader where to continue.
     let log_end = timeline.log_end().map_or(0, |end| end.index);
     let is_expired_log = |last: u64| anchor.is_some_and(|anchor| last <= anchor) && last < log_end;
 

@@ -53,8 +53,7 @@ impl<'a> Client<'a> {
             Err(RequestError::Lost(_)) => (2, Outcome::Unknown(now), None),
         };
         self.run.counts[count].fetch_add(1, Ordering::Relaxed);
-        let (number, server) = (open.number, open.server);
-        self.record(called, number, server, action, outcome);
+        self.record(called, &open, action, outcome);
         if reply.is_some() {
             self.open = Some(open);
         } else {
@@ -65,15 +64,8 @@ impl<'a> Client<'a> {
         reply
     }
 
-    pub(crate) fn record(
-        &mut self,
-        called: u64,
-        connection: u32,
-        server: u32,
-        action: Action,
-        outcome: Outcome,
-    ) {
-        let client = self.number;
+    fn record(&mut self, called: u64, open: &OpenConnection, action: Action, outcome: Outcome) {
+        let (client, connection, server) = (self.number, open.number, open.server);
         self.operations.push(Operation { client, connection, server, called, action, outcome });
     }
 
@@ -81,20 +73,16 @@ impl<'a> Client<'a> {
     pub(crate) fn record_message(&mut self, open: &OpenConnection, channel: &str, message: &str) {
         let now = self.run.micros();
         let outcome = Outcome::Answered(now, Reply::text(message));
-        self.record(now, open.number, open.server, Action::Receive { channel: channel.to_owned() }, outcome);
+        self.record(now, open, Action::Receive { channel: channel.to_owned() }, outcome);
     }
 
-    /// Connects to the next reachable server. Returns `None` when told to stop, or after `RECONNECT_TIMEOUT`.
+    /// Connects to the next reachable server. Returns `None` once `stop` is set, or after `RECONNECT_TIMEOUT`.
     fn connect(&mut self) -> Option<OpenConnection> {
         let from = self.run.elapsed();
         while !self.stop.load(Ordering::Relaxed) && self.run.elapsed() < from + RECONNECT_TIMEOUT {
             if let Ok((connection, server)) = self.run.options.target.connect(self.next_server) {
                 let number = self.run.connections.fetch_add(1, Ordering::Relaxed);
-                return Some(OpenConnection {
-                    connection,
-                    number: u32::try_from(number).unwrap_or(u32::MAX),
-                    server,
-                });
+                return Some(OpenConnection { connection, number, server });
             }
             self.next_server += 1;
             thread::sleep(RECONNECT_BACKOFF);

@@ -7,7 +7,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -83,10 +83,10 @@ impl Cluster {
             fs::create_dir_all(cluster.node_dir(node))?;
             if cluster.options.own_hosts {
                 let size = format!("size={DISK_BYTES}");
-                let dir = cluster.node_dir(node).into_os_string();
                 run_command(
-                    "mount",
-                    ["-t", "tmpfs", "-o", &size, "tmpfs"].map(OsString::from).into_iter().chain([dir]),
+                    Command::new("mount")
+                        .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
+                        .arg(cluster.node_dir(node)),
                 )?;
             }
             cluster.spawn(node)?;
@@ -107,21 +107,16 @@ impl Cluster {
         let deadline = Instant::now() + timeout;
         for node in 0..self.len() {
             let url = self.url(node);
-            while run_command(&self.options.program, ["health", "--url", &url].map(OsString::from)).is_err() {
+            while run_command(Command::new(&self.options.program).args(["health", "--url", &url])).is_err() {
                 let ended = self.children[node].as_mut().and_then(|child| child.try_wait().ok().flatten());
                 if let Some(status) = ended {
-                    let log = self.log_file(node);
-                    return Err(io::Error::other(format!(
-                        "node {} exited with {status}: {}",
-                        node + 1,
-                        log.display()
-                    )));
+                    let what =
+                        format!("node {} exited with {status}: {}", node + 1, self.log_file(node).display());
+                    return Err(io::Error::other(what));
                 }
                 if Instant::now() > deadline {
-                    return Err(io::Error::new(
-                        io::ErrorKind::TimedOut,
-                        format!("node {} is not ready", node + 1),
-                    ));
+                    let what = format!("node {} is not ready", node + 1);
+                    return Err(io::Error::new(io::ErrorKind::TimedOut, what));
                 }
                 std::thread::sleep(Duration::from_millis(100));
             }
@@ -208,33 +203,27 @@ impl Cluster {
         command.args(["serve", "--stop-with-stdin", "--roles", "any", "--drain-max", "2s"]);
         command.args(["--node", &(node + 1).to_string(), "--peers", &peers.join(",")]);
         command.arg("--data-dir").arg(self.data_dir(node));
-        command
-            .arg("--secret-file")
-            .arg(self.secret_file())
-            .arg("--admin-token-file")
-            .arg(self.secret_file());
+        command.arg("--secret-file").arg(self.secret_file());
+        command.arg("--admin-token-file").arg(self.secret_file());
         if self.network.is_some() {
             // The network is private to this run.
             command.args(["--protected-mode", "no"]);
         }
-        command.args([
-            "--resp-bind",
-            &self.address(node, 0),
-            "--admin-bind",
-            &self.address(node, ADMIN_PORT_OFFSET),
-        ]);
+        command.args(["--resp-bind", &self.address(node, 0)]);
+        command.args(["--admin-bind", &self.address(node, ADMIN_PORT_OFFSET)]);
         command.args(["--peer-bind", &self.address(node, PEER_PORT_OFFSET)]).args(&self.options.serve_flags);
         let command = command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).process_group(0);
         self.children[node] = Some(command.spawn()?);
         Ok(())
     }
 
+    fn is_running(&mut self, node: usize) -> bool {
+        self.children[node].as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+    }
+
     /// Restarts the nodes that are not running, and returns them.
     pub(crate) fn restart_exited(&mut self) -> io::Result<Vec<usize>> {
-        let ended = |child: &mut Option<Child>| {
-            child.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
-        };
-        let gone: Vec<usize> = (0..self.len()).filter(|node| ended(&mut self.children[*node])).collect();
+        let gone: Vec<usize> = (0..self.len()).filter(|node| !self.is_running(*node)).collect();
         gone.iter().try_for_each(|node| self.spawn(*node))?;
         Ok(gone)
     }
@@ -244,15 +233,15 @@ impl Cluster {
             self.children[node].as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
         if let Some(pid) = pid {
             // The pid cannot have been reused: this child has not been reaped.
-            let _gone = kill_process(pid, signal);
+            let _ = kill_process(pid, signal);
         }
     }
 
     /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, node: usize) {
         if let Some(mut child) = self.children[node].take() {
-            let _gone = child.kill();
-            let _status = child.wait();
+            let _ = child.kill();
+            let _ = child.wait();
         }
     }
 
@@ -270,10 +259,7 @@ impl Cluster {
     pub(crate) fn stop(&mut self, node: usize) {
         self.signal(node, Signal::TERM);
         let deadline = Instant::now() + STOP_TIMEOUT;
-        let runs = |child: &mut Option<Child>| {
-            child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
-        };
-        while Instant::now() < deadline && runs(&mut self.children[node]) {
+        while Instant::now() < deadline && self.is_running(node) {
             std::thread::sleep(Duration::from_millis(20));
         }
         self.kill(node);
@@ -282,12 +268,9 @@ impl Cluster {
     /// Runs `quorate cluster …` against all nodes.
     pub(crate) fn admin(&self, words: &[&str]) -> io::Result<Vec<u8>> {
         let urls: Vec<String> = (0..self.len()).map(|node| self.url(node)).collect();
-        let urls = urls.join(",");
-        let words = ["cluster", "--url", &urls].into_iter().chain(words.iter().copied()).map(OsString::from);
-        run_command(
-            &self.options.program,
-            words.chain([OsString::from("--token-file"), self.secret_file().into()]),
-        )
+        let mut command = Command::new(&self.options.program);
+        command.args(["cluster", "--url", &urls.join(",")]).args(words);
+        run_command(command.arg("--token-file").arg(self.secret_file()))
     }
 
     /// Checks that each node is a member exactly once: a node that lost its disk must have replaced its old membership.
@@ -311,8 +294,8 @@ impl Cluster {
                 continue;
             };
             let node = usize::try_from(number).ok().and_then(|number| number.checked_sub(1));
-            if let Some(slot) = node.and_then(|node| members.get_mut(node)) {
-                *slot = Some(Member { id, is_leader: status["leader"].as_u64() == Some(id) });
+            if let Some(entry) = node.and_then(|node| members.get_mut(node)) {
+                *entry = Some(Member { id, is_leader: status["leader"].as_u64() == Some(id) });
             }
         }
         Ok(members)
@@ -326,17 +309,13 @@ impl Drop for Cluster {
 }
 
 /// Runs a program and returns its standard output. A failure is an error that carries its standard error.
-pub(crate) fn run_command(
-    program: impl AsRef<Path>,
-    args: impl IntoIterator<Item = OsString>,
-) -> io::Result<Vec<u8>> {
-    let program = program.as_ref();
-    let output = Command::new(program).args(args).stdin(Stdio::null()).output();
-    let output =
-        output.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", program.display())))?;
+pub(crate) fn run_command(command: &mut Command) -> io::Result<Vec<u8>> {
+    let output = command.stdin(Stdio::null()).output();
+    let program = command.get_program().display();
+    let output = output.map_err(|error| io::Error::new(error.kind(), format!("{program}: {error}")))?;
     if output.status.success() {
         return Ok(output.stdout);
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(format!("{}: {}", program.display(), stderr.trim())))
+    Err(io::Error::other(format!("{program}: {}", stderr.trim())))
 }

@@ -22,6 +22,15 @@ impl From<io::Error> for RequestError {
     }
 }
 
+impl From<RequestError> for io::Error {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Rejected(text) => Self::other(text),
+            RequestError::Lost(error) => error,
+        }
+    }
+}
+
 /// A RESP connection to a server, real or simulated.
 pub trait Transport {
     /// Sends pipelined requests without reading their replies.
@@ -230,11 +239,8 @@ async fn create_group(
     group: &str,
 ) -> Result<(), RequestError> {
     match call_raw(connection, &["XGROUP", "CREATE", stream, group, "0", "MKSTREAM"]).await {
-        Err(RequestError::Rejected(text)) if !text.starts_with("BUSYGROUP") => {
-            Err(RequestError::Rejected(text))
-        }
-        Err(RequestError::Lost(error)) => Err(RequestError::Lost(error)),
-        _ => Ok(()),
+        Err(RequestError::Rejected(text)) if text.starts_with("BUSYGROUP") => Ok(()),
+        result => result.map(drop),
     }
 }
 

@@ -19,10 +19,8 @@ pub(crate) fn open(address: &str, login: &Login, io_timeout: Duration) -> io::Re
         Options { connect_timeout: CONNECT_TIMEOUT, io_timeout, reply_bytes_max: REPLY_BYTES_MAX, tls };
     let mut connection = Connection::connect(address, options)?;
     let [user, password] = [&login.user, &login.password].map(|text| text.as_deref().map(str::as_bytes));
-    match connection
-        .handshake(&Handshake { user, password, ..Handshake::default() })
-        .map_err(RequestError::from)
-    {
+    let handshake = Handshake { user, password, ..Handshake::default() };
+    match connection.handshake(&handshake).map_err(RequestError::from) {
         Ok(()) => Ok(connection),
         Err(RequestError::Rejected(text)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, text)),
         Err(RequestError::Lost(error)) => Err(error),
@@ -30,8 +28,8 @@ pub(crate) fn open(address: &str, login: &Login, io_timeout: Duration) -> io::Re
 }
 
 /// Sends a request and returns its successful reply.
-pub(crate) fn call(connection: &mut Connection, args: &[&str]) -> Result<Value, RequestError> {
-    Ok(checked(connection.call(args)?)?)
+pub(crate) fn call(connection: &mut Connection, args: &[&str]) -> io::Result<Value> {
+    Ok(connection.call(args).and_then(checked).map_err(RequestError::from)?)
 }
 
 impl From<Error> for RequestError {

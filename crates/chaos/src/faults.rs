@@ -1,10 +1,10 @@
 //! Fault injection. Faults are injected one at a time, and all servers get time to recover in between.
 
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ impl Faults {
                 Some(command) => {
                     let (name, line) = &self.commands[command];
                     run.set_activity(name);
-                    run_command("/bin/sh", ["-c", line].map(OsString::from))
+                    run_command(Command::new("/bin/sh").args(["-c", line]))
                         .map(|_| ended_now(run, name.clone(), from))
                 }
             };
@@ -298,9 +298,8 @@ fn sleep_until(run: &Run, until: Duration) {
     }
 }
 
-fn copy(from: &Path, to: &PathBuf) -> io::Result<()> {
-    let words = [OsString::from("-a"), from.into(), to.into()];
-    run_command("cp", words).map(drop)
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    run_command(Command::new("cp").arg("-a").args([from, to])).map(drop)
 }
 
 /// Fills the disk by writing to `ballast`.

@@ -33,12 +33,12 @@ mod worker;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_history::{Fault, History};
+use quorate_history::History;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::SeedableRng;
 
@@ -103,7 +103,7 @@ pub(crate) struct Run {
     /// A power cut is imminent, and the clients do not pause between requests.
     pub(crate) is_bursting: AtomicBool,
     pub(crate) counts: [AtomicU64; 3],
-    pub(crate) connections: AtomicU64,
+    pub(crate) connections: AtomicU32,
     pub(crate) shared: SharedState,
     pub(crate) activity: Mutex<String>,
 }
@@ -158,13 +158,13 @@ pub fn run(
         final_reads_done: AtomicBool::new(false),
         is_bursting: AtomicBool::new(false),
         counts: Default::default(),
-        connections: AtomicU64::new(0),
+        connections: AtomicU32::new(0),
         activity: Mutex::default(),
         options,
     };
     let run = &run;
     thread::scope(|scope| {
-        let _end = StopGuard(run);
+        let _guard = StopGuard(run);
         let mut clients = Vec::new();
         let mut subscribers = Vec::new();
         let mut number = 0;
@@ -203,24 +203,20 @@ pub fn run(
         wait(&mut on_progress, &|| {
             injector.is_finished() && clients.iter().all(|client| client.is_finished())
         });
-        let (faults, healed, mut operations) =
-            injector.join().map_err(|_| io::Error::other("the fault injector exited unexpectedly"))?;
+        let (mut faults, healed, mut operations) = join(injector, "the fault injector")?;
         for client in clients {
-            operations.extend(client.join().map_err(|_| io::Error::other("a client exited unexpectedly"))?);
+            operations.extend(join(client, "a client")?);
         }
         if healed.is_ok() {
             run.set_activity("running the final reads");
             let reader = scope.spawn(move || final_reads::read(run, number + 1, operations));
             wait(&mut on_progress, &|| reader.is_finished());
-            operations =
-                reader.join().map_err(|_| io::Error::other("the final reader exited unexpectedly"))?;
+            operations = join(reader, "the final reader")?;
         }
         run.final_reads_done.store(true, Ordering::Relaxed);
         for subscriber in subscribers {
-            operations
-                .extend(subscriber.join().map_err(|_| io::Error::other("a subscriber exited unexpectedly"))?);
+            operations.extend(join(subscriber, "a subscriber")?);
         }
-        let mut faults: Vec<Fault> = faults;
         if let Err(error) = healed {
             faults.push(not_healed(run, &error));
         }
@@ -228,6 +224,10 @@ pub fn run(
         let servers = run.options.target.names();
         Ok(History { title, servers, operations, faults })
     })
+}
+
+fn join<T>(thread: thread::ScopedJoinHandle<'_, T>, name: &str) -> io::Result<T> {
+    thread.join().map_err(|_| io::Error::other(format!("{name} exited unexpectedly")))
 }
 
 fn progress(run: &Run) -> Progress {

@@ -2,7 +2,6 @@
 //!
 //! The process first moves into its own network namespace, so no firewall rule or address affects the machine.
 
-use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -43,9 +42,8 @@ pub(crate) enum Partition {
 pub(crate) struct Network;
 
 fn run(line: &str) -> io::Result<()> {
-    let mut words = line.split(' ').map(OsString::from);
-    let program = words.next().unwrap_or_default();
-    run_command(Path::new(&program), words).map(drop)
+    let mut words = line.split(' ');
+    run_command(Command::new(words.next().unwrap_or_default()).args(words)).map(drop)
 }
 
 impl Network {

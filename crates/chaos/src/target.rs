@@ -9,7 +9,6 @@ use quorate_client::Connection;
 use quorate_resp::Value;
 use quorate_tls::Client as Tls;
 
-use crate::commands::RequestError;
 use crate::connection::{call, open};
 use crate::lock;
 
@@ -112,11 +111,10 @@ impl Target {
         let count = sentinels.addresses.len();
         for address in (0..count).map(|i| &sentinels.addresses[(preferred + i) % count]) {
             let login = Login { user: None, password: None, tls: self.login.tls.clone() };
-            let asked = open(address, &login, SENTINEL_TIMEOUT).map_err(RequestError::from);
-            let asked = asked.and_then(|mut sentinel| {
-                call(&mut sentinel, &["SENTINEL", "get-master-addr-by-name", &sentinels.name])
-            });
-            match asked.as_ref().map(Value::as_array) {
+            let request = ["SENTINEL", "get-master-addr-by-name", &sentinels.name];
+            let reply = open(address, &login, SENTINEL_TIMEOUT)
+                .and_then(|mut sentinel| call(&mut sentinel, &request));
+            match reply.as_ref().map(Value::as_array) {
                 Ok(Some([host, port])) => {
                     let [host, port] = [host, port].map(|part| part.as_str().unwrap_or_default());
                     return Ok(if host.contains(':') {
@@ -126,8 +124,7 @@ impl Target {
                     });
                 }
                 Ok(_) => {}
-                Err(RequestError::Rejected(text)) => failure = io::Error::other(text.clone()),
-                Err(RequestError::Lost(error)) => failure = io::Error::new(error.kind(), error.to_string()),
+                Err(error) => failure = io::Error::new(error.kind(), error.to_string()),
             }
         }
         Err(failure)
@@ -148,18 +145,13 @@ impl Target {
         Err(failure)
     }
 
-    /// Checks that a server answers a read.
+    /// Checks that a server replies to a read.
     pub(crate) fn check_server(&self, index: usize) -> io::Result<()> {
         self.call_server(index, &["EXISTS", "quorate-chaos"])
     }
 
     /// Sends one request on a new connection, and checks that it succeeds.
     fn call_server(&self, index: usize, words: &[&str]) -> io::Result<()> {
-        let (mut connection, _) = self.connect(index)?;
-        match call(&mut connection, words) {
-            Ok(_) => Ok(()),
-            Err(RequestError::Rejected(text)) => Err(io::Error::other(text)),
-            Err(RequestError::Lost(error)) => Err(error),
-        }
+        call(&mut self.connect(index)?.0, words).map(drop)
     }
 }

@@ -36,14 +36,14 @@ fn serve(mut stream: TcpStream, locks: &Locks, is_correct: bool) {
         while let Some(request) = Value::decode(&mut received).expect("a request") {
             let words: Vec<&str> =
                 request.as_array().expect("words").iter().filter_map(Value::as_str).collect();
-            if stream.write_all(answer(&words, locks, is_correct).as_bytes()).is_err() {
+            if stream.write_all(respond(&words, locks, is_correct).as_bytes()).is_err() {
                 return;
             }
         }
     }
 }
 
-fn answer(words: &[&str], locks: &Locks, is_correct: bool) -> &'static str {
+fn respond(words: &[&str], locks: &Locks, is_correct: bool) -> &'static str {
     let mut locks = locks.lock().expect("no panic holds it");
     let now = Instant::now();
     match words {
@@ -82,7 +82,7 @@ fn verdict_on(address: String) -> Verdict {
 }
 
 #[test]
-fn a_server_that_gives_a_lock_to_everybody_is_found() {
+fn a_lock_that_is_granted_twice_is_detected() {
     let right = verdict_on(server(true));
     assert!(right.is_valid() && right.answered > 0, "{right}");
     let wrong = verdict_on(server(false));

@@ -108,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncConnection<S> {
 
     fn poll_transfer(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let written_before = self.written;
-        let _is_flushed = self.poll_flush(context)?;
+        let _ = self.poll_flush(context)?;
         let input = self.codec.input();
         input.reserve(self.read_bytes);
         match pin!(self.stream.read_buf(input)).poll(context)? {

@@ -75,7 +75,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Whether this is a push message, which answers no request.
+    /// Whether this is a push message, which is not a reply.
     pub fn is_push(self) -> bool {
         self.0.first() == Some(&b'>')
     }

@@ -4,13 +4,14 @@
 
 use std::io;
 use std::ops::{Deref, DerefMut};
-use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_client::{AsyncConnection, Codec, Error, Frame, Handshake, host_of};
 use quorate_resp::ValueLimits;
 use quorate_tls::Client;
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::pace::Run;
 
 /// A longer line or a larger aggregate is taken for garbage.
 const LIMITS: ValueLimits = ValueLimits {
@@ -60,12 +61,6 @@ impl DerefMut for Connection {
     }
 }
 
-/// Counts failed connection attempts.
-#[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Attempts {
-    pub(crate) failed: u64,
-}
-
 impl Connection {
     /// Connects to one address and performs the handshake.
     ///
@@ -77,12 +72,13 @@ impl Connection {
         opened.map_err(|_| late())?
     }
 
-    /// Tries the addresses in turn, starting at index `from`, until one connects or `end` has passed.
+    /// Tries the addresses in turn, starting at index `from`, until one connects or the run has ended. Counts failed
+    /// attempts in `failed`.
     pub(crate) async fn open_any(
-        target: &Rc<Target>,
+        target: &Target,
         from: usize,
-        end: impl Fn() -> Instant,
-        attempts: &mut Attempts,
+        run: &Run,
+        failed: &mut u64,
     ) -> Option<(Self, usize)> {
         let count = target.addresses.len();
         let mut backoff = RECONNECT_BACKOFF_MIN;
@@ -90,9 +86,9 @@ impl Connection {
             let number = (from + attempt) % count;
             match Self::open(target, &target.addresses[number]).await {
                 Ok(connection) => return Some((connection, number)),
-                Err(_) => attempts.failed += 1,
+                Err(_) => *failed += 1,
             }
-            if Instant::now() >= end() {
+            if Instant::now() >= run.end() {
                 break;
             }
             // Back off only after a full round, since another node is likely to be up.
@@ -111,10 +107,8 @@ impl Connection {
         let [user, password] =
             [&target.user, &target.password].map(|text| text.as_deref().map(str::as_bytes));
         let db = (target.db != 0).then_some(target.db.into());
-        connection
-            .handshake(&Handshake { user, password, resp3: target.resp3, db })
-            .await
-            .map_err(io_error)?;
+        let handshake = Handshake { user, password, resp3: target.resp3, db };
+        connection.handshake(&handshake).await.map_err(io_error)?;
         Ok(Self(connection))
     }
 
@@ -187,6 +181,12 @@ impl Replies {
     pub(crate) fn get(&self, number: usize) -> Frame<'_> {
         let from = if number == 0 { 0 } else { self.ends[number - 1] };
         Frame(&self.bytes[from..self.ends[number]])
+    }
+
+    /// Fails with the first error reply, if there is one.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let error = self.iter().find_map(Frame::error);
+        error.map_or(Ok(()), |error| Err(io::Error::other(String::from_utf8_lossy(error).into_owned())))
     }
 
     /// Iterates over the replies.

@@ -2,7 +2,6 @@
 //!
 //! Each connection is a task on a worker thread, and shares only that thread's tally.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
@@ -13,25 +12,15 @@ use std::time::Duration;
 use rand_xoshiro::SplitMix64;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::connection::{Attempts, Connection, Target};
+use crate::connection::Connection;
 use crate::keys::seeded;
-use crate::mix::{Dataset, Mix};
-use crate::pace::{Budget, Run, Schedule};
-use crate::tally::{Tally, micros};
+use crate::mix::Mix;
+use crate::pace::Schedule;
+use crate::tally::micros;
+use crate::worker::Worker;
 
 /// How often a waiting connection checks whether the run has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// State shared by the connections of a thread.
-pub(crate) struct Shared {
-    pub(crate) target: Rc<Target>,
-    pub(crate) run: Arc<Run>,
-    pub(crate) mix: Arc<Mix>,
-    pub(crate) dataset: Arc<Dataset>,
-    pub(crate) pipeline: usize,
-    pub(crate) budget: Budget,
-    pub(crate) tally: Rc<RefCell<Tally>>,
-}
 
 /// A request whose last reply is outstanding.
 struct InFlight {
@@ -47,109 +36,86 @@ struct InFlight {
 
 /// The workload of one connection, across reconnects.
 pub(crate) struct Driver {
-    shared: Rc<Shared>,
+    worker: Rc<Worker>,
+    mix: Arc<Mix>,
     rng: SplitMix64,
-    schedule: Schedule,
     in_flight: VecDeque<InFlight>,
     turn: u64,
     timer: Pin<Box<Sleep>>,
 }
 
 impl Driver {
-    /// Creates the driver of connection `number`, out of `total` on all threads.
-    pub(crate) fn new(shared: Rc<Shared>, number: usize, total: usize, rate: Option<f64>, seed: u64) -> Self {
-        let start = shared.run.started;
-        let turn = shared.dataset.keys.count / total as u64 * number as u64;
-        Self {
-            rng: seeded(seed, number as u64 + 1),
-            schedule: Schedule::new(rate, number, total, start),
-            in_flight: VecDeque::with_capacity(shared.pipeline),
-            turn,
-            timer: Box::pin(sleep_until(start)),
-            shared,
-        }
-    }
-
-    /// Sends requests until the run is over, starting with the address at this index.
-    pub(crate) async fn run(mut self, address: usize) {
-        let mut from = address;
-        let mut first = true;
-        while self.is_running(Instant::now()) {
-            let mut attempts = Attempts::default();
-            let run = Arc::clone(&self.shared.run);
-            let opened = Connection::open_any(&self.shared.target, from, || run.end(), &mut attempts).await;
-            self.shared.tally.borrow_mut().connected(attempts.failed, first);
-            let Some((mut connection, number)) = opened else { return };
-            self.schedule.freed(if first { run.started } else { Instant::now() });
-            first = false;
-            let ended = self.drive(&mut connection).await;
-            let mut tally = self.shared.tally.borrow_mut();
-            tally.bytes_sent += connection.bytes_sent();
-            tally.bytes_received += connection.bytes_received();
-            if ended.is_ok() {
-                return;
-            }
+    /// Sends the requests of connection `number` until the run is over.
+    pub(crate) async fn run(worker: Rc<Worker>, mix: Arc<Mix>, number: usize) {
+        let plan = &worker.plan;
+        let mut driver = Self {
+            worker: Rc::clone(&worker),
+            mix,
+            rng: seeded(plan.seed, number as u64 + 1),
+            in_flight: VecDeque::with_capacity(plan.pipeline),
+            turn: plan.dataset.keys.count / plan.connections as u64 * number as u64,
+            timer: Box::pin(sleep_until(worker.run.started)),
+        };
+        let drive = async |mut connection: Connection, _: usize, schedule: &mut Schedule| {
+            let result = driver.drive(&mut connection, schedule).await;
             // The outcome of these requests is unknown.
-            for sent in self.in_flight.drain(..) {
-                tally.requests[sent.kind].unknown += 1;
+            for sent in driver.in_flight.drain(..) {
+                worker.tally.borrow_mut().requests[sent.kind].unknown += 1;
             }
-            from = number + 1;
-        }
-    }
-
-    fn is_running(&self, now: Instant) -> bool {
-        now < self.shared.run.end() && !self.shared.budget.is_empty()
+            (connection, result)
+        };
+        worker.keep_connected(number, drive).await;
     }
 
     /// Runs the workload over one connection. An error means that the connection is broken.
-    async fn drive(&mut self, connection: &mut Connection) -> io::Result<()> {
+    async fn drive(&mut self, connection: &mut Connection, schedule: &mut Schedule) -> io::Result<()> {
         let mut now = Instant::now();
         loop {
-            self.fill(connection, now);
-            if self.in_flight.is_empty() && !self.is_running(now) {
+            self.fill(connection, schedule, now);
+            if self.in_flight.is_empty() && !self.worker.is_running(now) {
                 return Ok(());
             }
-            self.set_timer(now);
+            self.set_timer(schedule, now);
             tokio::select! {
                 biased;
                 turned = connection.transfer(), if !self.in_flight.is_empty() => turned?,
                 () = &mut self.timer => {
                     now = Instant::now();
-                    if self.in_flight.front().is_some_and(|sent| now - sent.sent_at > self.shared.target.timeout) {
+                    if self.in_flight.front().is_some_and(|sent| now - sent.sent_at > self.worker.plan.target.timeout) {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
                     continue;
                 }
             }
             now = Instant::now();
-            self.take_replies(connection, now)?;
+            self.take_replies(connection, schedule, now)?;
         }
     }
 
     /// Appends the requests that are due, as far as the pipeline allows.
-    fn fill(&mut self, connection: &mut Connection, now: Instant) {
-        let shared = Rc::clone(&self.shared);
-        while self.in_flight.len() < shared.pipeline && self.is_running(now) {
-            let Some(due) = self.schedule.take(now) else { return };
-            if !shared.budget.take() {
+    fn fill(&mut self, connection: &mut Connection, schedule: &mut Schedule, now: Instant) {
+        let Worker { plan, budget, tally, .. } = &*self.worker;
+        while self.in_flight.len() < plan.pipeline && self.worker.is_running(now) {
+            let Some(due) = schedule.take(now) else { return };
+            if !budget.take() {
                 return;
             }
             if let Some(late) = due.late {
-                shared.tally.borrow_mut().late(late);
+                tally.borrow_mut().late(late);
             }
-            let kind = shared.mix.pick(&mut self.rng);
-            let key = shared.dataset.keys.pick(&mut self.rng, self.turn);
+            let kind = self.mix.pick(&mut self.rng);
+            let key = plan.dataset.keys.pick(&mut self.rng, self.turn);
             self.turn += 1;
-            shared.mix.write(kind, connection.codec().output(), key, &shared.dataset, &mut self.rng);
-            let missing = shared.mix.replies();
+            self.mix.write(kind, connection.codec().output(), key, &plan.dataset, &mut self.rng);
+            let missing = self.mix.replies();
             self.in_flight.push_back(InFlight { kind, missing, failed: false, from: due.from, sent_at: now });
         }
     }
 
     /// Sets the timer for the next request, or for the next check for an overdue reply.
-    fn set_timer(&mut self, now: Instant) {
-        let has_capacity = self.in_flight.len() < self.shared.pipeline;
-        let next = self.schedule.next().filter(|_| has_capacity).unwrap_or(now + POLL_INTERVAL);
+    fn set_timer(&mut self, schedule: &Schedule, now: Instant) {
+        let has_capacity = self.in_flight.len() < self.worker.plan.pipeline;
+        let next = schedule.next().filter(|_| has_capacity).unwrap_or(now + POLL_INTERVAL);
         let next = next.min(now + POLL_INTERVAL);
         // Resetting the timer is expensive, so do it only when it has fired or must fire sooner.
         if self.timer.is_elapsed() || next < self.timer.deadline() {
@@ -157,11 +123,16 @@ impl Driver {
         }
     }
 
-    fn take_replies(&mut self, connection: &mut Connection, now: Instant) -> io::Result<()> {
-        let shared = Rc::clone(&self.shared);
-        let counts = shared.run.is_measuring(now);
-        let mut tally = shared.tally.borrow_mut();
-        let was_full = self.in_flight.len() == shared.pipeline;
+    fn take_replies(
+        &mut self,
+        connection: &mut Connection,
+        schedule: &mut Schedule,
+        now: Instant,
+    ) -> io::Result<()> {
+        let Worker { plan, run, tally, .. } = &*self.worker;
+        let counts = run.is_measuring(now);
+        let mut tally = tally.borrow_mut();
+        let was_full = self.in_flight.len() == plan.pipeline;
         let mut any = false;
         while let Some(reply) = connection.next_reply()? {
             let sent = self.in_flight.front_mut().ok_or(io::ErrorKind::InvalidData)?;
@@ -178,20 +149,14 @@ impl Driver {
             if !counts {
                 continue;
             }
-            let count = &mut tally.requests[sent.kind];
-            count.record_latency(micros(now - sent.from.min(now)));
-            if sent.failed {
-                count.errors += 1;
-            } else {
-                count.ok += 1;
-            }
+            tally.requests[sent.kind].record(micros(now - sent.from.min(now)), sent.failed);
         }
         if any {
             if was_full {
-                self.schedule.freed(now);
+                schedule.freed(now);
             }
             if counts {
-                shared.run.pause.record(now - shared.run.started);
+                run.pause.record(now - run.started);
             }
         }
         Ok(())

@@ -92,27 +92,35 @@ pub struct Sizes(Vec<(u64, usize, usize)>);
 /// The longest value, in bytes.
 const VALUE_BYTES_MAX: usize = 64 << 20;
 
-impl FromStr for Sizes {
-    type Err = String;
+/// Why a distribution of sizes is invalid.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+#[non_exhaustive]
+pub enum SizesError {
+    #[error("invalid size '{0}': expected 0 to {VALUE_BYTES_MAX} bytes")]
+    Size(String),
+    #[error("invalid weight '{0}': expected a positive integer")]
+    Weight(String),
+    #[error("invalid size range '{0}': expected MIN-MAX with MIN at most MAX, and a weight above 0")]
+    Range(String),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Sizes {
+    type Err = SizesError;
+
+    fn from_str(text: &str) -> Result<Self, SizesError> {
         let number = |text: &str| match text.parse::<usize>() {
             Ok(bytes) if bytes <= VALUE_BYTES_MAX => Ok(bytes),
-            _ => Err(format!("invalid size '{text}': expected 0 to {VALUE_BYTES_MAX} bytes")),
+            _ => Err(SizesError::Size(text.to_owned())),
         };
         let (mut sizes, mut sum) = (Vec::new(), 0);
         for part in text.split(',').map(str::trim) {
             let (range, weight) = part.split_once(':').unwrap_or((part, "1"));
-            let weight: u32 = weight
-                .parse()
-                .map_err(|_| format!("invalid weight '{weight}': expected a positive integer"))?;
+            let weight: u32 = weight.parse().map_err(|_| SizesError::Weight(weight.to_owned()))?;
             let (from, to) = range.split_once('-').unwrap_or((range, range));
             let (from, to) = (number(from)?, number(to)?);
             if from > to || weight == 0 {
-                return Err(format!(
-                    "invalid size range '{part}': expected MIN-MAX with MIN at most MAX, and a weight \
-                     above 0"
-                ));
+                return Err(SizesError::Range(part.to_owned()));
             }
             sum += u64::from(weight);
             sizes.push((sum, from, to));

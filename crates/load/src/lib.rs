@@ -27,7 +27,7 @@ mod tally;
 mod worker;
 
 pub use self::connection::Target;
-pub use self::keys::{Pattern, Sizes};
+pub use self::keys::{Pattern, Sizes, SizesError};
 pub use self::mix::MixError;
 pub use self::plan::{Options, OptionsError, Plan};
 pub use self::report::Report;

@@ -5,7 +5,6 @@
 //! or its timer is late, latency counts from the send time, and the lag is recorded separately.
 
 use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -115,12 +114,12 @@ impl Schedule {
 }
 
 /// How many requests the connections of a thread may still send.
-#[derive(Debug, Clone)]
-pub(crate) struct Budget(Rc<Cell<u64>>);
+#[derive(Debug)]
+pub(crate) struct Budget(Cell<u64>);
 
 impl Budget {
     pub(crate) fn new(requests: Option<u64>) -> Self {
-        Self(Rc::new(Cell::new(requests.unwrap_or(u64::MAX))))
+        Self(Cell::new(requests.unwrap_or(u64::MAX)))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -163,7 +162,6 @@ mod tests {
     #[test]
     fn a_budget_is_spent_once() {
         let budget = Budget::new(Some(2));
-        let other = budget.clone();
-        assert!(budget.take() && other.take() && !budget.take() && other.is_empty());
+        assert!(budget.take() && budget.take() && !budget.take() && budget.is_empty());
     }
 }

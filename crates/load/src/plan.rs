@@ -107,8 +107,8 @@ pub struct Plan {
     pub(crate) duration: Option<Duration>,
     pub(crate) requests: Option<u64>,
     pub(crate) warm_up: Duration,
-    pub(crate) dataset: Arc<Dataset>,
-    pub(crate) site_filler: Arc<Vec<u8>>,
+    pub(crate) dataset: Dataset,
+    pub(crate) site_filler: Vec<u8>,
     pub(crate) names: Names,
     pub(crate) seed: u64,
     /// Distinguishes this run from others on the same data.
@@ -173,16 +173,12 @@ impl Plan {
             duration: options.duration.or(options.requests.is_none().then_some(DEFAULT_DURATION)),
             requests: options.requests,
             warm_up: options.warm_up,
-            dataset: Arc::new(Dataset {
+            dataset: Dataset {
                 keys: Keys::new(prefix.to_owned(), options.keys, options.key_pattern),
                 sizes: options.sizes,
                 filler: filler(filler_bytes, options.seed),
-            }),
-            site_filler: Arc::new(if site.is_some() {
-                filler(SITE_FILLER_BYTES, options.seed)
-            } else {
-                Vec::new()
-            }),
+            },
+            site_filler: filler(if site.is_some() { SITE_FILLER_BYTES } else { 0 }, options.seed),
             names,
             seed: options.seed,
             label: label(),

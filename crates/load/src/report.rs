@@ -108,7 +108,7 @@ impl Latencies {
 }
 
 impl Row {
-    fn of(count: &Count, seconds: f64) -> Self {
+    pub(crate) fn of(count: &Count, seconds: f64) -> Self {
         Self {
             per_second: (count.answered() as f64 / seconds.max(0.001) * 10.0).round() / 10.0,
             ok: count.ok,
@@ -122,22 +122,10 @@ impl Row {
 /// Returns a row for each kind that occurred.
 pub(crate) fn rows(names: &[String], counts: &[Count], seconds: f64) -> BTreeMap<String, Row> {
     let mut sums: BTreeMap<String, Count> = BTreeMap::new();
-    for (name, count) in names.iter().zip(counts) {
-        if count.answered() + count.unknown == 0 {
-            continue;
-        }
-        let sum = sums.entry(name.clone()).or_default();
-        sum.latencies.add(&count.latencies).expect("the histogram grows as needed");
-        sum.ok += count.ok;
-        sum.errors += count.errors;
-        sum.unknown += count.unknown;
+    for (name, count) in names.iter().zip(counts).filter(|(_, count)| count.answered() + count.unknown > 0) {
+        sums.entry(name.clone()).or_default().add(count);
     }
     sums.into_iter().map(|(name, sum)| (name, Row::of(&sum, seconds))).collect()
-}
-
-/// Returns the row of all requests.
-pub(crate) fn total(tally: &Tally, seconds: f64) -> Row {
-    Row::of(&tally.total(), seconds)
 }
 
 impl Second {
@@ -254,9 +242,9 @@ fn row(out: &mut String, name: &str, line: &Row) {
 }
 
 fn verified_text(out: &mut String, verified: &Verified) {
-    let _ = writeln!(out, "\nverified on {}", verified.asked.join(", "));
-    for silent in &verified.silent {
-        let _ = writeln!(out, "  not checked: {silent}");
+    let _ = writeln!(out, "\nverified on {}", verified.checked.join(", "));
+    for reason in &verified.unchecked {
+        let _ = writeln!(out, "  not checked: {reason}");
     }
     let kinds = [
         ("creates", verified.creates),
@@ -333,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_that_did_not_occur_are_left_out_and_equal_names_are_one_line() {
+    fn unused_kinds_are_omitted_and_equal_names_share_a_row() {
         let names = Names { requests: vec!["set".into(), "get".into(), "set".into()], operations: vec![] };
         let mut tally = Tally::new(&names);
         tally.requests[0].ok = 10;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::connection::Connection;
 use crate::pace::Run;
 use crate::plan::{Plan, Workload};
-use crate::report::{Latencies, Report, Second};
+use crate::report::{Latencies, Report, Row, Second};
 use crate::tally::Tally;
 use crate::{nodeapi, report, worker};
 
@@ -74,7 +74,7 @@ pub async fn run(
         .collect::<std::io::Result<_>>()
         .map_err(Error::Thread)?;
     drop(sender);
-    let (tally, each_second) = collect(&run, receiver, stop, on_progress).await;
+    let (tally, each_second) = collect(plan, &run, receiver, stop, on_progress).await;
     let now = Instant::now();
     // A run with a request limit ends now.
     let end = if run.end() < now { run.end() } else { now };
@@ -101,7 +101,7 @@ pub async fn run(
         pipeline: plan.pipeline,
         rate: plan.rate,
         seconds: (seconds * 1000.0).round() / 1000.0,
-        total: report::total(&tally, seconds),
+        total: Row::of(&sum, seconds),
         requests,
         operations,
         lateness: tally.lateness.as_ref().and_then(Latencies::of),
@@ -139,52 +139,39 @@ async fn first_connection(plan: &Plan) -> Result<Connection, Error> {
 
 /// Sums the workers' tallies second by second, until all workers have ended.
 async fn collect(
+    plan: &Plan,
     run: &Run,
     mut deltas: UnboundedReceiver<Tally>,
     stop: impl Future<Output = ()>,
     mut on_progress: impl FnMut(Option<&str>),
 ) -> (Tally, Vec<Second>) {
-    let mut sum: Option<Tally> = None;
+    let (mut sum, mut seconds) = (Tally::new(&plan.names), Vec::new());
+    let mut end_second = |delta: Option<Tally>| {
+        let Some(delta) = delta else { return };
+        let line = Second::of(&delta, run.started.elapsed());
+        sum.add(&delta);
+        on_progress(Some(&line.progress_line(&sum.total())));
+        if seconds.len() < report::SECONDS_MAX {
+            seconds.push(line);
+        }
+    };
     let mut second: Option<Tally> = None;
-    let mut seconds = Vec::new();
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     tick.tick().await;
     let mut stop = pin!(stop);
     loop {
         tokio::select! {
             delta = deltas.recv() => match delta {
-                Some(delta) => match &mut second {
-                    Some(second) => second.add(&delta),
-                    None => second = Some(delta),
-                },
+                Some(delta) => second.get_or_insert_with(|| Tally::new(&plan.names)).add(&delta),
                 None => break,
             },
-            _ = tick.tick() => take_second(run, &mut sum, &mut second, &mut seconds, &mut on_progress),
+            _ = tick.tick() => end_second(second.take()),
             () = &mut stop, if !run.was_stopped() => run.stop(),
         }
     }
-    take_second(run, &mut sum, &mut second, &mut seconds, &mut on_progress);
+    end_second(second);
     on_progress(None);
-    (sum.unwrap_or_default(), seconds)
-}
-
-fn take_second(
-    run: &Run,
-    sum: &mut Option<Tally>,
-    second: &mut Option<Tally>,
-    seconds: &mut Vec<Second>,
-    on_progress: &mut impl FnMut(Option<&str>),
-) {
-    let Some(delta) = second.take() else { return };
-    let line = Second::of(&delta, run.started.elapsed());
-    match sum {
-        Some(sum) => sum.add(&delta),
-        None => *sum = Some(delta),
-    }
-    on_progress(Some(&line.progress_line(&sum.as_ref().map(Tally::total).unwrap_or_default())));
-    if seconds.len() < report::SECONDS_MAX {
-        seconds.push(line);
-    }
+    (sum, seconds)
 }
 
 /// Returns this process's CPU time. The kernel reports it in hundredths of a second on every architecture.

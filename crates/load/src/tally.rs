@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+use crate::connection::Connection;
+
 /// The number of distinct error codes that are counted. The rest are counted as `…`.
 const ERROR_KINDS_MAX: usize = 32;
 /// Longer latencies are clamped to this: one day.
@@ -30,17 +32,24 @@ pub(crate) struct Count {
 
 impl Default for Count {
     fn default() -> Self {
-        let delays = Histogram::new(DIGITS).expect("so many digits are allowed");
-        Self { latencies: delays, ok: 0, errors: 0, unknown: 0 }
+        let latencies = Histogram::new(DIGITS).expect("so many digits are allowed");
+        Self { latencies, ok: 0, errors: 0, unknown: 0 }
     }
 }
 
 impl Count {
-    fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.latencies.add(&other.latencies).expect("the histogram grows as needed");
         self.ok += other.ok;
         self.errors += other.errors;
         self.unknown += other.unknown;
+    }
+
+    /// Counts a request or an operation that got its replies.
+    pub(crate) fn record(&mut self, micros: u64, has_failed: bool) {
+        self.record_latency(micros);
+        self.errors += u64::from(has_failed);
+        self.ok += u64::from(!has_failed);
     }
 
     pub(crate) fn record_latency(&mut self, micros: u64) {
@@ -98,6 +107,12 @@ impl Tally {
     pub(crate) fn connected(&mut self, failed: u64, first: bool) {
         self.refused += failed;
         self.reconnects += u64::from(!first);
+    }
+
+    /// Counts the traffic of a connection that is about to close.
+    pub(crate) fn closed(&mut self, connection: &Connection) {
+        self.bytes_sent += connection.bytes_sent();
+        self.bytes_received += connection.bytes_received();
     }
 
     /// Records how late a request was sent through no fault of the server.

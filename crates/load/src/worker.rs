@@ -8,14 +8,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::task::LocalSet;
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::Instant;
 
 use crate::connection::Connection;
-use crate::driver::{Driver, Shared};
+use crate::driver::Driver;
 use crate::keys::seeded;
 use crate::mix::Mix;
 use crate::nodeapi::{self, Ledger, Site, State};
-use crate::pace::{Budget, Run};
+use crate::pace::{Budget, Run, Schedule};
 use crate::plan::{Plan, Workload};
 use crate::tally::Tally;
 
@@ -23,6 +24,45 @@ use crate::tally::Tally;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Keys per batch when prefilling.
 const PREFILL_BATCH: u64 = 500;
+
+/// State shared by the connections of a thread.
+pub(crate) struct Worker {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) run: Arc<Run>,
+    pub(crate) budget: Budget,
+    pub(crate) tally: RefCell<Tally>,
+}
+
+impl Worker {
+    pub(crate) fn is_running(&self, now: Instant) -> bool {
+        now < self.run.end() && !self.budget.is_empty()
+    }
+
+    /// Runs connection `number` until the run is over, and fails over to the next address whenever it breaks. `drive`
+    /// gets each connection with the index of its address, and returns it with the result.
+    pub(crate) async fn keep_connected(
+        &self,
+        number: usize,
+        mut drive: impl AsyncFnMut(Connection, usize, &mut Schedule) -> (Connection, io::Result<()>),
+    ) {
+        let Worker { plan, run, tally, .. } = self;
+        let mut schedule = Schedule::new(plan.rate, number, plan.connections, run.started);
+        let (mut from, mut first) = (number, true);
+        while self.is_running(Instant::now()) {
+            let mut failed = 0;
+            let opened = Connection::open_any(&plan.target, from, run, &mut failed).await;
+            tally.borrow_mut().connected(failed, first);
+            let Some((connection, address)) = opened else { return };
+            schedule.freed(if first { run.started } else { Instant::now() });
+            let (connection, result) = drive(connection, address, &mut schedule).await;
+            tally.borrow_mut().closed(&connection);
+            if result.is_ok() {
+                return;
+            }
+            (from, first) = (address + 1, false);
+        }
+    }
+}
 
 /// Starts worker number `thread`. The thread returns its ledger.
 pub(crate) fn start(
@@ -39,85 +79,42 @@ pub(crate) fn start(
 }
 
 async fn work(plan: Arc<Plan>, run: Arc<Run>, thread: usize, sender: UnboundedSender<Tally>) -> Ledger {
-    let tally = Rc::new(RefCell::new(Tally::new(&plan.names)));
+    let share = |whole: u64| {
+        let (threads, thread) = (plan.threads as u64, thread as u64);
+        whole / threads + u64::from(thread < whole % threads)
+    };
+    let (budget, tally) = (Budget::new(plan.requests.map(share)), RefCell::new(Tally::new(&plan.names)));
+    let worker = Rc::new(Worker { plan: Arc::clone(&plan), run, budget, tally });
     let reporter = {
-        let (tally, plan, sender) = (Rc::clone(&tally), Arc::clone(&plan), sender.clone());
-        tokio::task::spawn_local(async move {
+        let (worker, sender) = (Rc::clone(&worker), sender.clone());
+        spawn_local(async move {
             let mut tick = tokio::time::interval(REPORT_INTERVAL);
             loop {
                 tick.tick().await;
-                let counted = std::mem::replace(&mut *tally.borrow_mut(), Tally::new(&plan.names));
-                if sender.send(counted).is_err() {
+                if sender.send(worker.tally.replace(Tally::new(&worker.plan.names))).is_err() {
                     return;
                 }
             }
         })
     };
-    let share = |whole: u64| {
-        let (threads, thread) = (plan.threads as u64, thread as u64);
-        whole / threads + u64::from(thread < whole % threads)
-    };
-    let budget = Budget::new(plan.requests.map(share));
-    let target = Rc::new(plan.target.clone());
-    let numbers = (thread..plan.connections).step_by(plan.threads);
-    let addresses = plan.target.addresses.len();
-    let mut ledger = nodeapi::ledger();
-    let mut tasks = Vec::new();
-    match &plan.workload {
-        Workload::Commands(mix) => {
-            let shared = Rc::new(Shared {
-                target,
-                run,
-                mix: Arc::clone(mix),
-                dataset: Arc::clone(&plan.dataset),
-                pipeline: plan.pipeline,
-                budget,
-                tally: Rc::clone(&tally),
-            });
-            for number in numbers {
-                let driver = Driver::new(Rc::clone(&shared), number, plan.connections, plan.rate, plan.seed);
-                tasks.push(tokio::task::spawn_local(driver.run(number % addresses)));
-            }
-            join(tasks).await;
-        }
-        Workload::Site(profile) => {
-            let site = Rc::new(Site {
-                target,
-                run,
-                profile: *profile,
-                prefix: plan.dataset.keys.prefix.clone(),
-                label: plan.label.clone(),
-                thread,
-                threads: plan.threads,
-                filler: Arc::clone(&plan.site_filler),
-                tally: Rc::clone(&tally),
-                state: RefCell::new(State::new(nodeapi::ledger())),
-            });
-            for number in numbers {
-                let work = nodeapi::run(
-                    Rc::clone(&site),
-                    budget.clone(),
-                    (number, plan.connections),
-                    plan.rate,
-                    plan.seed,
-                    number % addresses,
-                );
-                tasks.push(tokio::task::spawn_local(work));
-            }
-            join(tasks).await;
-            ledger = std::mem::take(&mut site.state.borrow_mut().ledger);
-        }
-    }
-    reporter.abort();
-    // If the receiver is gone, the tally is not needed.
-    let _ = sender.send(tally.take());
-    ledger
-}
 
-async fn join(tasks: Vec<tokio::task::JoinHandle<()>>) {
+    let state = Rc::new(RefCell::new(State::new(nodeapi::ledger())));
+    let spawn = |number| match &plan.workload {
+        Workload::Commands(mix) => spawn_local(Driver::run(Rc::clone(&worker), Arc::clone(mix), number)),
+        Workload::Site(profile) => {
+            let site =
+                Site { worker: Rc::clone(&worker), profile: *profile, thread, state: Rc::clone(&state) };
+            spawn_local(nodeapi::run(Rc::new(site), number))
+        }
+    };
+    let tasks: Vec<_> = (thread..plan.connections).step_by(plan.threads).map(spawn).collect();
     for task in tasks {
         task.await.expect("a connection's task does not panic");
     }
+    reporter.abort();
+    // If the receiver is gone, the tally is not needed.
+    let _ = sender.send(worker.tally.take());
+    state.take().ledger
 }
 
 /// Writes every key once.
@@ -133,10 +130,7 @@ pub(crate) async fn prefill(plan: &Plan, mix: &Mix, connection: &mut Connection)
             }
         }
         let count = (end - key) as usize * templates.len();
-        let replies = connection.exchange(count, plan.target.timeout).await?;
-        if let Some(error) = replies.iter().find_map(|reply| reply.error()) {
-            return Err(io::Error::other(String::from_utf8_lossy(error).into_owned()));
-        }
+        connection.exchange(count, plan.target.timeout).await?.check()?;
         key = end;
     }
     Ok(())

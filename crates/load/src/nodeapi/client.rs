@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use bytes::BytesMut;
 use quorate_resp::encode_request;
@@ -12,28 +11,32 @@ use tokio::time::Instant;
 
 use super::ledger::Ledger;
 use super::profile::Profile;
-use crate::connection::{Connection, Replies, Target};
-use crate::pace::Run;
-use crate::tally::{Tally, micros};
+use crate::connection::{Connection, Replies};
+use crate::plan::Plan;
+use crate::tally::micros;
+use crate::worker::Worker;
 
 /// The names under which batches are counted.
 pub(crate) const BATCHES: [&str; 2] = ["read batch", "write batch"];
 
 /// State shared by the clients of a thread.
 pub(crate) struct Site {
-    pub(crate) target: Rc<Target>,
-    pub(crate) run: Arc<Run>,
+    pub(crate) worker: Rc<Worker>,
     pub(crate) profile: Profile,
-    /// The prefix of all keys.
-    pub(crate) prefix: String,
-    /// Distinguishes this run's transfers from those of other runs.
-    pub(crate) label: String,
-    /// This thread's index, out of `threads`.
+    /// This thread's index.
     pub(crate) thread: usize,
-    pub(crate) threads: usize,
-    pub(crate) filler: Arc<Vec<u8>>,
-    pub(crate) tally: Rc<RefCell<Tally>>,
-    pub(crate) state: RefCell<State>,
+    pub(crate) state: Rc<RefCell<State>>,
+}
+
+impl Site {
+    pub(super) fn plan(&self) -> &Plan {
+        &self.worker.plan
+    }
+
+    /// The prefix of all keys.
+    pub(super) fn prefix(&self) -> &str {
+        &self.plan().dataset.keys.prefix
+    }
 }
 
 /// The mutable state of a site.
@@ -114,22 +117,28 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Sends a batch and waits for all its replies. After an error, the connection is broken and the batch's outcome is
-    /// unknown.
+    /// Sends one read-only request as a batch.
+    pub(super) async fn read(&mut self, args: &[&str]) -> io::Result<Replies> {
+        let mut batch = Batch::reads();
+        batch.add(args);
+        self.call(batch).await
+    }
+
+    /// Sends a batch, unless it is empty, and waits for all its replies. After an error, the connection is broken and the
+    /// batch's outcome is unknown.
     pub(super) async fn call(&mut self, batch: Batch) -> io::Result<Replies> {
+        if batch.count == 0 {
+            return Ok(Replies::default());
+        }
+        let Worker { plan, run, tally, .. } = &*self.site.worker;
         let begun = Instant::now();
         let (count, kind) = (batch.count, usize::from(batch.writes));
         self.connection.codec().output().extend_from_slice(&batch.bytes);
-        let answer = self.connection.exchange(count, self.site.target.timeout).await;
+        let replies = self.connection.exchange(count, plan.target.timeout).await;
         let now = Instant::now();
-        let counted = self.site.run.is_measuring(now);
-        let mut tally = self.site.tally.borrow_mut();
-        let tally = &mut *tally;
-        let entry = &mut tally.requests[kind];
-        let Ok(replies) = answer else {
-            entry.unknown += count as u64;
-            return answer;
-        };
+        let counted = run.is_measuring(now);
+        let mut tally = tally.borrow_mut();
+        let replies = replies.inspect_err(|_| tally.requests[kind].unknown += count as u64)?;
         let mut failed = 0;
         for error in replies.iter().filter_map(|reply| reply.error()) {
             failed += 1;
@@ -143,7 +152,7 @@ impl Client {
             entry.record_latency(micros(now - begun));
             entry.errors += failed;
             entry.ok += count as u64 - failed;
-            self.site.run.pause.record(now - self.site.run.started);
+            run.pause.record(now - run.started);
         }
         Ok(replies)
     }

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_given_twice_and_steps_back_are_seen() {
+    fn duplicate_and_decreasing_values_are_detected() {
         let mut counter = Counter::default();
         counter.step(1, 1, 0).expect("the first");
         counter.step(6, 5, 1).expect("five at once");

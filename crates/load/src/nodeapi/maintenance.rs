@@ -21,25 +21,21 @@ const SCAN_CALLS_MAX: usize = 20;
 impl Client {
     /// O: reads the status of each unfinished transfer.
     pub(super) async fn reap(&mut self) -> io::Result<()> {
-        let mut batch = Batch::reads();
-        batch.add(&["SMEMBERS", &self.keys().active()]);
-        let replies = self.call(batch).await?;
+        let replies = self.read(&["SMEMBERS", &self.keys().active()]).await?;
         let ids: Vec<String> =
             strings(replies.get(0).items().take(REAPED_MAX).filter_map(|item| item.string()));
         let mut batch = Batch::reads();
         for id in &ids {
             batch.add(&["HGET", &self.keys().transfer(id), "status"]);
         }
-        if batch.len() > 0 {
-            self.call(batch).await?;
-        }
+        self.call(batch).await?;
         Ok(())
     }
 
     /// P: deletes old transfers, with their related keys, and old events.
     pub(super) async fn clean(&mut self) -> io::Result<()> {
         let made = self.rng.random::<u64>();
-        let index = format!("{}old:{made}:bymod:zset", self.site.prefix);
+        let index = format!("{}old:{made}:bymod:zset", self.site.prefix());
         let mut batch = Batch::writes();
         for number in 0..OLD_TRANSFERS {
             let id = format!("old:{made}.{number}");
@@ -48,10 +44,8 @@ impl Client {
             batch.add(&["ZADD", &index, &number.to_string(), &id]);
         }
         self.call(batch).await?;
-        let mut batch = Batch::reads();
-        let (newest, most) = (OLD_TRANSFERS.to_string(), OLD_TRANSFERS.to_string());
-        batch.add(&["ZRANGEBYSCORE", &index, "-inf", &newest, "LIMIT", "0", &most]);
-        let replies = self.call(batch).await?;
+        let count = OLD_TRANSFERS.to_string();
+        let replies = self.read(&["ZRANGEBYSCORE", &index, "-inf", &count, "LIMIT", "0", &count]).await?;
         let ids = strings(replies.get(0).items().filter_map(|item| item.string()));
         let mut batch = Batch::writes();
         for id in &ids {
@@ -67,7 +61,7 @@ impl Client {
 
     /// Q: deletes all keys of one tenant, found with `SCAN`.
     pub(super) async fn delete_tenant(&mut self) -> io::Result<()> {
-        let tenant = format!("{}gone:{}:", self.site.prefix, self.rng.random::<u64>());
+        let tenant = format!("{}gone:{}:", self.site.prefix(), self.rng.random::<u64>());
         let mut batch = Batch::writes();
         for number in 0..TENANT_KEYS {
             batch.add(&["HSET", &format!("{tenant}{number}:hash"), "field", "value"]);
@@ -78,13 +72,11 @@ impl Client {
         loop {
             let scan = ["SCAN", &cursor, "MATCH", &pattern, "COUNT", "1000"];
             let Some((next, found)) = self.scan(&scan).await? else { return Ok(()) };
-            if !found.is_empty() {
-                let mut batch = Batch::writes();
-                for key in &found {
-                    batch.add(&["DEL", key]);
-                }
-                self.call(batch).await?;
+            let mut batch = Batch::writes();
+            for key in &found {
+                batch.add(&["DEL", key]);
             }
+            self.call(batch).await?;
             if next == "0" {
                 return Ok(());
             }
@@ -94,9 +86,7 @@ impl Client {
 
     /// Sends one `SCAN`. Returns the next cursor and the keys, or `None` if it was rejected.
     async fn scan(&mut self, request: &[&str]) -> io::Result<Option<(String, Vec<String>)>> {
-        let mut batch = Batch::reads();
-        batch.add(request);
-        let replies = self.call(batch).await?;
+        let replies = self.read(request).await?;
         let mut parts = replies.get(0).items();
         let next = parts.next().and_then(|cursor| cursor.string());
         let found = parts.next().map(|found| strings(found.items().filter_map(|key| key.string())));
@@ -106,8 +96,8 @@ impl Client {
     /// T: an administrator inspects the store.
     pub(super) async fn inspect(&mut self) -> io::Result<()> {
         let mut batch = Batch::reads();
-        for question in [&["INFO"][..], &["DBSIZE"], &["CONFIG", "GET", "maxmemory"]] {
-            batch.add(question);
+        for request in [&["INFO"][..], &["DBSIZE"], &["CONFIG", "GET", "maxmemory"]] {
+            batch.add(request);
         }
         self.call(batch).await?;
         let mut cursor = "0".to_owned();
@@ -119,9 +109,7 @@ impl Client {
                 batch.add(&["TYPE", key]);
                 batch.add(&["TTL", key]);
             }
-            if batch.len() > 0 {
-                self.call(batch).await?;
-            }
+            self.call(batch).await?;
             if next == "0" {
                 return Ok(());
             }

@@ -18,15 +18,15 @@ mod verify;
 
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use rand::RngExt;
 use tokio::time::{Instant, sleep_until};
 
-use crate::connection::{Attempts, Connection, Target};
+use crate::connection::{Connection, Target};
 use crate::keys::{filler, seeded};
-use crate::pace::{Budget, Schedule};
+use crate::pace::Schedule;
 use crate::tally::{Names, micros};
+use crate::worker::Worker;
 
 pub(crate) use self::client::{BATCHES, Site, State};
 pub(crate) use self::ledger::Ledger;
@@ -66,57 +66,31 @@ pub(crate) async fn prepare(target: &Target, prefix: &str, connection: &mut Conn
     for folder in 0..100 {
         send(&["HSET", &keys.permissions(folder), "group:all", "view", "user:admin", "edit"]);
     }
-    send(&["SET", &format!("{prefix}tokkey:xfer:str"), &config[..64]]);
+    send(&["SET", &keys.token_key(), &config[..64]]);
     send(&["SET", CLUSTER_MASTER, "node-1", "NX"]);
-    let replies = connection.exchange(count, target.timeout).await?;
-    match replies.iter().find_map(|reply| reply.error()) {
-        None => Ok(()),
-        Some(error) => Err(io::Error::other(String::from_utf8_lossy(error).into_owned())),
-    }
+    connection.exchange(count, target.timeout).await?.check()
 }
 
-/// Runs connection `number` out of `total` until the run is over, starting with the address at this index.
-pub(crate) async fn run(
-    site: Rc<Site>,
-    budget: Budget,
-    (number, total): (usize, usize),
-    rate: Option<f64>,
-    seed: u64,
-    address: usize,
-) {
-    let run = Arc::clone(&site.run);
-    let mut schedule = Schedule::new(rate, number, total, run.started);
-    let mut rng = seeded(seed, number as u64 + 1);
-    let mut from = address;
-    let mut first = true;
-    while Instant::now() < run.end() && !budget.is_empty() {
-        let mut attempts = Attempts::default();
-        let opened = Connection::open_any(&site.target, from, || run.end(), &mut attempts).await;
-        site.tally.borrow_mut().connected(attempts.failed, first);
-        let Some((connection, address)) = opened else { return };
-        schedule.freed(if first { run.started } else { Instant::now() });
-        first = false;
+/// Runs connection `number` until the run is over.
+pub(crate) async fn run(site: Rc<Site>, number: usize) {
+    let mut rng = seeded(site.plan().seed, number as u64 + 1);
+    let drive = async |connection: Connection, address: usize, schedule: &mut Schedule| {
         let mut client = Client { site: Rc::clone(&site), connection, rng: rng.clone(), address, errors: 0 };
-        let lost = client.work(&mut schedule, &budget).await.is_err();
+        let result = client.work(&site.worker, schedule).await;
         rng = client.rng;
-        let mut tally = site.tally.borrow_mut();
-        tally.bytes_sent += client.connection.bytes_sent();
-        tally.bytes_received += client.connection.bytes_received();
-        if !lost {
-            return;
-        }
-        from = address + 1;
-    }
+        (client.connection, result)
+    };
+    site.worker.keep_connected(number, drive).await;
 }
 
 impl Client {
     /// Performs operations as they become due. An error means that the connection is broken.
-    async fn work(&mut self, schedule: &mut Schedule, budget: &Budget) -> io::Result<()> {
-        let run = Arc::clone(&self.site.run);
+    async fn work(&mut self, worker: &Worker, schedule: &mut Schedule) -> io::Result<()> {
+        let Worker { run, budget, tally, .. } = worker;
         loop {
             let due = loop {
                 let now = Instant::now();
-                if now >= run.end() || budget.is_empty() {
+                if !worker.is_running(now) {
                     return Ok(());
                 }
                 match schedule.take(now) {
@@ -132,21 +106,17 @@ impl Client {
             let result = self.perform(OPERATIONS[kind].0).await;
             let now = Instant::now();
             schedule.freed(now);
-            let mut tally = self.site.tally.borrow_mut();
             if run.is_measuring(now) {
+                let mut tally = tally.borrow_mut();
                 if let Some(late) = due.late {
                     tally.late(late);
                 }
                 let count = &mut tally.operations[kind];
                 match result {
-                    Ok(()) => {
-                        count.record_latency(micros(now - due.from.min(now)));
-                        if self.errors == errors { count.ok += 1 } else { count.errors += 1 }
-                    }
+                    Ok(()) => count.record(micros(now - due.from.min(now)), self.errors != errors),
                     Err(_) => count.unknown += 1,
                 }
             }
-            drop(tally);
             result?;
         }
     }

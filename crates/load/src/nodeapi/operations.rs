@@ -65,6 +65,9 @@ impl KeyNames<'_> {
     pub(super) fn usage(&self, tenant: u64) -> String {
         format!("{}usage:{tenant}:hash", self.0)
     }
+    pub(super) fn token_key(&self) -> String {
+        format!("{}tokkey:xfer:str", self.0)
+    }
     pub(super) fn permissions(&self, folder: u64) -> String {
         format!("{}perm:{folder}:hash", self.0)
     }
@@ -97,18 +100,18 @@ impl Client {
     }
 
     pub(super) fn keys(&self) -> KeyNames<'_> {
-        KeyNames(&self.site.prefix)
+        KeyNames(self.site.prefix())
     }
 
     /// Returns the id of the transfer with this number.
     pub(super) fn id(&self, number: u64) -> String {
-        format!("{}.{number}", self.site.label)
+        format!("{}.{number}", self.site.plan().label)
     }
 
     /// Returns `bytes` of filler.
     pub(super) fn text(&mut self, bytes: usize) -> Vec<u8> {
-        let from = self.rng.random_range(0..self.site.filler.len() - bytes);
-        self.site.filler[from..from + bytes].to_vec()
+        let from = self.rng.random_range(0..self.site.plan().site_filler.len() - bytes);
+        self.site.plan().site_filler[from..from + bytes].to_vec()
     }
 
     /// Picks the ledger index of a transfer that was acknowledged and has not ended.
@@ -123,9 +126,7 @@ impl Client {
     /// A: authenticates a request, and returns its tenant.
     pub(super) async fn authenticate(&mut self) -> io::Result<u64> {
         let tenant = self.rng.random_range(0..TENANTS);
-        let mut batch = Batch::reads();
-        batch.add(&["HGETALL", &self.keys().tenant(tenant)]);
-        self.call(batch).await?;
+        self.read(&["HGETALL", &self.keys().tenant(tenant)]).await?;
         Ok(tenant)
     }
 
@@ -147,7 +148,7 @@ impl Client {
             batch.add(&["LRANGE", &self.keys().files(&id), "0", "999"]);
         }
         let replies = self.call(batch).await?;
-        let node = &self.site.target.addresses[self.address];
+        let node = &self.site.plan().target.addresses[self.address];
         let mut state = self.site.state.borrow_mut();
         if replies.get(0).error().is_none() && replies.get(0).elements() == 0 {
             state.ledger.record_violation(format!("{node}: transfer {id} was acknowledged but is missing"));
@@ -166,10 +167,9 @@ impl Client {
     async fn list(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let token = format!("({}", self.site.state.borrow().changes_token);
-        let mut batch = Batch::reads();
-        let by_change = self.keys().by_change();
-        batch.add(&["ZRANGEBYSCORE", &by_change, &token, "+inf", "WITHSCORES", "LIMIT", "0", LIST_MAX]);
-        let replies = self.call(batch).await?;
+        let key = self.keys().by_change();
+        let replies =
+            self.read(&["ZRANGEBYSCORE", &key, &token, "+inf", "WITHSCORES", "LIMIT", "0", LIST_MAX]).await?;
         let items: Vec<_> = replies.get(0).items().filter_map(|item| item.string()).collect();
         let mut batch = Batch::reads();
         for pair in items.chunks(2) {
@@ -179,9 +179,7 @@ impl Client {
             let mut state = self.site.state.borrow_mut();
             state.changes_token = state.changes_token.max(score);
         }
-        if batch.len() > 0 {
-            self.call(batch).await?;
-        }
+        self.call(batch).await?;
         Ok(())
     }
 
@@ -189,18 +187,15 @@ impl Client {
     async fn events(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let token = format!("({}", self.site.state.borrow().events_token);
-        let mut batch = Batch::reads();
-        batch.add(&["ZRANGEBYSCORE", &self.keys().events(), &token, "+inf", "LIMIT", "0", LIST_MAX]);
-        let replies = self.call(batch).await?;
+        let key = self.keys().events();
+        let replies = self.read(&["ZRANGEBYSCORE", &key, &token, "+inf", "LIMIT", "0", LIST_MAX]).await?;
         let numbers: Vec<u64> = replies.get(0).items().filter_map(|item| item.integer()).collect();
         let Some(last) = numbers.last() else { return Ok(()) };
         let keys: Vec<_> = numbers.iter().map(|number| self.keys().event(*number)).collect();
         let mut args = vec!["MGET"];
         args.extend(keys.iter().map(String::as_str));
-        let mut batch = Batch::reads();
-        batch.add(&args);
-        let replies = self.call(batch).await?;
-        let node = &self.site.target.addresses[self.address];
+        let replies = self.read(&args).await?;
+        let node = &self.site.plan().target.addresses[self.address];
         let mut state = self.site.state.borrow_mut();
         state.events_token = state.events_token.max(*last);
         for (number, event) in numbers.iter().zip(replies.get(0).items()) {
@@ -215,7 +210,7 @@ impl Client {
     async fn browse(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let folder = self.rng.random_range(0..FOLDERS);
-        let page = format!("{}dir:{folder}:0:str", self.site.prefix);
+        let page = format!("{}dir:{folder}:0:str", self.site.prefix());
         let mut batch = Batch::reads();
         for above in 0..self.rng.random_range(3..9) {
             batch.add(&["HGETALL", &self.keys().permissions(folder / (above + 1))]);
@@ -227,7 +222,7 @@ impl Client {
         }
         let mut batch = Batch::writes();
         for file in 0..20 {
-            let fid = format!("{}fid:{folder}-{file}:hash", self.site.prefix);
+            let fid = format!("{}fid:{folder}-{file}:hash", self.site.prefix());
             batch.add(&["HMSET", &fid, "path", "/some/folder/and/a/file", "parent", &folder.to_string()]);
         }
         let list = 20_000 << self.rng.random_range(0..5_u32);
@@ -240,9 +235,7 @@ impl Client {
     /// L: creates a token for an upload or a download.
     async fn token(&mut self) -> io::Result<()> {
         self.authenticate().await?;
-        let mut batch = Batch::reads();
-        batch.add(&["GET", &format!("{}tokkey:xfer:str", self.site.prefix)]);
-        self.call(batch).await?;
+        self.read(&["GET", &self.keys().token_key()]).await?;
         self.event().await
     }
 
@@ -262,7 +255,7 @@ impl Client {
     async fn heartbeat(&mut self) -> io::Result<()> {
         let host = self.rng.random_range(0..3);
         let mut batch = Batch::writes();
-        batch.add(&["SET", &format!("{}node:{host}:hb", self.site.prefix), "1", "EX", "15"]);
+        batch.add(&["SET", &format!("{}node:{host}:hb", self.site.prefix()), "1", "EX", "15"]);
         batch.add(&["GET", CLUSTER_MASTER]);
         self.call(batch).await?;
         Ok(())
@@ -271,8 +264,8 @@ impl Client {
     /// S: records a watched folder's changes, and keeps its latest snapshots.
     async fn watch(&mut self) -> io::Result<()> {
         let watch = self.rng.random_range(0..10);
-        let hash = format!("{}watch:{watch}:hash", self.site.prefix);
-        let snapshots = format!("{}watch:{watch}:snap:zset", self.site.prefix);
+        let hash = format!("{}watch:{watch}:hash", self.site.prefix());
+        let snapshots = format!("{}watch:{watch}:snap:zset", self.site.prefix());
         let mut batch = Batch::writes();
         for _ in 0..WATCH_CHANGES {
             let path = format!("/watched/{}", self.rng.random_range(0..20_000));
@@ -283,7 +276,7 @@ impl Client {
             }
         }
         let snapshot = self.rng.random::<u64>().to_string();
-        let time = self.site.run.started.elapsed().as_millis().to_string();
+        let time = self.site.worker.run.started.elapsed().as_millis().to_string();
         batch.add(&["ZADD", &snapshots, &time, &snapshot]);
         batch.add(&["ZREMRANGEBYRANK", &snapshots, "0", "-101"]);
         self.call(batch).await?;
@@ -314,14 +307,12 @@ impl Client {
         work: impl AsyncFnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         let site = Rc::clone(&self.site);
-        let fresh = Connection::open(&site.target, &site.target.addresses[self.address]).await;
-        let fresh = fresh.inspect_err(|_| site.tally.borrow_mut().refused += 1)?;
+        let fresh = Connection::open(&site.plan().target, &site.plan().target.addresses[self.address]).await;
+        let fresh = fresh.inspect_err(|_| site.worker.tally.borrow_mut().refused += 1)?;
         let kept = std::mem::replace(&mut self.connection, fresh);
         let result = work(self).await;
         let fresh = std::mem::replace(&mut self.connection, kept);
-        let mut tally = site.tally.borrow_mut();
-        tally.bytes_sent += fresh.bytes_sent();
-        tally.bytes_received += fresh.bytes_received();
+        site.worker.tally.borrow_mut().closed(&fresh);
         result
     }
 }

@@ -77,7 +77,7 @@ impl Client {
             }
         }
         for what in wrong {
-            let node = &self.site.target.addresses[self.address];
+            let node = &self.site.plan().target.addresses[self.address];
             ledger.record_violation(format!("{node}: {what}"));
         }
         drop(state);
@@ -87,7 +87,7 @@ impl Client {
 
     /// Appends the writes of an event and of its entry in the event list.
     fn add_event(&mut self, batch: &mut Batch, number: u64) {
-        let mark = event_prefix(&self.site.label, number);
+        let mark = event_prefix(&self.site.plan().label, number);
         let mut text = mark.into_bytes();
         let rest = self.text(EVENT_BYTES);
         text.extend_from_slice(b"\"text\":\"");
@@ -116,7 +116,7 @@ impl Client {
         let number = {
             let mut state = site.state.borrow_mut();
             state.started += 1;
-            state.started * site.threads as u64 + site.thread as u64
+            state.started * site.plan().threads as u64 + site.thread as u64
         };
         let (id, change) = (self.id(number), change.to_string());
         let spec = self.text(SPEC_BYTES);
@@ -142,7 +142,7 @@ impl Client {
         batch.add(&["ZADD", &self.keys().by_change(), &change, &id]);
         batch.add(&["ZADD", &self.keys().of_tenant(tenant), &change, &id]);
         batch.add(&["SADD", &self.keys().active(), &id]);
-        batch.add(&["RPUSH", &format!("{}jobq:list", site.prefix), &id]);
+        batch.add(&["RPUSH", &format!("{}jobq:list", site.prefix()), &id]);
         let event_from = batch.len();
         self.add_event(&mut batch, event);
         let executed = in_transaction.then(|| batch.add(&["EXEC"]));
@@ -172,9 +172,7 @@ impl Client {
     pub(super) async fn start(&mut self) -> io::Result<()> {
         self.on_new_connection(async |client| {
             let Some(id) = client.active_or_new().await?.map(|(_, id)| id) else { return Ok(()) };
-            let mut batch = Batch::reads();
-            batch.add(&["GET", &format!("{}tokkey:xfer:str", client.site.prefix)]);
-            client.call(batch).await?;
+            client.read(&["GET", &client.keys().token_key()]).await?;
             let (Some(change), _) = client.allocate_numbers(1, 0).await? else { return Ok(()) };
             let session = client.text(SESSION_BYTES);
             let mut batch = Batch::writes();
@@ -182,7 +180,7 @@ impl Client {
             batch.add_bytes(&[b"HSET", key.as_bytes(), b"session-1", &session]);
             batch.add(&["HSET", &client.keys().transfer(&id), "status", "running"]);
             batch.add(&["ZADD", &client.keys().by_change(), &change.to_string(), &id]);
-            batch.add(&["LPOP", &format!("{}jobq:list", client.site.prefix)]);
+            batch.add(&["LPOP", &format!("{}jobq:list", client.site.prefix())]);
             client.call(batch).await.map(|_| ())
         })
         .await
@@ -190,8 +188,8 @@ impl Client {
 
     /// Returns the ledger index and id of an active transfer. Creates one first if there are too few.
     async fn active_or_new(&mut self) -> io::Result<Option<(usize, String)>> {
-        let few =
-            self.site.state.borrow().active.len() < self.site.profile.sessions.div_ceil(self.site.threads);
+        let few = self.site.state.borrow().active.len()
+            < self.site.profile.sessions.div_ceil(self.site.plan().threads);
         if few {
             self.create().await?;
         }
@@ -210,7 +208,7 @@ impl Client {
         batch.add_bytes(&[b"HMSET", key.as_bytes(), b"session-1", &session]);
         batch.add(&["HMSET", &self.keys().transfer(&id), "status", "running", "bytes", &change]);
         batch.add(&["ZADD", &self.keys().by_change(), &change, &id]);
-        let bandwidth = format!("{}bw:{id}:zset", self.site.prefix);
+        let bandwidth = format!("{}bw:{id}:zset", self.site.prefix());
         batch.add(&["ZADD", &bandwidth, &change, &change]);
         batch.add(&["ZREMRANGEBYRANK", &bandwidth, "0", "-901"]);
         self.call(batch).await.map(|_| ())
@@ -247,7 +245,7 @@ impl Client {
     pub(super) async fn end(&mut self) -> io::Result<()> {
         let ended = {
             let mut state = self.site.state.borrow_mut();
-            let many = state.active.len() > self.site.profile.sessions / self.site.threads;
+            let many = state.active.len() > self.site.profile.sessions / self.site.plan().threads;
             many.then(|| {
                 let index = state.active.remove(0);
                 (state.ledger.transfers[index].id, state.ledger.transfers[index].tenant)

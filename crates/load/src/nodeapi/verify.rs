@@ -51,9 +51,11 @@ pub(crate) struct Compared {
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Verified {
     /// The addresses that were fully checked.
-    pub(crate) asked: Vec<String>,
+    #[serde(rename = "asked")]
+    pub(crate) checked: Vec<String>,
     /// The addresses that could not be checked, with the reason.
-    pub(crate) silent: Vec<String>,
+    #[serde(rename = "silent")]
+    pub(crate) unchecked: Vec<String>,
     pub(crate) creates: Compared,
     pub(crate) files: Compared,
     pub(crate) events: Compared,
@@ -66,6 +68,16 @@ pub(crate) struct Verified {
 }
 
 impl Compared {
+    /// Counts the increments of a sum, which has grown from `base` to `found`.
+    fn record_sum(&mut self, found: u64, base: u64, sum: Sum) {
+        let least = base + sum.acknowledged;
+        self.acknowledged += sum.acknowledged;
+        self.unknown += sum.unknown;
+        self.lost += least.saturating_sub(found);
+        self.too_many += found.saturating_sub(least + sum.unknown);
+        self.unknown_done += found.saturating_sub(least).min(sum.unknown);
+    }
+
     /// Counts one item, given each write's outcome and whether it is present. Returns the violation, if any.
     fn record(&mut self, parts: &[(Outcome, bool)]) -> Option<&'static str> {
         let any = |outcome: Outcome, there: bool| parts.contains(&(outcome, there));
@@ -89,9 +101,16 @@ impl Compared {
 }
 
 impl Verified {
+    fn record_violation(&mut self, what: String) {
+        self.wrong_count += 1;
+        if self.wrong.len() < VIOLATIONS_MAX {
+            self.wrong.push(what);
+        }
+    }
+
     /// Returns whether at least one node was checked and no violation was found.
     pub(crate) fn is_valid(&self) -> bool {
-        self.wrong_count == 0 && !self.asked.is_empty()
+        self.wrong_count == 0 && !self.checked.is_empty()
     }
 }
 
@@ -126,38 +145,28 @@ pub(crate) async fn verify(
         match node.compare(target).await {
             Ok(()) => {
                 let found = node.found;
-                result.asked.push(address.clone());
+                result.checked.push(address.clone());
                 for (to, from) in [
                     (&mut result.creates, found.creates),
                     (&mut result.files, found.files),
                     (&mut result.events, found.events),
                     (&mut result.steps, found.steps),
                 ] {
-                    let worst = |a: u64, b: u64| a.max(b);
                     *to = Compared {
-                        lost: worst(to.lost, from.lost),
-                        too_many: worst(to.too_many, from.too_many),
-                        unknown_done: worst(to.unknown_done, from.unknown_done),
+                        lost: to.lost.max(from.lost),
+                        too_many: to.too_many.max(from.too_many),
+                        unknown_done: to.unknown_done.max(from.unknown_done),
                         ..from
                     };
                 }
                 result.wrong_count += found.wrong_count;
                 result.wrong.extend(found.wrong);
             }
-            Err(error) => result.silent.push(format!("{address}: {error}")),
+            Err(error) => result.unchecked.push(format!("{address}: {error}")),
         }
     }
     result.wrong.truncate(VIOLATIONS_MAX);
     result
-}
-
-impl Verified {
-    fn record_violation(&mut self, what: String) {
-        self.wrong_count += 1;
-        if self.wrong.len() < VIOLATIONS_MAX {
-            self.wrong.push(what);
-        }
-    }
 }
 
 /// A connection that retries reads until they succeed.
@@ -175,11 +184,9 @@ impl RetryingReader<'_> {
                 self.connection.codec().queue(args);
             }
             let replies = self.connection.exchange(requests.len(), self.target.timeout).await?;
-            let error = replies.iter().find_map(|reply| reply.error()).map(<[u8]>::to_vec);
-            match error {
-                None => return Ok(replies),
-                Some(_) if Instant::now() < self.deadline => sleep(RETRY_BACKOFF).await,
-                Some(error) => return Err(io::Error::other(String::from_utf8_lossy(&error).into_owned())),
+            match replies.check() {
+                Err(_) if Instant::now() < self.deadline => sleep(RETRY_BACKOFF).await,
+                result => return result.map(|()| replies),
             }
         }
     }
@@ -236,16 +243,15 @@ impl Node<'_> {
         self.found.record_violation(what);
     }
 
-    /// Compares a sum with its allowed range. Returns the missing amount, the excess, and the applied unknown amount.
-    fn check_sum(&mut self, what: &str, found: u64, base: u64, sum: Sum) -> (u64, u64, u64) {
+    /// Compares a sum with its allowed range. Returns the excess.
+    fn check_sum(&mut self, what: &str, found: u64, base: u64, sum: Sum) -> u64 {
         let least = base + sum.acknowledged;
         let most = least + sum.unknown;
         if found < least || found > most {
             let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
             self.record_violation(&format!("{what} is {found}, expected {expected}"));
         }
-        let unknown_done = found.saturating_sub(least).min(sum.unknown);
-        (least.saturating_sub(found), found.saturating_sub(most), unknown_done)
+        found.saturating_sub(most)
     }
 
     async fn counters(&mut self, reader: &mut RetryingReader<'_>) -> io::Result<()> {
@@ -256,13 +262,8 @@ impl Node<'_> {
             ("the event counter", now.event_sequence, self.base.event_sequence, &ledger.event_sequence),
         ];
         for (what, found, base, counter) in sums {
-            let (lost, too_many, unknown_done) = self.check_sum(what, found, base, counter.sum);
-            let steps = &mut self.found.steps;
-            steps.acknowledged += counter.sum.acknowledged;
-            steps.unknown += counter.sum.unknown;
-            steps.lost += lost;
-            steps.too_many += too_many;
-            steps.unknown_done += unknown_done;
+            self.check_sum(what, found, base, counter.sum);
+            self.found.steps.record_sum(found, base, counter.sum);
             if found < counter.highest {
                 self.record_violation(&format!("{what} is {found}, but was {} earlier", counter.highest));
             }
@@ -271,8 +272,7 @@ impl Node<'_> {
         for event in &ledger.events {
             listed.record(event.listed, 1);
         }
-        let (_, too_many, _) =
-            self.check_sum("the length of the event list", now.events, self.base.events, listed);
+        let too_many = self.check_sum("the length of the event list", now.events, self.base.events, listed);
         self.found.events.too_many += too_many;
         for (tenant, sum) in ledger.usage.iter().enumerate() {
             let what = format!("the usage of tenant {tenant}");
@@ -334,18 +334,12 @@ impl Node<'_> {
                     ));
                 }
                 let files = reply(3).integer().unwrap_or(0);
-                let (lost, too_many, done) =
-                    self.check_sum(&format!("the file list of transfer {id}"), files, 0, transfer.files);
-                let counted = &mut self.found.files;
-                counted.acknowledged += transfer.files.acknowledged;
-                counted.unknown += transfer.files.unknown;
-                counted.lost += lost;
-                counted.too_many += too_many;
-                counted.unknown_done += done;
-                let completed = reply(4).integer().unwrap_or(0);
+                self.check_sum(&format!("the file list of transfer {id}"), files, 0, transfer.files);
+                self.found.files.record_sum(files, 0, transfer.files);
+                let count = reply(4).integer().unwrap_or(0);
                 self.check_sum(
                     &format!("the file count of transfer {id}"),
-                    completed,
+                    count,
                     0,
                     transfer.files_completed,
                 );
@@ -363,7 +357,7 @@ mod tests {
     type Case = (&'static [(Outcome, bool)], [u64; 6]);
 
     #[test]
-    fn unknown_outcome_is_no_violation_and_hides_none() {
+    fn an_unknown_outcome_neither_causes_nor_hides_a_violation() {
         use Outcome::{Acknowledged, Rejected, Unknown};
         let cases: &[Case] = &[
             (&[(Acknowledged, true), (Acknowledged, true)], [1, 0, 0, 0, 0, 0]),
