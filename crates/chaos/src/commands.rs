@@ -64,7 +64,7 @@ const LOSS_FIELDS: [&str; 2] = ["quorate_loss_after_ms:", "quorate_loss_reported
 /// See [`RequestError`].
 pub async fn execute(connection: &mut impl Transport, action: &Action) -> Result<Reply, RequestError> {
     match action {
-        Action::Key { key, ask } => key_command(connection, key, ask).await,
+        Action::Key { key, op } => key_command(connection, key, op).await,
         Action::Transaction(steps) => transaction(connection, steps).await,
         Action::Push { queue, elements } => {
             let words = ["RPUSH", queue].into_iter().chain(elements.iter().map(String::as_str));
@@ -110,9 +110,9 @@ async fn call(connection: &mut impl Transport, words: &[&str]) -> Result<Reply, 
     call_raw(connection, words).await.map(|value| reply_of(&value))
 }
 
-async fn key_command(connection: &mut impl Transport, key: &str, ask: &KeyOp) -> Result<Reply, RequestError> {
+async fn key_command(connection: &mut impl Transport, key: &str, op: &KeyOp) -> Result<Reply, RequestError> {
     let number = |number: &i64| number.to_string();
-    let words: &[&str] = match ask {
+    let words: &[&str] = match op {
         KeyOp::Get => &["GET", key],
         KeyOp::Set(value) => &["SET", key, value],
         KeyOp::Swap(value) => &["GETSET", key, value],

@@ -46,9 +46,9 @@ pub async fn read_all(client: &mut impl RecordingClient, operations: &[Operation
         operations.iter().flat_map(|operation| final_reads_for(&operation.action)).collect();
     for last in actions {
         match last {
-            FinalRead::Key(key, ask) => {
-                let ask = [KeyOp::Get, KeyOp::Members, KeyOp::Fields, KeyOp::Ranking][ask].clone();
-                perform_with_retries(client, &Action::Key { key, ask }).await;
+            FinalRead::Key(key, op) => {
+                let op = [KeyOp::Get, KeyOp::Members, KeyOp::Fields, KeyOp::Ranking][op].clone();
+                perform_with_retries(client, &Action::Key { key, op }).await;
             }
             FinalRead::List(list) => {
                 drop(perform_with_retries(client, &Action::Transaction(vec![Step::Read(list)])).await)
@@ -104,8 +104,8 @@ enum FinalRead {
 
 fn final_reads_for(action: &Action) -> Vec<FinalRead> {
     match action {
-        Action::Key { key, ask } => {
-            let how = match ask {
+        Action::Key { key, op } => {
+            let how = match op {
                 KeyOp::Join(_) | KeyOp::Leave(_) | KeyOp::Members => 1,
                 KeyOp::PutField(..) | KeyOp::DropField(_) | KeyOp::IncrementField(..) | KeyOp::Fields => 2,
                 KeyOp::Score(..)

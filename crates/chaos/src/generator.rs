@@ -141,7 +141,7 @@ impl<'a> Generator<'a> {
     pub fn observe(&mut self, action: &Action, reply: Option<&Reply>) {
         let Some(reply) = reply else { return };
         match action {
-            Action::Key { ask: KeyOp::Get, .. } => self.text = reply.as_text().map(str::to_owned),
+            Action::Key { op: KeyOp::Get, .. } => self.text = reply.as_text().map(str::to_owned),
             Action::Acquire { lock, token, .. } if *reply != Reply::Nil => {
                 self.lock = Some((lock.clone(), token.clone()));
             }
@@ -158,7 +158,7 @@ impl<'a> Generator<'a> {
         let by = i64::try_from(self.rng.between(1, 5)).unwrap_or(1);
         let value = self.shared.unique();
         let chosen = if self.is_read_only { READS[self.rng.index(READS.len())] } else { self.rng.below(21) };
-        let (kind, ask) = match chosen {
+        let (kind, op) = match chosen {
             0..=2 => ("text", KeyOp::Get),
             3 | 4 => ("text", KeyOp::Set(value)),
             5 => ("text", KeyOp::Swap(value)),
@@ -175,7 +175,7 @@ impl<'a> Generator<'a> {
             19 => ("scores", KeyOp::PopLowest),
             _ => ("scores", KeyOp::Ranking),
         };
-        Action::Key { key: name(kind), ask }
+        Action::Key { key: name(kind), op }
     }
 
     fn transaction(&mut self, lists: &[String; 3]) -> Action {

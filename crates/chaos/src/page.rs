@@ -200,12 +200,12 @@ mod tests {
 
     #[test]
     fn a_page_shows_the_anomaly_and_the_fault_in_it() {
-        let operation = |client, called, ask, reply| Operation {
+        let operation = |client, called, op, reply| Operation {
             client,
             connection: client,
             server: 0,
             called,
-            action: Action::Key { key: "a<b".into(), ask },
+            action: Action::Key { key: "a<b".into(), op },
             outcome: Outcome::Answered(called + 10, reply),
         };
         let history = History {

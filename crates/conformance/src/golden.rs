@@ -92,9 +92,10 @@ pub fn replay(script: &str, target: &mut dyn Target) -> Result<String, String> {
             } else {
                 effects = Effects::Replaced;
                 let (reply, events) = target.request(&args);
-                write!(out, "\n{}", render(&reply, marks.contains('~'))).expect("a string takes everything");
+                write!(out, "\n{}", render(&reply, marks.contains('~')))
+                    .expect("writing to a string cannot fail");
                 for event in events {
-                    write!(out, "\n  event {event}").expect("a string takes everything");
+                    write!(out, "\n  event {event}").expect("writing to a string cannot fail");
                 }
             }
         } else if matches!(effects, Effects::Replaced) && !is_directive(line) {
@@ -234,7 +235,7 @@ pub fn quote(bytes: &[u8]) -> String {
             b'\r' => text.push_str("\\r"),
             b'\t' => text.push_str("\\t"),
             b' '..=b'~' => text.push(char::from(*byte)),
-            other => write!(text, "\\x{other:02x}").expect("a string takes everything"),
+            other => write!(text, "\\x{other:02x}").expect("writing to a string cannot fail"),
         }
     }
     text.push('"');
@@ -362,12 +363,12 @@ mod tests {
     fn replay_fills_in_replies() {
         let script = "# A comment\n> SET a \"x y\\x00\" PX 50\nevents KEA\n> DEL a\n\n> SET t 1 PX 50\ntime +50\n> GET t\nwrong\n\
                       db 1\nresp2\n>~ MGET a b\n";
-        let answered = replay(script, &mut Local::default()).expect("a valid script");
+        let replayed = replay(script, &mut Local::default()).expect("a valid script");
         let expected = "# A comment\n> SET a \"x y\\x00\" PX 50\nOK\nevents KEA\n> DEL a\n(integer) 1\n  event 0 del \"a\"\n\n\
                         > SET t 1 PX 50\nOK\n  event 0 set \"t\"\n  event 0 expire \"t\"\ntime +50\n> GET t\n(null)\n\
                         db 1\nresp2\n>~ MGET a b\n[(null), (null)]\n";
-        assert_eq!(answered, expected);
-        assert_eq!(replay(&answered, &mut Local::default()).as_deref(), Ok(expected));
+        assert_eq!(replayed, expected);
+        assert_eq!(replay(&replayed, &mut Local::default()).as_deref(), Ok(expected));
     }
 
     #[test]

@@ -117,7 +117,7 @@ mod tests {
     fn history() -> History {
         let operation =
             |action, outcome| Operation { client: 1, connection: 2, server: 0, called: 5, action, outcome };
-        let key = |ask| Action::Key { key: "a\u{1}".into(), ask };
+        let key = |op| Action::Key { key: "a\u{1}".into(), op };
         let nested = Reply::List(vec![Reply::Nil, Reply::Integer(-3), Reply::List(vec![Reply::text("5")])]);
         History {
             title: "a \"title\"\n".into(),

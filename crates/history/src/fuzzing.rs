@@ -27,7 +27,7 @@ mod tests {
         let name = |name: &str| name.to_owned();
         let entry = || Reply::List(vec![Reply::List(vec![Reply::text("1-0"), Reply::text("v")])]);
         let pair = |first, second| Reply::List(vec![Reply::Integer(first), Reply::Integer(second)]);
-        let key = |ask| Action::Key { key: name("k"), ask };
+        let key = |op| Action::Key { key: name("k"), op };
         let [stream, group, queue, channel, lock] = ["s", "g", "q", "c", "l"].map(str::to_owned);
         let exchanges = [
             (key(KeyOp::Set(name("5"))), Reply::text("OK")),

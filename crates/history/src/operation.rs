@@ -83,7 +83,8 @@ pub enum Action {
         /// The key.
         key: String,
         /// The operation.
-        ask: KeyOp,
+        #[serde(rename = "ask")]
+        op: KeyOp,
     },
     /// Atomic appends to and reads of lists. Must be strictly serialisable. The reply has one part per step.
     Transaction(Vec<Step>),
@@ -98,7 +99,7 @@ pub enum Action {
     Pop {
         /// The queue.
         queue: String,
-        /// Whether the pop blocks. Its element is put back if the store cannot tell that the reply arrived.
+        /// Whether the pop blocks. Its element is put back if the store does not learn that the reply arrived.
         waits: bool,
     },
     /// Sets a key with a TTL. Each key is set once.
@@ -346,7 +347,7 @@ impl fmt::Display for Reply {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Key { key, ask } => write!(f, "{key}: {ask}"),
+            Self::Key { key, op } => write!(f, "{key}: {op}"),
             Self::Transaction(steps) => {
                 for (i, step) in steps.iter().enumerate() {
                     f.write_str(if i > 0 { "; " } else { "" })?;

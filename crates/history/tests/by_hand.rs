@@ -26,9 +26,9 @@ fn check(what: &str, operations: Vec<(u64, Action, Outcome)>, expected: &[(Anoma
     assert_eq!(found, expected, "{what}: {}", verdict.describe(&history));
 }
 
-fn key(called: u64, over: u64, ask: KeyOp, reply: Reply) -> (u64, Action, Outcome) {
+fn key(called: u64, over: u64, op: KeyOp, reply: Reply) -> (u64, Action, Outcome) {
     let outcome = if over == 0 { Outcome::Unknown(called) } else { Outcome::Answered(over, reply) };
-    (called, Action::Key { key: "k".into(), ask }, outcome)
+    (called, Action::Key { key: "k".into(), op }, outcome)
 }
 
 fn set(called: u64, over: u64, value: &str) -> (u64, Action, Outcome) {
@@ -47,7 +47,7 @@ fn increment(called: u64, over: u64, sum: i64) -> (u64, Action, Outcome) {
 fn keys_are_linearizable() {
     let wrong = AnomalyKind::NotLinearizable;
     check("concurrent with a write", vec![set(1, 9, "a"), get(2, 3, ""), get(4, 5, "a")], &[]);
-    check("no answer, and late", vec![set(1, 0, "a"), get(2, 3, ""), set(4, 5, "b"), get(6, 7, "a")], &[]);
+    check("no reply, and late", vec![set(1, 0, "a"), get(2, 3, ""), set(4, 5, "b"), get(6, 7, "a")], &[]);
     check(
         "a read that goes back",
         vec![set(1, 9, "a"), get(2, 3, "a"), get(4, 5, "")],
@@ -61,9 +61,9 @@ fn keys_are_linearizable() {
     let counts = vec![increment(1, 2, 1), increment(3, 4, 2), increment(5, 6, 2), increment(7, 8, 3)];
     check("an increment lost", counts, &[(wrong, &[1, 2])]);
     let unknown = vec![increment(1, 0, 0), increment(2, 0, 0), increment(3, 4, 3), increment(5, 6, 4)];
-    check("increments without an answer", unknown, &[]);
+    check("increments without a reply", unknown, &[]);
     let once = vec![increment(1, 0, 0), increment(3, 4, 3)];
-    check("one without an answer that counts twice", once, &[(wrong, &[1])]);
+    check("one without a reply that counts twice", once, &[(wrong, &[1])]);
     // Only the unanswered write explains why the comparison fails.
     let compare = |old: &str, done| KeyOp::Compare(Some(old.into()), format!("{done}"));
     let compared = vec![set(1, 2, "a"), set(3, 0, "b"), key(5, 6, compare("a", 0), Reply::Integer(0))];
@@ -101,8 +101,8 @@ type Case = (&'static str, &'static [(u64, u64, &'static str)], &'static [(Anoma
 fn transactions_are_strictly_serialisable() {
     let cases: [Case; 13] = [
         ("one after the other", &[(2, 3, "a1 b?"), (4, 5, "a?1 b2"), (6, 7, "a?1 b?2")], &[]),
-        ("no answer, and seen", &[(2, 0, "a1 b2"), (4, 5, "a?1 b?2")], &[]),
-        ("no answer, and not seen", &[(2, 0, "a1 b2"), (4, 5, "a? b?")], &[]),
+        ("no reply, and seen", &[(2, 0, "a1 b2"), (4, 5, "a?1 b?2")], &[]),
+        ("no reply, and not seen", &[(2, 0, "a1 b2"), (4, 5, "a? b?")], &[]),
         (
             "two writers",
             &[(2, 90, "a1 b1"), (3, 90, "a2 b2"), (4, 90, "a?12 b?21")],
@@ -196,7 +196,7 @@ fn redelivery_requires_a_possible_node_timeout() {
     };
     assert!(holds(4_000_000, 5_000_000));
     assert!(!holds(1_000_000, 5_000_000), "too soon");
-    assert!(!holds(4_000_000, 1_000_000), "its server was heard of");
+    assert!(!holds(4_000_000, 1_000_000), "its server was reachable");
 
     let slow = |over| (3, pop(3, "c").1, Outcome::Answered(over, Reply::text("c")));
     check("it got another", vec![push(1, "abc"), slow(4_000_000), pop(5, "b"), pop(7, "a")], &[]);
@@ -213,7 +213,7 @@ fn key_may_outlive_its_ttl_during_an_outage() {
     let lend = Action::Lend { key: "k".into(), ttl_ms: 100 };
     let set = (1, lend, Outcome::Answered(2, Reply::text("OK")));
     let look = (3_000_000, Action::Look { key: "k".into() }, Outcome::Answered(4_000_000, Reply::text("k")));
-    check("asked in the middle of the pause", vec![set, look], &[]);
+    check("read in the middle of the pause", vec![set, look], &[]);
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn locks_and_keys_respect_their_ttl() {
     late.extend((0..40).map(|i| get(50 * ms * i + 1, 50 * ms * i + 2, "")));
     late.push(read(1900, true));
     check("there long after", late, &[(AnomalyKind::Late, &[0, 41])]);
-    check("there as long as nobody is answered", vec![set_with_ttl(1), read(1900, true)], &[]);
+    check("there as long as no client gets a reply", vec![set_with_ttl(1), read(1900, true)], &[]);
 }
 
 #[test]

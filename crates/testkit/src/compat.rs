@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn new_things_and_more_room_break_nothing() {
+    fn additions_and_wider_ranges_are_compatible() {
         for (old, new) in [
             ("", &[][..]),
             ("", &["set: option XX", "put: needs key", "put: option NX"]),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_thing_is_named_until_it_is_on_a_list() {
+    fn unlisted_subjects_are_reported() {
         let listed = LIST.lines().map(str::to_owned).collect();
         let now = ["set: option XX", "put: needs key", "put: option NX"].map(str::to_owned);
         assert_eq!(unlisted(&listed, &now), ["put"].into());
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_or_different_is_named() {
+    fn removed_and_changed_facts_are_reported() {
         for (old, new, said) in [
             (
                 "set: option NX",

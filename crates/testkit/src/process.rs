@@ -123,7 +123,7 @@ impl Cluster {
         let node = &self.nodes[i];
         assert!(node.child.is_none(), "node {} runs already", node.number);
         std::fs::create_dir_all(&node.data).expect("a data directory");
-        let log = self.dir.path().join(format!("node-{}.log", node.number));
+        let log = self.log_path(node.number);
         let log = File::options().create(true).append(true).open(log).expect("a log file");
         self.spawn_logging_to(i, log);
     }
@@ -206,8 +206,7 @@ impl Cluster {
 
     /// Returns whether a node's log contains `text`.
     pub fn has_logged(&self, i: usize, text: &str) -> bool {
-        let path = self.dir.path().join(format!("node-{}.log", self.nodes[i].number));
-        std::fs::read_to_string(path).unwrap_or_default().contains(text)
+        std::fs::read_to_string(self.log_path(self.nodes[i].number)).unwrap_or_default().contains(text)
     }
 
     /// Waits until a node's log contains `text`. Lines are written by a background thread, so they lag their events.
@@ -234,10 +233,8 @@ impl Cluster {
     pub fn stop(&mut self, i: usize) {
         let Some(mut child) = self.nodes[i].child.take() else { return };
         signal(&child, "-TERM");
-        let number = self.nodes[i].number;
-        until(&format!("node {number} ends when told to"), STARTUP_TIMEOUT, || {
-            child.try_wait().ok().flatten()
-        });
+        let what = format!("node {} exits after SIGTERM", self.nodes[i].number);
+        until(&what, STARTUP_TIMEOUT, || child.try_wait().ok().flatten());
     }
 
     /// Deletes a dead node's data directory.
@@ -283,18 +280,18 @@ impl Cluster {
     /// Waits until every running node is ready.
     pub fn wait_ready(&self) {
         for node in self.nodes.iter().filter(|node| node.child.is_some()) {
-            until(
-                &format!("node {} serves\n{}", node.number, self.log_tail(node.number)),
-                STARTUP_TIMEOUT,
-                || node.get("/readyz").ok(),
-            );
+            let what = format!("node {} serves\n{}", node.number, self.log_tail(node.number));
+            until(&what, STARTUP_TIMEOUT, || node.get("/readyz").ok());
         }
+    }
+
+    fn log_path(&self, number: u32) -> PathBuf {
+        self.dir.path().join(format!("node-{number}.log"))
     }
 
     /// Returns the end of a node's log, for failure messages.
     pub fn log_tail(&self, number: u32) -> String {
-        let path = self.dir.path().join(format!("node-{number}.log"));
-        let text = std::fs::read_to_string(path).unwrap_or_default();
+        let text = std::fs::read_to_string(self.log_path(number)).unwrap_or_default();
         let lines: Vec<_> = text.lines().rev().take(15).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }

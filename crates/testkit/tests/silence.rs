@@ -1,4 +1,4 @@
-//! Failover after the leader loses power: no connection is closed, and nothing sent to it is answered or refused.
+//! Failover after the leader loses power: no connection is closed, and nothing sent to it gets a reply or a reset.
 //! Clients of the other nodes must wait for one election and nothing else.
 //!
 //! Clock, network and disks are simulated, so a busy machine does not affect the measured pause. `QUORATE_SEEDS=20
@@ -42,14 +42,14 @@ const STACK_BYTES: usize = 64 << 20;
 
 /// The last reply and the longest gap between replies, by node and kind of request, in simulated time.
 #[derive(Debug, Default)]
-struct Answers {
+struct Replies {
     last: BTreeMap<(u32, &'static str), Duration>,
     longest: BTreeMap<(u32, &'static str), Duration>,
     errors: Vec<String>,
 }
 
-impl Answers {
-    fn answered(&mut self, node: u32, kind: &'static str) {
+impl Replies {
+    fn record(&mut self, node: u32, kind: &'static str) {
         let now = sim::now();
         if let Some(before) = self.last.insert((node, kind), now) {
             let longest = self.longest.entry((node, kind)).or_default();
@@ -59,50 +59,51 @@ impl Answers {
 }
 
 /// A client that repeats one request.
-async fn repeat_request(node: Node, number: u32, kind: &'static str, answers: Arc<Mutex<Answers>>) {
+async fn repeat_request(node: Node, number: u32, kind: &'static str, replies: Arc<Mutex<Replies>>) {
     let client = node.client();
     let request: &[&[u8]] = if kind == "write" { &[b"INCR", b"counter"] } else { &[b"GET", b"counter"] };
     loop {
         match client.execute(request).await {
-            Ok(_) => answers.lock().answered(number, kind),
-            Err(error) => answers.lock().errors.push(format!("{kind} on node {number}: {error}")),
+            Ok(_) => replies.lock().record(number, kind),
+            Err(error) => replies.lock().errors.push(format!("{kind} on node {number}: {error}")),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// A load balancer's health check, which must not notice the election.
-async fn check_readiness(node: Node, number: u32, answers: Arc<Mutex<Answers>>) {
+async fn check_readiness(node: Node, number: u32, replies: Arc<Mutex<Replies>>) {
     while node.readiness().is_ok() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    answers.lock().errors.push(format!("node {number} is not ready"));
+    replies.lock().errors.push(format!("node {number} is not ready"));
 }
 
-type Slot = Arc<Mutex<Option<Node>>>;
+type SharedNode = Arc<Mutex<Option<Node>>>;
 
-fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<Answers>>) -> Slot {
-    let slot = Slot::default();
+fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, replies: &Arc<Mutex<Replies>>) -> SharedNode {
+    let shared = SharedNode::default();
     let disk = SimDisk::new(seeds.draw());
     let pace = DiskLatency::new(seeds, DISK_LATENCY_MAX);
-    let (seeds, answers, host_slot) = (seeds.clone(), answers.clone(), slot.clone());
+    let (seeds, replies, host_shared) = (seeds.clone(), replies.clone(), shared.clone());
     sim.add(number, 0, move || {
-        let (disk, seeds, answers, slot) = (disk.clone(), seeds.clone(), answers.clone(), host_slot.clone());
+        let (disk, seeds, replies, shared) =
+            (disk.clone(), seeds.clone(), replies.clone(), host_shared.clone());
         async move {
             let clock = SkewedClock { error_ms: Arc::default(), drift_per_million: 0 };
             let components = world::components(&disk, clock, &seeds, pace, SimNet::default());
             let node = Node::start(world::options(number, NODES, Quotas::default()), components)
                 .await
                 .expect("it starts");
-            *slot.lock() = Some(node.clone());
+            *shared.lock() = Some(node.clone());
             node.serving().await.expect("it serves");
-            tokio::spawn(check_readiness(node.clone(), number, answers.clone()));
+            tokio::spawn(check_readiness(node.clone(), number, replies.clone()));
             for kind in ["write", "read"] {
-                tokio::spawn(repeat_request(node.clone(), number, kind, answers.clone()));
+                tokio::spawn(repeat_request(node.clone(), number, kind, replies.clone()));
             }
         }
     });
-    slot
+    shared
 }
 
 fn run_for(sim: &mut Sim, span: Duration) {
@@ -118,9 +119,9 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
     let seeds = Seeds::new(seed);
     let network = Network::new(seeds.draw(), Duration::from_millis(4), 1 << 16);
     let mut sim = Sim::new(Duration::from_millis(1), network);
-    let answers = Arc::<Mutex<Answers>>::default();
-    let nodes: BTreeMap<u32, Slot> =
-        (1..=NODES).map(|number| (number, add_host(&mut sim, number, &seeds, &answers))).collect();
+    let replies = Arc::<Mutex<Replies>>::default();
+    let nodes: BTreeMap<u32, SharedNode> =
+        (1..=NODES).map(|number| (number, add_host(&mut sim, number, &seeds, &replies))).collect();
     let node = |number: u32| nodes[&number].lock().clone();
     while !(1..=NODES).all(|n| node(n).is_some_and(|node| matches!(*node.phase().borrow(), Phase::Serving))) {
         assert!(sim::now() < FORMATION_TIMEOUT, "the cluster forms");
@@ -134,16 +135,16 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
     let leader = (1..=NODES).find(leads).expect("a cluster that serves has a leader");
     network::with(|network| network.set_power(leader, false));
     // Measure only from the failure on.
-    answers.lock().longest.clear();
+    replies.lock().longest.clear();
     run_for(&mut sim, world::options(1, NODES, Quotas::default()).election * 5);
     // Stop the nodes while their network still exists.
     (1..=NODES).for_each(|number| sim.kill(number));
-    let answers = answers.lock();
-    let errors: Vec<_> = answers.errors.iter().filter(|e| !e.contains(&format!("node {leader}"))).collect();
+    let replies = replies.lock();
+    let errors: Vec<_> = replies.errors.iter().filter(|e| !e.contains(&format!("node {leader}"))).collect();
     assert!(errors.is_empty(), "seed {seed}: clients of the other nodes see no error: {errors:?}");
     let end = sim::now();
-    let survivors = answers.longest.iter().filter(|((number, _), _)| *number != leader);
-    survivors.map(|(who, longest)| (*who, (*longest).max(end - answers.last[who]))).collect()
+    let survivors = replies.longest.iter().filter(|((number, _), _)| *number != leader);
+    survivors.map(|(who, longest)| (*who, (*longest).max(end - replies.last[who]))).collect()
 }
 
 #[test]

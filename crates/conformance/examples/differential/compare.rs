@@ -5,7 +5,7 @@ use quorate_conformance::random::{Reference, Request};
 use quorate_resp::Value;
 
 use crate::explained::RULES;
-use crate::sides::Answer;
+use crate::sides::RawReply;
 
 /// The result of a comparison.
 pub(crate) enum Verdict {
@@ -16,7 +16,7 @@ pub(crate) enum Verdict {
 }
 
 /// Compares the replies to a request.
-pub(crate) fn compare(reference: Reference, request: &Request, redis: &Answer, ours: &Answer) -> Verdict {
+pub(crate) fn compare(reference: Reference, request: &Request, redis: &RawReply, ours: &RawReply) -> Verdict {
     if redis.raw == ours.raw {
         return Verdict::Same;
     }
@@ -36,7 +36,7 @@ pub(crate) fn compare(reference: Reference, request: &Request, redis: &Answer, o
 }
 
 /// Returns whether equal values also use the same nulls. RESP2 has two; any other difference is a double's spelling.
-fn same_nulls(redis: &Answer, ours: &Answer) -> bool {
+fn same_nulls(redis: &RawReply, ours: &RawReply) -> bool {
     let nulls = |raw: &[u8], null: &[u8]| memchr::memmem::find_iter(raw, null).count();
     [&b"*-1\r\n"[..], b"$-1\r\n"].iter().all(|null| nulls(&redis.raw, null) == nulls(&ours.raw, null))
 }
@@ -139,11 +139,14 @@ pub(crate) fn close_times(redis: &Value, ours: &Value) -> bool {
     }
 }
 
-pub(crate) fn same_number(redis: &Value, ours: &Value) -> bool {
-    let number = |value: &Value| match value {
+fn number(value: &Value) -> Option<f64> {
+    match value {
         Value::Double(number) => Some(*number),
-        value => value.as_str()?.parse::<f64>().ok(),
-    };
+        value => value.as_str()?.parse().ok(),
+    }
+}
+
+pub(crate) fn same_number(redis: &Value, ours: &Value) -> bool {
     number(redis).is_some_and(|redis| number(ours) == Some(redis))
 }
 
@@ -161,14 +164,7 @@ pub(crate) fn same_distance(redis: &Value, ours: &Value) -> bool {
 
 /// Returns whether two coordinates are equal to far less than a millimetre.
 pub(crate) fn same_coordinate(redis: &Value, ours: &Value) -> bool {
-    let number = |value: &Value| match value {
-        Value::Double(number) => Some(*number),
-        value => value.as_str()?.parse::<f64>().ok(),
-    };
-    match (number(redis), number(ours)) {
-        (Some(redis), Some(ours)) => (redis - ours).abs() < 1e-15,
-        _ => false,
-    }
+    number(redis).zip(number(ours)).is_some_and(|(redis, ours)| (redis - ours).abs() < 1e-15)
 }
 
 pub(crate) fn same_scan(request: &Request, redis: &Value, ours: &Value) -> bool {
@@ -193,33 +189,18 @@ fn in_pairs(request: &Request, items: &Value) -> Value {
         .into_iter()
         .any(|word| request.iter().any(|arg| arg.eq_ignore_ascii_case(word)));
     let width = if has_pairs && !names_only { 2 } else { 1 };
-    let mut groups: Vec<Value> = items.chunks(width).map(|group| Value::Array(group.to_vec())).collect();
-    groups.sort_by_key(|group| match group {
-        Value::Array(parts) => format!("{:?}", parts.first()),
-        _ => String::new(),
-    });
-    Value::Array(groups)
+    let mut chunks: Vec<&[Value]> = items.chunks(width).collect();
+    chunks.sort_by_key(|chunk| format!("{:?}", chunk.first()));
+    Value::Array(chunks.into_iter().map(|chunk| Value::Array(chunk.to_vec())).collect())
 }
 
 /// Sorts the elements of an aggregate.
 pub(crate) fn sorted(value: &Value) -> Value {
-    let by_text = |items: &mut Vec<Value>| items.sort_by_key(|item| format!("{item:?}"));
-    match value {
-        Value::Array(items) => {
-            let mut items = items.clone();
-            by_text(&mut items);
-            Value::Array(items)
-        }
-        Value::Set(items) => {
-            let mut items = items.clone();
-            by_text(&mut items);
-            Value::Set(items)
-        }
-        Value::Map(pairs) => {
-            let mut pairs = pairs.clone();
-            pairs.sort_by_key(|pair| format!("{pair:?}"));
-            Value::Map(pairs)
-        }
-        other => other.clone(),
+    let mut value = value.clone();
+    match &mut value {
+        Value::Array(items) | Value::Set(items) => items.sort_by_key(|item| format!("{item:?}")),
+        Value::Map(pairs) => pairs.sort_by_key(|pair| format!("{pair:?}")),
+        _ => {}
     }
+    value
 }

@@ -166,8 +166,8 @@ fn effects(
 
 /// Sends requests a few at a time, because Redis counts its buffers against `maxmemory`.
 fn pipeline(server: &mut Connection, requests: Vec<Request>) -> Vec<Value> {
-    let answers = requests.chunks(PIPELINE_REQUESTS).flat_map(|some| server.run(&Vec::from_iter(some)));
-    answers.map(|answer| answer.value).collect()
+    let replies = requests.chunks(PIPELINE_REQUESTS).flat_map(|some| server.run(&Vec::from_iter(some)));
+    replies.map(|reply| reply.value).collect()
 }
 
 fn reset(server: &mut Connection, policy: &str) {
@@ -251,14 +251,8 @@ fn survivors(server: &mut Connection, before: &str, policy: &str) -> Vec<f64> {
     }
     let info = server.call(&["INFO", "memory"]).value;
     let used = info.as_str().and_then(|text| text.lines().find_map(|line| line.strip_prefix("used_memory:")));
-    server.call(&[
-        "CONFIG",
-        "SET",
-        "maxmemory-policy",
-        policy,
-        "maxmemory",
-        used.expect("the memory in use"),
-    ]);
+    let used = used.expect("the memory in use");
+    server.call(&["CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", used]);
     let set = |n| request(&[b"SET", &name(6, n), page.as_bytes(), b"EX", b"20000"]);
     pipeline(server, (0..NEW_KEYS).map(set).collect());
     let share = |class: usize| {

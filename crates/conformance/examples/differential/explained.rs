@@ -4,6 +4,7 @@ use quorate_commands::{Command, Group};
 use quorate_conformance::random::{Reference, Request};
 use quorate_resp::Value;
 
+use self::Scope::{Commands, Groups};
 use crate::compare::{
     alike, close_times, is_sloppy, is_zero, leaves_order_open, len, same_coordinate, same_distance,
     same_number, same_scan, same_shape, sorted, starts_with, without_activity, without_lag,
@@ -15,11 +16,16 @@ pub(crate) struct Rule {
     pub(crate) reason: &'static str,
     /// The servers that the rule applies to.
     with: &'static [Reference],
-    /// The rule applies to these commands, by full name, and to all commands in `groups`.
-    commands: &'static [&'static str],
-    groups: &'static [Group],
+    scope: Scope,
     /// Given the request, Redis' reply and Quorate's, returns true if they differ only in this way.
     pub(crate) same: fn(&Request, &Value, &Value) -> bool,
+}
+
+/// The commands that a rule applies to.
+enum Scope {
+    /// By full name.
+    Commands(&'static [&'static str]),
+    Groups(&'static [Group]),
 }
 
 const ALL: &[Reference] = &[Reference::Redis70, Reference::Redis82, Reference::Valkey91];
@@ -31,28 +37,25 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "the order within hashes, sets and the keyspace is unspecified",
         with: ALL,
-        commands: &["hgetall", "hkeys", "hvals", "keys", "sdiff", "sinter", "smembers", "sunion"],
-        groups: &[],
+        scope: Commands(&["hgetall", "hkeys", "hvals", "keys", "sdiff", "sinter", "smembers", "sunion"]),
         same: |_, redis, ours| sorted(redis) == sorted(ours),
     },
     Rule {
         reason: "cursors are server-specific; only a scan that completes in one reply is compared",
         with: ALL,
-        commands: &["scan", "hscan", "sscan", "zscan"],
-        groups: &[],
+        scope: Commands(&["scan", "hscan", "sscan", "zscan"]),
         same: same_scan,
     },
     Rule {
         reason: "a random choice; only its shape is compared, and a popped key is deleted right after",
         with: ALL,
-        commands: &["hrandfield", "randomkey", "spop", "srandmember", "zrandmember"],
-        groups: &[],
+        scope: Commands(&["hrandfield", "randomkey", "spop", "srandmember", "zrandmember"]),
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "the clocks of the two are read some milliseconds apart",
         with: ALL,
-        commands: &[
+        scope: Commands(&[
             "expiretime",
             "pexpiretime",
             "pttl",
@@ -61,22 +64,19 @@ pub(crate) const RULES: &[Rule] = &[
             "xpending",
             "xinfo|consumers",
             "xinfo|stream",
-        ],
-        groups: &[],
+        ]),
         same: |_, redis, ours| alike(redis, ours, &close_times),
     },
     Rule {
         reason: "since 7.2 consumers know when they were last active",
         with: BEFORE_7_2,
-        commands: &["xinfo|consumers", "xinfo|stream"],
-        groups: &[],
+        scope: Commands(&["xinfo|consumers", "xinfo|stream"]),
         same: |_, redis, ours| alike(redis, &without_activity(ours), &close_times),
     },
     Rule {
         reason: "since 7.2 the error names the command",
         with: BEFORE_7_2,
-        commands: &["xread", "xreadgroup"],
-        groups: &[],
+        scope: Commands(&["xread", "xreadgroup"]),
         same: |_, redis, ours| {
             starts_with(redis, "ERR Unbalanced XREAD") && starts_with(ours, "ERR Unbalanced 'xread")
         },
@@ -84,36 +84,31 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "since 7.2 a score has the fewest digits that read back as the same",
         with: BEFORE_7_2,
-        commands: &[],
-        groups: &[Group::SortedSet, Group::Geo],
+        scope: Groups(&[Group::SortedSet, Group::Geo]),
         same: |_, redis, ours| alike(redis, ours, &same_number),
     },
     Rule {
         reason: "the last digit of a distance is that of the C library's sine",
         with: ALL,
-        commands: &[],
-        groups: &[Group::Geo],
+        scope: Groups(&[Group::Geo]),
         same: |_, redis, ours| alike(redis, ours, &same_distance),
     },
     Rule {
         reason: "the version of the format differs, and with it the checksum; tests/dump moves values both ways",
         with: ALL,
-        commands: &["dump"],
-        groups: &[],
+        scope: Commands(&["dump"]),
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "since 7.2 a list is a listpack while it is small",
         with: BEFORE_7_2,
-        commands: &["object|encoding"],
-        groups: &[],
+        scope: Commands(&["object|encoding"]),
         same: |_, redis, ours| redis.as_str() == Some("quicklist") && ours.as_str() == Some("listpack"),
     },
     Rule {
         reason: "WITHSCORE came with 7.2",
         with: BEFORE_7_2,
-        commands: &["zrank", "zrevrank", "command|getkeys", "command|getkeysandflags"],
-        groups: &[],
+        scope: Commands(&["zrank", "zrevrank", "command|getkeys", "command|getkeysandflags"]),
         same: |request, redis, _| {
             let ranks = request.iter().any(|arg| arg == b"ZRANK" || arg == b"ZREVRANK");
             ranks
@@ -125,15 +120,13 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "since 7.2 it takes a command without arguments",
         with: BEFORE_7_2,
-        commands: &["command|getkeys", "command|getkeysandflags"],
-        groups: &[],
+        scope: Commands(&["command|getkeys", "command|getkeysandflags"]),
         same: |request, redis, _| request.len() == 3 && starts_with(redis, "ERR wrong number of arguments"),
     },
     Rule {
         reason: "since 7.2 the largest deleted id is checked before the existing entries",
         with: BEFORE_7_2,
-        commands: &["xsetid"],
-        groups: &[],
+        scope: Commands(&["xsetid"]),
         same: |_, redis, ours| {
             let smaller = "ERR The ID specified in XSETID is smaller than";
             starts_with(redis, smaller) && starts_with(ours, smaller)
@@ -142,8 +135,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "since 7.2 the options are checked before the key",
         with: BEFORE_7_2,
-        commands: &["bitcount", "bitpos"],
-        groups: &[],
+        scope: Commands(&["bitcount", "bitpos"]),
         same: |_, redis, ours| {
             let is_early = matches!(redis, Value::Integer(0 | -1)) || starts_with(redis, "WRONGTYPE");
             is_early && matches!(ours, Value::Error(_))
@@ -152,8 +144,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "since 7.2 the minimum integer, which cannot be negated, is rejected",
         with: BEFORE_7_2,
-        commands: &["lpos", "lrem"],
-        groups: &[],
+        scope: Commands(&["lpos", "lrem"]),
         same: |_, _, ours| {
             starts_with(ours, "ERR value is out of range, value must between -9223372036854775807")
         },
@@ -161,15 +152,13 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "members that compare equal, or that are not compared, have no order",
         with: ALL,
-        commands: &["sort", "sort_ro"],
-        groups: &[],
+        scope: Commands(&["sort", "sort_ro"]),
         same: |request, redis, ours| leaves_order_open(request) && sorted(redis) == sorted(ours),
     },
     Rule {
         reason: "LIMIT may select different members when their order is unspecified",
         with: ALL,
-        commands: &["sort", "sort_ro"],
-        groups: &[],
+        scope: Commands(&["sort", "sort_ro"]),
         same: |request, redis, ours| {
             leaves_order_open(request) && len(redis).is_some() && len(redis) == len(ours)
         },
@@ -177,22 +166,19 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "the node tracks key accesses, and a bare state has no node",
         with: ALL,
-        commands: &["object|idletime"],
-        groups: &[],
+        scope: Commands(&["object|idletime"]),
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "shared integers are server-specific",
         with: ALL,
-        commands: &["object|refcount"],
-        groups: &[],
+        scope: Commands(&["object|refcount"]),
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "Redis parses an invalid key count leniently",
         with: ALL,
-        commands: &["command|getkeys", "command|getkeysandflags"],
-        groups: &[],
+        scope: Commands(&["command|getkeys", "command|getkeysandflags"]),
         same: |request, _, ours| {
             starts_with(ours, "ERR Invalid arguments") && request.iter().any(|arg| is_sloppy(arg))
         },
@@ -200,15 +186,13 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "memory usage is server-specific",
         with: ALL,
-        commands: &["memory|usage"],
-        groups: &[],
+        scope: Commands(&["memory|usage"]),
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "newer servers refuse a cursor with a sign, and an empty one",
         with: NEWER,
-        commands: &["scan", "hscan", "sscan", "zscan"],
-        groups: &[],
+        scope: Commands(&["scan", "hscan", "sscan", "zscan"]),
         same: |request, redis, _| {
             let is_odd = |arg: &Vec<u8>| matches!(arg.first(), None | Some(b'-' | b'+'));
             starts_with(redis, "ERR invalid cursor") && request.iter().any(is_odd)
@@ -217,15 +201,13 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "newer servers write more digits of a small number",
         with: NEWER,
-        commands: &[],
-        groups: &[Group::Geo],
+        scope: Groups(&[Group::Geo]),
         same: |_, redis, ours| alike(redis, ours, &same_coordinate),
     },
     Rule {
         reason: "newer servers name one more id in the error",
         with: NEWER,
-        commands: &["xread"],
-        groups: &[],
+        scope: Commands(&["xread"]),
         same: |_, redis, ours| {
             starts_with(redis, "ERR Unbalanced 'xread'") && starts_with(ours, "ERR Unbalanced 'xread'")
         },
@@ -233,15 +215,13 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "newer servers correct a group's entries-read",
         with: NEWER,
-        commands: &["xinfo|groups", "xinfo|stream"],
-        groups: &[],
+        scope: Commands(&["xinfo|groups", "xinfo|stream"]),
         same: |_, redis, ours| alike(&without_lag(redis), &without_lag(ours), &close_times),
     },
     Rule {
-        reason: "since 7.4 a plus asks for the last entry",
+        reason: "since 7.4 a plus selects the last entry",
         with: BEFORE_7_2,
-        commands: &["xread", "xreadgroup"],
-        groups: &[],
+        scope: Commands(&["xread", "xreadgroup"]),
         same: |request, redis, _| {
             starts_with(redis, "ERR Invalid stream ID") && request.iter().any(|arg| arg == b"+")
         },
@@ -249,32 +229,28 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "a small sorted set does not keep the sign of a zero, and each server drops it at a different point",
         with: ALL,
-        commands: &[],
-        groups: &[Group::SortedSet],
+        scope: Groups(&[Group::SortedSet]),
         same: |_, redis, ours| alike(redis, ours, &|redis, ours| same_number(redis, ours) && is_zero(ours)),
     },
     Rule {
         reason: "Valkey finds no last entry where a later id was set",
         with: VALKEY,
-        commands: &["xread"],
-        groups: &[],
+        scope: Commands(&["xread"]),
         same: |request, redis, ours| {
-            let asks = request.iter().any(|arg| arg == b"+");
-            asks && !matches!(redis, Value::Error(_)) && !matches!(ours, Value::Error(_))
+            let wants_last = request.iter().any(|arg| arg == b"+");
+            wants_last && !matches!(redis, Value::Error(_)) && !matches!(ours, Value::Error(_))
         },
     },
     Rule {
         reason: "Valkey converts the encoding for elements that it ends up not adding",
         with: VALKEY,
-        commands: &["object|encoding"],
-        groups: &[],
+        scope: Commands(&["object|encoding"]),
         same: |_, redis, ours| redis.as_str() == Some("skiplist") && ours.as_str() == Some("listpack"),
     },
     Rule {
         reason: "the search order within a polygon is server-specific",
         with: VALKEY,
-        commands: &["geosearch"],
-        groups: &[],
+        scope: Commands(&["geosearch"]),
         same: |request, redis, ours| {
             let is_polygon = request.iter().any(|arg| arg.eq_ignore_ascii_case(b"bypolygon"));
             is_polygon && sorted(redis) == sorted(ours)
@@ -283,22 +259,19 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "a restored list stays as it was packed until it grows or shrinks enough",
         with: NEWER,
-        commands: &["object|encoding"],
-        groups: &[],
+        scope: Commands(&["object|encoding"]),
         same: |_, redis, ours| redis.as_str() == Some("quicklist") && ours.as_str() == Some("listpack"),
     },
     Rule {
         reason: "newer servers refuse a count for which they have no memory, and Quorate needs none",
         with: NEWER,
-        commands: &["xautoclaim"],
-        groups: &[],
+        scope: Commands(&["xautoclaim"]),
         same: |_, redis, _| starts_with(redis, "ERR Insufficient memory"),
     },
     Rule {
         reason: "Valkey does not parse an empty string as zero",
         with: VALKEY,
-        commands: &["sort", "sort_ro"],
-        groups: &[],
+        scope: Commands(&["sort", "sort_ro"]),
         same: |_, redis, ours| {
             starts_with(redis, "ERR One or more scores can't be converted")
                 && !matches!(ours, Value::Error(_))
@@ -307,8 +280,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "Valkey checks the unit before the end",
         with: VALKEY,
-        commands: &["bitcount"],
-        groups: &[],
+        scope: Commands(&["bitcount"]),
         same: |request, redis, ours| {
             request.len() == 5
                 && starts_with(redis, "ERR syntax error")
@@ -318,22 +290,19 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "Valkey takes a start without an end, and so does Quorate",
         with: &[Reference::Redis70, Reference::Redis82],
-        commands: &["bitcount"],
-        groups: &[],
+        scope: Commands(&["bitcount"]),
         same: |request, redis, _| request.len() == 3 && starts_with(redis, "ERR syntax error"),
     },
     Rule {
         reason: "newer servers flag the destination as overwritten",
         with: NEWER,
-        commands: &["command|getkeysandflags"],
-        groups: &[],
+        scope: Commands(&["command|getkeysandflags"]),
         same: |request, _, _| request[2].eq_ignore_ascii_case(b"sinterstore"),
     },
     Rule {
         reason: "Valkey names the member that is missing",
         with: VALKEY,
-        commands: &[],
-        groups: &[Group::Geo],
+        scope: Groups(&[Group::Geo]),
         same: |_, redis, ours| {
             starts_with(redis, "ERR member ")
                 && starts_with(ours, "ERR could not decode requested zset member")
@@ -342,8 +311,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "Valkey checks the options before the key",
         with: VALKEY,
-        commands: &["getex"],
-        groups: &[],
+        scope: Commands(&["getex"]),
         same: |_, redis, ours| {
             matches!(redis, Value::Error(_))
                 && (matches!(ours, Value::Null) || starts_with(ours, "WRONGTYPE"))
@@ -352,8 +320,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "Valkey counts a negative offset from the end",
         with: VALKEY,
-        commands: &["zrange", "zrangebyscore", "zrangebylex", "zrevrangebyscore", "zrevrangebylex"],
-        groups: &[],
+        scope: Commands(&["zrange", "zrangebyscore", "zrangebylex", "zrevrangebyscore", "zrevrangebylex"]),
         same: |request, _, ours| {
             let offset = request.windows(2).find(|pair| pair[0].eq_ignore_ascii_case(b"limit"));
             offset.is_some_and(|pair| pair[1].starts_with(b"-")) && len(ours) == Some(0)
@@ -362,22 +329,19 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         reason: "Valkey does not flag a conditional SET as reading the value",
         with: VALKEY,
-        commands: &["command|getkeysandflags"],
-        groups: &[],
+        scope: Commands(&["command|getkeysandflags"]),
         same: |request, _, _| request[2].eq_ignore_ascii_case(b"set"),
     },
     Rule {
         reason: "Valkey rejects an unknown type name",
         with: VALKEY,
-        commands: &["scan"],
-        groups: &[],
+        scope: Commands(&["scan"]),
         same: |_, redis, _| starts_with(redis, "ERR unknown type name"),
     },
     Rule {
         reason: "Valkey embeds longer strings",
         with: VALKEY,
-        commands: &["object|encoding"],
-        groups: &[],
+        scope: Commands(&["object|encoding"]),
         same: |_, redis, ours| redis.as_str() == Some("embstr") && ours.as_str() == Some("raw"),
     },
 ];
@@ -385,7 +349,10 @@ pub(crate) const RULES: &[Rule] = &[
 impl Rule {
     /// Returns whether the rule applies to a command and a server.
     pub(crate) fn applies_to(&self, command: &Command, reference: Reference) -> bool {
-        self.with.contains(&reference)
-            && (self.groups.contains(&command.group) || self.commands.contains(&command.full_name().as_str()))
+        let is_in_scope = match self.scope {
+            Commands(names) => names.contains(&command.full_name().as_str()),
+            Groups(groups) => groups.contains(&command.group),
+        };
+        is_in_scope && self.with.contains(&reference)
     }
 }

@@ -24,13 +24,8 @@ pub(crate) fn state() -> Step {
         step.extend([words(db), words("DBSIZE"), words("KEYS *")]);
         for key in FAMILIES.iter().copied().flatten() {
             for inspection in INSPECTIONS {
-                let mut request = words(inspection);
-                for arg in &mut request {
-                    if arg == b"k" {
-                        *arg = key.to_vec();
-                    }
-                }
-                step.push(request);
+                let with_key = |arg: Vec<u8>| if arg == b"k" { key.to_vec() } else { arg };
+                step.push(words(inspection).into_iter().map(with_key).collect());
             }
         }
     }

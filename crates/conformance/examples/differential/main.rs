@@ -35,7 +35,7 @@ use quorate_conformance::random::{Generator, Known, Reference, Request, Step, se
 use quorate_resp::{Protocol, Value};
 
 use crate::compare::{Verdict, compare};
-use crate::sides::{Answer, Bare, Remote, Side};
+use crate::sides::{Bare, RawReply, Remote, Side};
 
 /// Steps of a round.
 const ROUND_STEPS: usize = 600;
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
         generator.names().map(|name| (successes.get(&name).copied().unwrap_or(0), name)).collect();
     rare.sort();
     let rare: Vec<_> = rare.iter().take(8).map(|(times, name)| format!("{name} {times}")).collect();
-    println!("         least often answered without an error: {}", rare.join(", "));
+    println!("         fewest successful replies: {}", rare.join(", "));
     println!(
         "differential: {requests} commands, {differences} differences with {} (seed {}, {} s)",
         pair.reference.name(),
@@ -97,6 +97,7 @@ fn main() -> ExitCode {
     if differences == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+#[derive(Default)]
 struct Options {
     redis: String,
     node: Option<String>,
@@ -110,16 +111,7 @@ struct Options {
 
 impl Options {
     fn parse() -> Options {
-        let mut options = Options {
-            redis: String::new(),
-            node: None,
-            seed: 1,
-            round: None,
-            commands: 50_000,
-            differences: 5,
-            only: String::new(),
-            compares_eviction: false,
-        };
+        let mut options = Options { seed: 1, commands: 50_000, differences: 5, ..Options::default() };
         let mut words = std::env::args().skip(1);
         while let Some(name) = words.next() {
             let value = words.next().unwrap_or_else(|| panic!("{name} needs a value"));
@@ -153,6 +145,7 @@ struct Pair {
 }
 
 /// The result of a round.
+#[derive(Default)]
 struct Outcome {
     requests: usize,
     explained: BTreeMap<&'static str, usize>,
@@ -193,8 +186,7 @@ impl Pair {
 
     /// Runs steps on empty servers, up to the first difference.
     fn run(&mut self, round: u64, steps: &[Step]) -> Outcome {
-        let mut outcome =
-            Outcome { requests: 0, explained: BTreeMap::new(), successes: BTreeMap::new(), difference: None };
+        let mut outcome = Outcome::default();
         self.reset(round);
         let requests: Vec<(usize, &Request)> = steps
             .iter()
@@ -240,13 +232,16 @@ impl Pair {
         (redis != ours).then_some((redis, ours))
     }
 
-    fn call_both<'a>(&mut self, chunk: &[(usize, &'a Request)]) -> Vec<(usize, &'a Request, Answer, Answer)> {
+    fn call_both<'a>(
+        &mut self,
+        chunk: &[(usize, &'a Request)],
+    ) -> Vec<(usize, &'a Request, RawReply, RawReply)> {
         let requests: Vec<&Request> = chunk.iter().map(|(_, request)| *request).collect();
         self.ours.set_time(self.redis.time());
         let redis = self.redis.run(&requests);
         let ours = self.ours.run(&requests);
-        let answers = redis.into_iter().zip(ours);
-        chunk.iter().zip(answers).map(|((i, request), (redis, ours))| (*i, *request, redis, ours)).collect()
+        let replies = redis.into_iter().zip(ours);
+        chunk.iter().zip(replies).map(|((i, request), (redis, ours))| (*i, *request, redis, ours)).collect()
     }
 
     /// Shrinks `steps` by dropping halves, quarters and so on. Returns `None` if the difference does not reproduce.
@@ -311,7 +306,7 @@ fn line(request: &Request) -> String {
     request.iter().map(|arg| quote(arg)).collect::<Vec<_>>().join(" ")
 }
 
-fn describe(request: &Request, redis: &Answer, ours: &Answer) -> String {
+fn describe(request: &Request, redis: &RawReply, ours: &RawReply) -> String {
     let (mut redis_text, mut our_text) = (render(&redis.value, false), render(&ours.value, false));
     if redis_text == our_text {
         (redis_text, our_text) = (quote(&redis.raw), quote(&ours.raw));

@@ -12,16 +12,16 @@ use quorate_conformance::random::{Reference, Request};
 use quorate_resp::{Protocol, Value};
 
 /// A reply, raw and decoded.
-pub(crate) struct Answer {
+pub(crate) struct RawReply {
     pub(crate) raw: Vec<u8>,
     pub(crate) value: Value,
 }
 
-impl Answer {
-    fn new(raw: &[u8]) -> Answer {
+impl RawReply {
+    fn new(raw: &[u8]) -> RawReply {
         let value =
             Value::decode(&mut BytesMut::from(raw)).expect("a well-formed reply").expect("a whole reply");
-        Answer { raw: raw.to_vec(), value }
+        RawReply { raw: raw.to_vec(), value }
     }
 }
 
@@ -32,7 +32,7 @@ pub(crate) trait Side {
     /// Sets the time, if the server has no clock of its own.
     fn set_time(&mut self, millis: i64);
     /// Runs the requests in order.
-    fn run(&mut self, requests: &[&Request]) -> Vec<Answer>;
+    fn run(&mut self, requests: &[&Request]) -> Vec<RawReply>;
     /// Returns the keyspace events since the last call, or `None` if the server cannot subscribe. Expiry events are
     /// omitted, because their timing varies.
     fn events(&mut self) -> Option<Vec<String>>;
@@ -62,23 +62,23 @@ impl Side for Bare {
         self.local.advance((millis - before).max(0));
     }
 
-    fn run(&mut self, requests: &[&Request]) -> Vec<Answer> {
-        let answers = requests.iter().map(|request| match request.as_slice() {
+    fn run(&mut self, requests: &[&Request]) -> Vec<RawReply> {
+        let replies = requests.iter().map(|request| match request.as_slice() {
             [name, db] if name == b"SELECT" => {
                 self.local.select(i64::from(db == b"1"));
-                Answer::new(b"+OK\r\n")
+                RawReply::new(b"+OK\r\n")
             }
             request => {
                 // Report a panic as a reply that Redis never gives, so that the run continues.
-                let answer = catch_unwind(AssertUnwindSafe(|| self.local.execute(request)));
-                let (reply, events) = answer.unwrap_or_else(|_| (b"-PANIC\r\n".to_vec(), Vec::new()));
+                let reply = catch_unwind(AssertUnwindSafe(|| self.local.execute(request)));
+                let (reply, events) = reply.unwrap_or_else(|_| (b"-PANIC\r\n".to_vec(), Vec::new()));
                 self.events.extend(
                     events.iter().map(|event| event_line(&event.db.to_string(), event.name, &event.key)),
                 );
-                Answer::new(&reply)
+                RawReply::new(&reply)
             }
         });
-        answers.collect()
+        replies.collect()
     }
 
     fn events(&mut self) -> Option<Vec<String>> {
@@ -113,8 +113,8 @@ impl Remote {
 
     /// Returns the server's time in milliseconds.
     pub(crate) fn time(&mut self) -> i64 {
-        let answer = self.requests.call(&["TIME"]);
-        let Value::Array(parts) = answer.value else { panic!("seconds and microseconds") };
+        let reply = self.requests.call(&["TIME"]);
+        let Value::Array(parts) = reply.value else { panic!("seconds and microseconds") };
         let number =
             |i: usize| -> i64 { parts[i].as_str().and_then(|text| text.parse().ok()).expect("a number") };
         number(0) * 1000 + number(1) / 1000
@@ -131,13 +131,13 @@ impl Side for Remote {
         call(&["FLUSHALL"]);
         call(&["HELLO", if matches!(protocol, Protocol::Resp2) { "2" } else { "3" }]);
         call(&["SELECT", "0"]);
-        let answer = call(&[&["CONFIG", "SET"], settings.as_slice()].concat());
-        assert_eq!(answer.value.as_str(), Some("OK"), "the settings of the round");
+        let reply = call(&[&["CONFIG", "SET"], settings.as_slice()].concat());
+        assert_eq!(reply.value.as_str(), Some("OK"), "the settings of the round");
     }
 
     fn set_time(&mut self, _: i64) {}
 
-    fn run(&mut self, requests: &[&Request]) -> Vec<Answer> {
+    fn run(&mut self, requests: &[&Request]) -> Vec<RawReply> {
         self.requests.run(requests)
     }
 
@@ -165,12 +165,12 @@ impl Connection {
         Connection(opened.unwrap_or_else(|error| panic!("{address}: {error}")))
     }
 
-    pub(crate) fn call(&mut self, words: &[&str]) -> Answer {
+    pub(crate) fn call(&mut self, words: &[&str]) -> RawReply {
         let request = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         self.run(&[&request]).remove(0)
     }
 
-    pub(crate) fn run(&mut self, requests: &[&Request]) -> Vec<Answer> {
+    pub(crate) fn run(&mut self, requests: &[&Request]) -> Vec<RawReply> {
         self.send(requests);
         requests.iter().map(|_| self.receive()).collect()
     }
@@ -180,10 +180,10 @@ impl Connection {
         self.0.flush().expect("an open connection");
     }
 
-    fn receive(&mut self) -> Answer {
+    fn receive(&mut self) -> RawReply {
         loop {
             if let Some(frame) = self.0.codec().next_frame().expect("a well-formed reply") {
-                return Answer::new(frame.0);
+                return RawReply::new(frame.0);
             }
             self.0.fill().expect("a reply within a minute");
         }

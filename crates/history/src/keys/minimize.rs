@@ -23,11 +23,11 @@ pub(super) fn minimize(entries: Vec<Entry<'_>>, stuck: &Stuck) -> Vec<usize> {
         .collect();
     let mut steps = STEPS_MAX;
     // Remove reads first: a write is more informative than a read of its value.
-    remove_unnecessary(&mut kept, &mut steps, |entry| entry.ask.is_read());
+    remove_unnecessary(&mut kept, &mut steps, |entry| entry.op.is_read());
     remove_unnecessary(&mut kept, &mut steps, |_| true);
     kept.retain(|entry| entry.reply.is_some());
     let seen: Vec<&str> = kept.iter().filter_map(|entry| entry.reply.and_then(Reply::as_text)).collect();
-    let wrote = |entry: &&Entry<'_>| match entry.ask {
+    let wrote = |entry: &&Entry<'_>| match entry.op {
         KeyOp::Set(value) | KeyOp::Swap(value) | KeyOp::Compare(_, value) => seen.contains(&value.as_str()),
         _ => false,
     };
@@ -75,7 +75,7 @@ fn remove_unnecessary<'a>(kept: &mut Vec<Entry<'a>>, steps: &mut u64, which: imp
 
 /// A read without a reply constrains nothing.
 fn is_informative(entry: &Entry<'_>) -> bool {
-    entry.reply.is_some() || !entry.ask.is_read()
+    entry.reply.is_some() || !entry.op.is_read()
 }
 
 fn unknown(entry: Entry<'_>) -> Entry<'_> {

@@ -22,11 +22,11 @@ const STEPS_MIN: u64 = 1_000_000;
 pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     let mut keys: BTreeMap<&str, Vec<Entry<'_>>> = BTreeMap::new();
     for (index, operation) in operations.iter().enumerate() {
-        let Action::Key { key, ask } = &operation.action else { continue };
+        let Action::Key { key, op } = &operation.action else { continue };
         let reply = operation.reply();
-        if !operation.is_rejected() && (reply.is_some() || !ask.is_read()) {
+        if !operation.is_rejected() && (reply.is_some() || !op.is_read()) {
             let entry =
-                Entry { index, ask, reply, called: operation.called, completed: operation.completed() };
+                Entry { index, op, reply, called: operation.called, completed: operation.completed() };
             keys.entry(key).or_default().push(entry);
         }
     }
@@ -78,6 +78,6 @@ fn reply_matches(reply: Option<&Reply>, expected: impl FnOnce() -> Reply) -> boo
 }
 
 /// Returns the value after an operation, or `None` if the model would not give the observed reply.
-fn step(value: &Value, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
-    value.after(ask, reply)
+fn step(value: &Value, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+    value.after(op, reply)
 }

@@ -20,30 +20,30 @@ pub(super) enum Value {
 impl Value {
     /// Returns the value after an operation, or `None` if it would not give the observed reply. An operation on the
     /// wrong type never matches: histories contain none.
-    pub(super) fn after(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
-        match ask {
+    pub(super) fn after(&self, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+        match op {
             KeyOp::Get
             | KeyOp::Set(_)
             | KeyOp::Swap(_)
             | KeyOp::Compare(..)
             | KeyOp::Increment(_)
             | KeyOp::Append(_)
-            | KeyOp::Delete => self.text(ask, reply),
-            KeyOp::Join(_) | KeyOp::Leave(_) | KeyOp::Members => self.set(ask, reply),
+            | KeyOp::Delete => self.text(op, reply),
+            KeyOp::Join(_) | KeyOp::Leave(_) | KeyOp::Members => self.set(op, reply),
             KeyOp::PutField(..) | KeyOp::DropField(_) | KeyOp::IncrementField(..) | KeyOp::Fields => {
-                self.hash(ask, reply)
+                self.hash(op, reply)
             }
             KeyOp::Score(..) | KeyOp::Raise(..) | KeyOp::Unscore(_) | KeyOp::PopLowest | KeyOp::Ranking => {
-                self.scores(ask, reply)
+                self.scores(op, reply)
             }
         }
     }
 
-    fn text(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
-        if let KeyOp::Set(value) = ask {
+    fn text(&self, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+        if let KeyOp::Set(value) = op {
             return reply_matches(reply, || Reply::text("OK")).then(|| Self::Text(value.clone()));
         }
-        if *ask == KeyOp::Delete {
+        if *op == KeyOp::Delete {
             return reply_matches(reply, || (*self != Self::None).into()).then_some(Self::None);
         }
         let now = match self {
@@ -52,7 +52,7 @@ impl Value {
             _ => return None,
         };
         let seen = || now.map_or(Reply::Nil, Reply::text);
-        match ask {
+        match op {
             KeyOp::Get => reply_matches(reply, seen).then(|| self.clone()),
             KeyOp::Swap(value) => reply_matches(reply, seen).then(|| Self::Text(value.clone())),
             KeyOp::Compare(old, new) => {
@@ -72,14 +72,14 @@ impl Value {
         }
     }
 
-    fn set(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+    fn set(&self, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         let empty = BTreeSet::new();
         let now = match self {
             Self::None => &empty,
             Self::Set(members) => members,
             _ => return None,
         };
-        let changes = match ask {
+        let changes = match op {
             KeyOp::Join(member) => !now.contains(member),
             KeyOp::Leave(member) => now.contains(member),
             _ => {
@@ -91,7 +91,7 @@ impl Value {
             return None;
         }
         let mut after = now.clone();
-        match ask {
+        match op {
             KeyOp::Join(member) => after.insert(member.clone()),
             KeyOp::Leave(member) => after.remove(member),
             _ => false,
@@ -99,7 +99,7 @@ impl Value {
         Some(if after.is_empty() { Self::None } else { Self::Set(after) })
     }
 
-    fn hash(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+    fn hash(&self, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         let empty = BTreeMap::new();
         let now = match self {
             Self::None => &empty,
@@ -107,7 +107,7 @@ impl Value {
             _ => return None,
         };
         let mut after = now.clone();
-        let expected = match ask {
+        let expected = match op {
             KeyOp::PutField(field, value) => after.insert(field.clone(), value.clone()).is_none().into(),
             KeyOp::DropField(field) => after.remove(field).is_some().into(),
             KeyOp::IncrementField(field, by) => {
@@ -125,7 +125,7 @@ impl Value {
         reply_matches(reply, || expected).then(after)
     }
 
-    fn scores(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+    fn scores(&self, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         let empty = BTreeMap::new();
         let now = match self {
             Self::None => &empty,
@@ -140,7 +140,7 @@ impl Value {
             Reply::List(ranked.into_iter().take(count).flat_map(both).collect())
         };
         let mut after = now.clone();
-        let expected = match ask {
+        let expected = match op {
             KeyOp::Score(member, score) => after.insert(member.clone(), *score).is_none().into(),
             KeyOp::Unscore(member) => after.remove(member).is_some().into(),
             KeyOp::Raise(member, by) => {

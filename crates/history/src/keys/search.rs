@@ -23,7 +23,7 @@ const OPEN_MAX: usize = 64;
 pub(super) struct Entry<'a> {
     /// The operation's index in the history.
     pub(super) index: usize,
-    pub(super) ask: &'a KeyOp,
+    pub(super) op: &'a KeyOp,
     /// `None` if its outcome is unknown.
     pub(super) reply: Option<&'a Reply>,
     pub(super) called: u64,
@@ -106,12 +106,9 @@ struct Search<'a> {
 
 /// Searches for a linearization of `entries`, which are sorted by call time. Subtracts the steps taken from `steps`.
 pub(super) fn search(entries: &[Entry<'_>], steps: &mut u64) -> Outcome {
-    let asks = merge_unobserved(entries);
-    let entries: Vec<Entry<'_>> = entries
-        .iter()
-        .zip(&asks)
-        .map(|(entry, ask)| Entry { ask: ask.unwrap_or(entry.ask), ..*entry })
-        .collect();
+    let ops = merge_unobserved(entries);
+    let entries: Vec<Entry<'_>> =
+        entries.iter().zip(&ops).map(|(entry, op)| Entry { op: op.unwrap_or(entry.op), ..*entry }).collect();
     let mut search = Search {
         entries: &entries,
         open: [None; OPEN_MAX],
@@ -130,7 +127,7 @@ fn merge_unobserved<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a KeyOp>> {
     let none = vec![None; entries.len()];
     let mut seen = std::collections::HashSet::new();
     for entry in entries {
-        match entry.ask {
+        match entry.op {
             KeyOp::Get | KeyOp::Set(_) | KeyOp::Delete | KeyOp::Swap(_) => {}
             KeyOp::Compare(old, new) => seen.extend(old.iter().chain([new]).map(String::as_str)),
             _ => return none,
@@ -138,9 +135,9 @@ fn merge_unobserved<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a KeyOp>> {
         seen.extend(entry.reply.and_then(Reply::as_text));
     }
     let mut first = None;
-    let unseen = |entry: &Entry<'a>| match entry.ask {
+    let unseen = |entry: &Entry<'a>| match entry.op {
         KeyOp::Set(value) if entry.reply.is_none() && !seen.contains(value.as_str()) => {
-            Some(*first.get_or_insert(entry.ask))
+            Some(*first.get_or_insert(entry.op))
         }
         _ => None,
     };
@@ -180,15 +177,15 @@ impl<'a> Search<'a> {
     fn call(&mut self, at: usize) -> bool {
         let entry = self.entries[at];
         if entry.reply.is_none() {
-            match self.unanswered.iter_mut().find(|(ask, _)| *ask == entry.ask) {
+            match self.unanswered.iter_mut().find(|(op, _)| *op == entry.op) {
                 Some((_, count)) => *count = count.saturating_add(1),
-                None => self.unanswered.push((entry.ask, 1)),
+                None => self.unanswered.push((entry.op, 1)),
             }
             return true;
         }
         let Some(slot) = self.open.iter().position(Option::is_none) else { return false };
         self.open[slot] = Some(at);
-        if !entry.ask.changed_nothing(entry.reply) {
+        if !entry.op.changed_nothing(entry.reply) {
             return true;
         }
         self.no_ops |= 1 << slot;
@@ -223,7 +220,7 @@ impl<'a> Search<'a> {
                 };
                 *self.steps = self.steps.checked_sub(1)?;
                 let entry = self.entries[at];
-                if let Some(value) = step(&case.value, entry.ask, entry.reply) {
+                if let Some(value) = step(&case.value, entry.op, entry.reply) {
                     let case =
                         self.linearize_no_ops(Case { value, linearized: case.linearized | 1 << other });
                     if visited.insert(&case, &used, self.steps) {
@@ -231,13 +228,13 @@ impl<'a> Search<'a> {
                     }
                 }
             }
-            for (kind, (ask, count)) in self.unanswered.iter().enumerate() {
+            for (kind, (op, count)) in self.unanswered.iter().enumerate() {
                 let taken = used.get(kind).copied().unwrap_or_default();
                 if taken == *count {
                     continue;
                 }
                 *self.steps = self.steps.checked_sub(1)?;
-                let Some(value) = step(&case.value, ask, None).filter(|value| *value != case.value) else {
+                let Some(value) = step(&case.value, op, None).filter(|value| *value != case.value) else {
                     continue;
                 };
                 let mut used = used.clone();
@@ -259,7 +256,7 @@ impl<'a> Search<'a> {
             let slot = left.trailing_zeros() as usize;
             left &= left - 1;
             let entry = self.open[slot].map(|at| self.entries[at]);
-            if entry.is_some_and(|entry| step(&case.value, entry.ask, entry.reply).is_some()) {
+            if entry.is_some_and(|entry| step(&case.value, entry.op, entry.reply).is_some()) {
                 case.linearized |= 1 << slot;
             }
         }

@@ -101,14 +101,14 @@ impl Run {
 
     /// Applies the effects that are scheduled before `until`.
     fn take_effect(&mut self, until: u64) {
-        while let Some(Reverse((time, at, is_heard))) =
+        while let Some(Reverse((time, at, is_answered))) =
             self.effects.peek().copied().filter(|next| next.0.0 < until)
         {
             self.effects.pop();
             let operation = &mut self.history.operations[at];
-            let reply = self.store.apply(time, &operation.action, is_heard);
-            if let Outcome::Answered(_, heard) = &mut operation.outcome {
-                *heard = reply;
+            let reply = self.store.apply(time, &operation.action, is_answered);
+            if let Outcome::Answered(_, recorded) = &mut operation.outcome {
+                *recorded = reply;
             }
         }
     }
@@ -179,7 +179,7 @@ impl Run {
     fn key(&mut self, generation: u64, value: String) -> Action {
         let some = format!("m{}", self.rng.random_range(0..4));
         let by = self.rng.random_range(1..5);
-        let (kind, ask) = match self.rng.random_range(0..22) {
+        let (kind, op) = match self.rng.random_range(0..22) {
             0..=2 => ("text", KeyOp::Get),
             3 | 4 => ("text", KeyOp::Set(value)),
             5 => ("text", KeyOp::Swap(value)),
@@ -199,7 +199,7 @@ impl Run {
             20 => ("scores", KeyOp::PopLowest),
             _ => ("scores", KeyOp::Ranking),
         };
-        Action::Key { key: format!("{kind}{generation}"), ask }
+        Action::Key { key: format!("{kind}{generation}"), op }
     }
 
     /// Reads everything back, as the real workload does at its end.

@@ -94,7 +94,7 @@ impl Store {
 
     pub(crate) fn apply(&mut self, now: u64, action: &Action, is_answered: bool) -> Reply {
         match action {
-            Action::Key { key, ask } => self.key(key, ask, is_answered),
+            Action::Key { key, op } => self.key(key, op, is_answered),
             Action::Transaction(steps) => self.transaction(steps),
             Action::Push { queue, elements } => {
                 // Losing an unacknowledged push would not be an anomaly.
@@ -227,7 +227,7 @@ impl Store {
         }
     }
 
-    fn key(&mut self, key: &str, ask: &KeyOp, is_answered: bool) -> Reply {
+    fn key(&mut self, key: &str, op: &KeyOp, is_answered: bool) -> Reply {
         let [stale, lost, twice] = [Bug::StaleRead, Bug::LostWrite, Bug::IncrementTwice]
             .map(|fault| is_answered && self.triggers(fault));
         let now = self.texts.get(key).cloned();
@@ -240,7 +240,7 @@ impl Store {
         };
         let members = self.sets.entry(key.to_owned()).or_default();
         let fields = self.hashes.entry(key.to_owned()).or_default();
-        match ask {
+        match op {
             KeyOp::Get if stale => now.map_or(Reply::Nil, |(_, before)| Reply::text(before)),
             KeyOp::Get => seen,
             KeyOp::Set(value) => {
@@ -286,7 +286,7 @@ impl Store {
             KeyOp::IncrementField(name, by) | KeyOp::Raise(name, by) => {
                 let sum = fields.entry(name.clone()).or_default();
                 *sum += by;
-                match ask {
+                match op {
                     KeyOp::Raise(..) => Reply::text(sum.to_string()),
                     _ => Reply::Integer(*sum),
                 }
@@ -303,7 +303,7 @@ impl Store {
             KeyOp::PopLowest | KeyOp::Ranking => {
                 let mut ranked: Vec<_> = fields.iter().map(|(name, score)| (*score, name.clone())).collect();
                 ranked.sort();
-                if *ask == KeyOp::PopLowest {
+                if *op == KeyOp::PopLowest {
                     ranked.truncate(1);
                     fields.retain(|name, _| ranked.iter().all(|(_, lowest)| lowest != name));
                 }

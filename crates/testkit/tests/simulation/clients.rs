@@ -66,8 +66,8 @@ pub(crate) struct Clients {
     pub(crate) next_connection: AtomicU32,
     /// The nodes to start probing.
     pub(crate) to_probe: Mutex<Vec<u32>>,
-    /// The number of nodes that have answered their probe.
-    pub(crate) answering: AtomicU32,
+    /// The number of nodes that have served their probe.
+    pub(crate) serving: AtomicU32,
     /// The first wrong belief of a client about its connection.
     pub(crate) misled: Mutex<Option<String>>,
     /// Ends the workload.
@@ -84,7 +84,7 @@ impl Clients {
     /// Waits between two requests of a client.
     pub(crate) async fn pause(&self, busy_max: u64) {
         if !self.is_busy.load(Ordering::Relaxed) && !self.should_stop.load(Ordering::Relaxed) {
-            let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.wake.notified()).await;
+            let _ = timeout(between(&self.seeds, 0, PAUSE_CALM), self.wake.notified()).await;
         }
         sleep(between(&self.seeds, 0, busy_max)).await;
         while self.is_quiet.load(Ordering::Relaxed) {
@@ -147,7 +147,7 @@ async fn work(load: Arc<Clients>, kind: Workload) {
 /// commit. Random clients rarely hit that moment.
 async fn read_after_writes(load: Arc<Clients>) {
     let (mut reader, mut writer) = (Client { wants_leases: true, ..Client::new(&load) }, Client::new(&load));
-    let action = |ask| Action::Key { key: "leased".to_owned(), ask };
+    let action = |op| Action::Key { key: "leased".to_owned(), op };
     while !load.should_stop.load(Ordering::Relaxed) {
         // This read obtains the lease.
         if let Some(old) = reader.perform(action(KeyOp::Get)).await {
@@ -178,11 +178,7 @@ async fn write_large_values(load: Arc<Clients>) {
                 Err(_) => continue,
             },
         };
-        let answer = async {
-            open.send(&[&["SET", &key, &value]]).await?;
-            open.reply().await
-        };
-        if timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok()) {
+        if open.succeeds(&["SET", &key, &value]).await {
             line = Some(open);
         }
     }
@@ -191,14 +187,14 @@ async fn write_large_values(load: Arc<Clients>) {
 /// Probes a node until it has served a read and a write.
 async fn probe(load: Arc<Clients>, node: u32) {
     loop {
-        let answer = async {
+        let reply = async {
             let mut line = connect(node).await?;
             line.send(&[&["EXISTS", "probe"], &["INCR", "probe"]]).await?;
             line.reply().await?;
             line.reply().await
         };
-        if timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok()) {
-            load.answering.fetch_add(1, Ordering::Relaxed);
+        if timeout(CONNECT_TIMEOUT, reply).await.is_ok_and(|reply| reply.is_ok()) {
+            load.serving.fetch_add(1, Ordering::Relaxed);
             return;
         }
         sleep(RETRY_BACKOFF).await;
@@ -234,13 +230,13 @@ pub(crate) async fn connect(node: u32) -> io::Result<SimConnection> {
 pub(crate) struct SimConnection(AsyncConnection<Join<Reader, Writer>>);
 
 impl SimConnection {
-    /// Switches to lease reads. Returns false if the node did not confirm in time.
-    async fn reads_by_lease(&mut self) -> bool {
-        let answer = async {
-            self.send(&[&["CLIENT", "READMODE", "LEASE"]]).await?;
+    /// Sends a request, and returns whether it succeeds in time.
+    async fn succeeds(&mut self, request: &[&str]) -> bool {
+        let reply = async {
+            self.send(&[request]).await?;
             self.reply().await
         };
-        timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok())
+        timeout(CONNECT_TIMEOUT, reply).await.is_ok_and(|reply| reply.is_ok())
     }
 }
 
@@ -292,7 +288,7 @@ impl Client {
         for _ in 0..100 {
             let server = self.next_server % self.load.nodes;
             if let Ok(mut line) = connect(server + 1).await
-                && (!self.wants_leases || line.reads_by_lease().await)
+                && (!self.wants_leases || line.succeeds(&["CLIENT", "READMODE", "LEASE"]).await)
             {
                 let connection = self.load.next_connection.fetch_add(1, Ordering::Relaxed);
                 return Some(OpenConnection { line, connection, server });
@@ -320,12 +316,9 @@ impl RecordingClient for Client {
         let (connection, server) = (open.connection, open.server);
         let number = self.load.record.lock().called(self.number, connection, server, action.clone());
         let result = timeout(reply_timeout, execute(&mut open.line, &action)).await;
-        let mut reply = None;
+        let reply = result.as_ref().ok().and_then(|result| result.as_ref().ok()).cloned();
         self.load.record.lock().ended(number, |at| match result {
-            Ok(Ok(answer)) => {
-                reply = Some(answer.clone());
-                Outcome::Answered(at, answer)
-            }
+            Ok(Ok(reply)) => Outcome::Answered(at, reply),
             Ok(Err(RequestError::Rejected(text))) => Outcome::Refused(at, text),
             Ok(Err(RequestError::Lost(_))) | Err(_) => Outcome::Unknown(at),
         });

@@ -196,7 +196,7 @@ impl Host {
                 services.stop(!is_starting).await;
                 node.stop().await;
                 if let Some(restart) = restart {
-                    let _disk_fault = services.prepare_restart(restart).await;
+                    let _ = services.prepare_restart(restart).await;
                 }
             }
         });

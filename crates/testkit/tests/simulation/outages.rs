@@ -288,7 +288,7 @@ impl Run {
             }
             if let Some((_, node)) = self.nodes().find(|(number, _)| *number == operated) {
                 self.sim.spawn(operated, async move {
-                    let _was_in_doubt = node.accept_loss();
+                    let _ = node.accept_loss();
                 });
             }
             let next = sim::now() + ACCEPTANCE_INTERVAL;

@@ -186,7 +186,7 @@ impl Run {
             next_client: Default::default(),
             next_connection: Default::default(),
             to_probe: Default::default(),
-            answering: Default::default(),
+            serving: Default::default(),
             misled: Default::default(),
             should_stop: Default::default(),
             running: Default::default(),
@@ -256,7 +256,7 @@ impl Run {
         self.hosts.values().for_each(|host| host.disk.clear_faults());
         *self.load.to_probe.lock() = (1..=self.nodes).collect();
         self.until("all nodes serve again, and answer", RECOVERY_TIMEOUT, |run| {
-            run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
+            run.all_serve() && run.load.serving.load(Ordering::Relaxed) == run.nodes
         })?;
         self.until("no node is in doubt", RECOVERY_TIMEOUT, |run| {
             run.nodes().all(|(_, node)| !node.durability().in_doubt)

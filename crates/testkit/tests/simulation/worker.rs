@@ -56,7 +56,7 @@ impl Worker {
 impl Drop for Worker {
     fn drop(&mut self) {
         // This closes its input.
-        let _ended = self.process.wait();
+        let _ = self.process.wait();
     }
 }
 

@@ -153,7 +153,7 @@ pub(super) async fn grow(mut client: Client, quota: u64, seeds: Arc<Seeds>) {
             6 => &["EVAL", REPEAT, "1", key(), &bytes],
             _ => &["EVAL", SPREAD, "2", key(), key(), &bytes],
         };
-        let _may_be_rejected = client.request(words, &["OOM", "ERR"]).await;
+        let _ = client.request(words, &["OOM", "ERR"]).await;
     }
     client.require(&[&["DEL"][..], &KEYS].concat()).await;
     client.enter(State::Done);

@@ -43,7 +43,7 @@ impl Run {
 
     pub(super) fn wait_for_voters(&mut self) -> Result<(), String> {
         let voters = self.nodes as usize;
-        self.until_answer("all nodes vote", move |services| async move {
+        self.poll_node("all nodes vote", move |services| async move {
             let status = services.node().status().await;
             let all_vote = status.nodes.values().all(|node| node.voter && node.alive);
             (!status.joint && all_vote && status.nodes.len() == voters).then_some(())
@@ -66,7 +66,7 @@ impl Run {
         })?;
         // Its log may become the longer one.
         let writes = seeds.below(2 * self.invariants.applied_anywhere()).min(1_000);
-        self.until_answer("node 1 accepts writes", move |services| async move {
+        self.poll_node("node 1 accepts writes", move |services| async move {
             for _ in 0..writes {
                 services.node().client().incr("forked", 1).await.ok()?;
             }
@@ -152,7 +152,7 @@ impl Run {
     /// Writes a key that no earlier state has, and returns the data.
     pub(super) fn write_and_read_all(&mut self) -> Result<Data, String> {
         let marker = format!("marker-{}", self.site().seeds.draw());
-        self.until_answer("a write is served", move |services| {
+        self.poll_node("a write is served", move |services| {
             let marker = marker.clone();
             async move { services.node().client().set(marker, "1").await.ok() }
         })?;
@@ -160,7 +160,7 @@ impl Run {
     }
 
     fn read_all(&mut self) -> Result<Data, String> {
-        self.until_answer("all data is read", |services| async move {
+        self.poll_node("all data is read", |services| async move {
             let client = services.node().client();
             let Value::Array(keys) = client.execute(&["KEYS", "*"]).await.ok()? else { return None };
             let mut data = BTreeMap::new();

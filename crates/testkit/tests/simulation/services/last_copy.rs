@@ -121,7 +121,7 @@ impl Run {
     }
 
     fn write_many(&mut self, writes: u64) -> Result<(), String> {
-        self.until_answer("writes are served", move |services| async move {
+        self.poll_node("writes are served", move |services| async move {
             for _ in 0..writes {
                 services.node().client().incr("visits", 1).await.ok()?;
             }
@@ -139,7 +139,7 @@ impl Run {
 
     fn until_finding(&mut self, is_expected: bool) -> Result<(), String> {
         let what = format!("the finding {FINDING} {}", if is_expected { "is reported" } else { "ends" });
-        self.until_answer(&what, move |services| async move {
+        self.poll_node(&what, move |services| async move {
             let findings = services.diagnose().await.findings;
             (findings.iter().any(|finding| finding.id == FINDING) == is_expected).then_some(())
         })

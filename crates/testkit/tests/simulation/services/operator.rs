@@ -137,14 +137,14 @@ impl Run {
     pub(crate) fn check_services(&mut self) -> Result<(), String> {
         let Some(site) = self.site.clone() else { return Ok(()) };
         site.write_all(SETTINGS_FILE, &settings(LAST_VALUE));
-        self.until_answer("the cluster has the declared setting", |services| async move {
+        self.poll_node("the cluster has the declared setting", |services| async move {
             let reply = services.node().client().execute(&["CONFIG", "GET", SETTING]).await.ok()?;
             let Value::Map(pairs) = reply else { return None };
             (pairs.first()?.1 == Value::Bulk(LAST_VALUE.to_string().into())).then_some(())
         })?;
         self.wait_for_voters()?;
         self.check_archive()?;
-        self.until_answer("the doctor finds no fault of availability", |services| async move {
+        self.poll_node("the doctor finds no fault of availability", |services| async move {
             let findings = services.diagnose().await.findings;
             let is_unavailable =
                 |id: &str| ["no-quorum", "no-leader", "node-unreachable", "archive-failing"].contains(&id);
@@ -153,8 +153,8 @@ impl Run {
         self.survive_disaster()
     }
 
-    /// Repeats a query on a node until it has an answer.
-    pub(super) fn until_answer<T: Send + 'static, F: Future<Output = Option<T>> + Send>(
+    /// Repeats a query on a node until it has a result.
+    pub(super) fn poll_node<T: Send + 'static, F: Future<Output = Option<T>> + Send>(
         &mut self,
         what: &str,
         query: impl Fn(Arc<quorate_server::services::Services>) -> F + Send + 'static,
@@ -162,8 +162,8 @@ impl Run {
         let running =
             self.hosts.iter().rev().find_map(|(number, host)| Some((*number, host.services.lock().clone()?)));
         let (number, services) = running.ok_or("no node runs")?;
-        let answer = Arc::new(Mutex::new(None));
-        let found = answer.clone();
+        let result = Arc::new(Mutex::new(None));
+        let found = result.clone();
         self.sim.spawn(number, async move {
             loop {
                 if let Some(value) = query(services.clone()).await {
@@ -172,8 +172,8 @@ impl Run {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         });
-        self.until(what, RECOVERY_TIMEOUT, |_| answer.lock().is_some())?;
-        Ok(answer.lock().take().expect("it was just seen"))
+        self.until(what, RECOVERY_TIMEOUT, |_| result.lock().is_some())?;
+        Ok(result.lock().take().expect("it was just seen"))
     }
 }
 
