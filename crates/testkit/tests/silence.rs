@@ -91,8 +91,8 @@ fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, replies: &Arc<Mutex<
             (disk.clone(), seeds.clone(), replies.clone(), host_shared.clone());
         async move {
             let clock = SkewedClock { error_ms: Arc::default(), drift_per_million: 0 };
-            let components = world::components(&disk, clock, &seeds, pace, SimNet::default());
-            let node = Node::start(world::options(number, NODES, Quotas::default()), components)
+            let options = world::options(number, NODES, Quotas::default());
+            let node = Node::start(world::config(options, &disk, clock, &seeds, pace, SimNet::default()))
                 .await
                 .expect("it starts");
             *shared.lock() = Some(node.clone());
