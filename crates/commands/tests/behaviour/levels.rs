@@ -1,7 +1,7 @@
 //! Feature levels: a command that an older node does not know runs on no node, because they would diverge.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, resolve, write};
-use quorate_keyspace::{DbIndex, Rng, Version};
+use quorate_keyspace::{Rng, Version};
 use quorate_resp::{Protocol, Reply, Value};
 
 use crate::node::Node;
@@ -31,7 +31,7 @@ fn newer_commands_wait_until_every_node_knows_them() {
 /// These replies differ between versions, and both versions run the script during an upgrade.
 #[test]
 fn a_script_cannot_write_after_a_version_dependent_reply() {
-    let asks = [
+    let queries = [
         "redis.call('COMMAND','COUNT')",
         "redis.call('COMMAND','DOCS','GET')",
         "redis.call('OBJECT','HELP')",
@@ -39,14 +39,14 @@ fn a_script_cannot_write_after_a_version_dependent_reply() {
         "redis.call('COMMAND','GETKEYS','GET','a')",
     ];
     let writes = ["redis.call('SET','a',1)", "redis.call('PUBLISH','a','b')"];
-    for (ask, write) in asks.into_iter().flat_map(|ask| writes.map(|write| (ask, write))) {
+    for (query, write) in queries.into_iter().flat_map(|query| writes.map(|write| (query, write))) {
         let mut node = Node::new();
-        let after = format!("EVAL {ask}return({write}) 0");
+        let after = format!("EVAL {query}return({write}) 0");
         let reply = node.run(&after);
         assert!(format!("{reply:?}").contains("not allowed after COMMAND"), "{after}: {reply:?}");
         assert_eq!(node.run("DBSIZE"), Value::Integer(0), "{after}");
 
-        let before = format!("EVAL {write}return({ask}) 0");
+        let before = format!("EVAL {write}return({query}) 0");
         assert!(!matches!(node.run(&before), Value::Error(_)), "{before}");
         node.state.feature_level = State::SAME_IN_ALL_VERSIONS - 1;
         assert!(!matches!(node.run(&after), Value::Error(_)), "as an older node does: {after}");
@@ -63,16 +63,8 @@ fn a_version_dependent_script_does_not_advance_the_rng() {
         );
         let args: &[&[u8]] = &[b"EVAL", code.as_bytes(), b"0"];
         let mut rng = Rng::from_u64(1);
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now: node.clock,
-            version: Version(1),
-            rng: &mut rng,
-            bytes_max: usize::MAX,
-            events: &mut Events::new(EventClasses::parse(b"").expect("no letters")),
-            node: None,
-            user: None,
-        };
+        let events = &mut Events::new(EventClasses::NONE);
+        let context = WriteContext::new(node.clock, Version(1), &mut rng, events);
         let command = resolve(Args::new(args)).expect("there is EVAL");
         write(&mut node.state, context, command, Args::new(args), &mut Reply::new(Protocol::Resp3));
         rng.next_u64()

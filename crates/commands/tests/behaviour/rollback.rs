@@ -76,8 +76,7 @@ impl Machine {
         let words: Vec<&[u8]> = request.iter().map(Vec::as_slice).collect();
         let Ok(command) = resolve(Args::new(&words)) else { return Vec::new() };
         let Machine { state, version, rng, events } = self;
-        let (db, now, version, bytes_max) = (DbIndex::ZERO, state.clock, *version, usize::MAX);
-        let context = WriteContext { db, now, version, rng, bytes_max, events, node: None, user: None };
+        let context = WriteContext::new(state.clock, *version, rng, events);
         let wait = may_wait.then_some(BlockContext { node: 1, incarnation: 1, deadline: None });
         let mut reply = Reply::new(Protocol::Resp2);
         write_or_block(state, context, wait, command, Args::new(&words), &mut reply);
@@ -86,7 +85,7 @@ impl Machine {
 
     fn observe(&mut self) -> Observed {
         let used_bytes = self.state.used_bytes();
-        let State { keyspace, waiters, hand_overs, .. } = &mut self.state;
+        let State { keyspace, waiters, deliveries, .. } = &mut self.state;
         let lens = |db| (keyspace.db(db).expiring_len(), keyspace.db(db).expiring_fields_len());
         Observed {
             digest: keyspace.digest(),
@@ -98,7 +97,7 @@ impl Machine {
             followed: keyspace.take_feed_changes(),
             woken: DbIndex::all().take(DATABASES).map(|db| keyspace.db_mut(db).take_ready_keys()).collect(),
             waiters: waiters.iter().map(|(ticket, _)| ticket).collect(),
-            deliveries: hand_overs.iter().map(|one| hand_overs.get(one.ticket).cloned()).collect(),
+            deliveries: deliveries.iter().map(|one| deliveries.get(one.ticket).cloned()).collect(),
             random: self.rng.next_u64(),
         }
     }
@@ -209,9 +208,7 @@ fn eval(node: &mut Node, script: &str) -> String {
 }
 
 fn with_small_budget() -> Node {
-    let mut node = Node::new();
-    node.run("CONFIG SET script-max-steps 50000");
-    node
+    Node::with(&["CONFIG SET script-max-steps 50000"])
 }
 
 #[test]
@@ -321,8 +318,7 @@ fn a_reply_that_depends_on_the_version_commits_earlier_writes() {
 /// The expected values are those of version 0.2.0.
 #[test]
 fn entries_of_earlier_levels_replay_as_they_did() {
-    let mut node = Node::new();
-    node.run("CONFIG SET script-max-steps 1000");
+    let mut node = Node::with(&["CONFIG SET script-max-steps 1000"]);
     node.state.feature_level = State::SCRIPT_ROLLBACK - 1;
     node.run("SETBIT large 100000000 1");
     let script =

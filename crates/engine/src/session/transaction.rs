@@ -106,7 +106,7 @@ impl<B: Backend> Session<B> {
         let (mut db, mut protocol) = (self.db, style.protocol);
         let elements = queue.len();
         let (mut commands, mut parts) = (Vec::new(), Vec::new());
-        let mut asks_user = false;
+        let mut needs_user = false;
         for (command, request) in queue {
             if self.login.is_restricted() {
                 let args: Vec<&[u8]> = request.args().collect();
@@ -116,12 +116,12 @@ impl<B: Backend> Session<B> {
                     continue;
                 }
             }
-            asks_user |= command.asks_user;
+            needs_user |= command.needs_user;
             match command.route {
                 Route::Session(kind) => {
                     if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
                         let number = parse_i64(request.arg(1));
-                        // Decided here: the transaction itself may raise `databases` before `SELECT` is answered.
+                        // Decided here: the transaction itself may raise `databases` before `SELECT` gets its reply.
                         if number.is_some_and(|number| self.is_above_databases(number)) {
                             parts.push(Part::Denied(command, Error::DbOutOfRange));
                             continue;
@@ -138,7 +138,7 @@ impl<B: Backend> Session<B> {
                 }
             }
         }
-        let caller = asks_user.then(|| self.login.restricted_user()).flatten();
+        let caller = needs_user.then(|| self.login.restricted_user()).flatten();
         (Transaction { command, watched, commands, elements, style, caller }, parts)
     }
 
@@ -226,7 +226,7 @@ impl<B: Backend> Session<B> {
         let call = CallContext::new(backend.context(), Some(client.handle()));
         let shown = backend.time();
         backend.with_state(|state| {
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
             group.iter_mut().for_each(|slot| reading.run_slot(slot, &mut reply));
         });
         Ok(reply.take())

@@ -186,7 +186,7 @@ impl Run {
             next_client: Default::default(),
             next_connection: Default::default(),
             to_probe: Default::default(),
-            answering: Default::default(),
+            serving: Default::default(),
             misled: Default::default(),
             should_stop: Default::default(),
             running: Default::default(),
@@ -256,7 +256,7 @@ impl Run {
         self.hosts.values().for_each(|host| host.disk.clear_faults());
         *self.load.to_probe.lock() = (1..=self.nodes).collect();
         self.until("all nodes serve again, and answer", RECOVERY_TIMEOUT, |run| {
-            run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
+            run.all_serve() && run.load.serving.load(Ordering::Relaxed) == run.nodes
         })?;
         self.until("no node is in doubt", RECOVERY_TIMEOUT, |run| {
             run.nodes().all(|(_, node)| !node.durability().in_doubt)
@@ -394,7 +394,7 @@ impl Run {
             node.applied() == self.invariants.applied_anywhere()
                 && node.pipeline_gauges() == Default::default()
                 && node
-                    .with_state(|state| state.waiters.iter().count() + state.hand_overs.iter().count() == 0)
+                    .with_state(|state| state.waiters.iter().count() + state.deliveries.iter().count() == 0)
         };
         self.nodes().filter(is_settled).count() == self.nodes as usize
     }
