@@ -34,8 +34,8 @@ pub const FEATURE_LEVEL_MAX: u32 = FEATURES[FEATURES.len() - 1].level;
 
 levels! {
     2 {
-        /// [Pending deliveries](decisions/0024-hand-overs.md): an element that a blocking command has popped is put
-        /// back unless its client receives it.
+        /// [Pending deliveries](decisions/0024-pending-deliveries.md): an element that a blocking command has popped
+        /// is put back unless its client receives it.
         PENDING_DELIVERIES;
         /// Larger [script limits](decisions/0011-scripts.md).
         LONGER_SCRIPTS;
@@ -47,7 +47,7 @@ levels! {
         NEWER_COMMANDS;
         /// `RESTORE` of payloads from servers newer than Redis 7.2.
         NEWER_PAYLOADS;
-        /// [Expiry by log timestamps](decisions/0027-stamps-decide-what-exists.md): a key exists until a timestamp at
+        /// [Expiry by log timestamps](decisions/0027-expiry-by-log-timestamps.md): a key exists until a timestamp at
         /// or after its expiry is applied. Below this level, a read uses the time that comes with its read index.
         EXPIRY_BY_LOG;
         /// [Lease reads](decisions/0028-reads-by-lease.md): every member honours lease promises.
