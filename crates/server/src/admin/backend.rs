@@ -29,12 +29,12 @@ pub(crate) type Local = Extension<Arc<LocalNode>>;
 
 /// A node and the parts of the server around it.
 pub(crate) struct LocalNode {
-    pub(super) node: Node,
+    pub(crate) node: Node,
     pub(super) client: Client,
     pub(super) key_browser: KeyBrowser,
-    pub(super) hooks: Hooks,
-    pub(super) tls: Vec<Arc<dyn Reload>>,
-    pub(super) archiver: Option<Arc<Archiver>>,
+    pub(crate) hooks: Hooks,
+    pub(crate) tls: Vec<Arc<dyn Reload>>,
+    pub(crate) archiver: Option<Arc<Archiver>>,
 }
 
 impl LocalNode {

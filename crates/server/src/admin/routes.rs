@@ -333,7 +333,6 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
     responses((status = 200, description = "The metrics.",
         content((String = "application/openmetrics-text"), (String = "text/plain")))))]
 async fn metrics(local: Local, headers: HeaderMap) -> impl IntoResponse {
-    let text = crate::metrics::text(&local.node, &local.hooks, &local.tls, local.archiver.clone());
-    let (content_type, text) = super::exposition::negotiate(&headers, text);
+    let (content_type, text) = super::exposition::negotiate(&headers, crate::metrics::text(local.0));
     ([(CONTENT_TYPE, content_type), (VARY, "accept")], text)
 }

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use prometheus_client::registry::Unit;
-
 use super::Writer;
 use crate::archiver::{ArchiveStatus, Totals};
 
@@ -42,26 +40,21 @@ impl Writer<'_> {
             millis.map_or(Ok(()), |millis| self.seconds(name, help, millis))?;
         }
         if let Some(archived) = status.archived {
-            self.gauge("archive_index", "Index of the newest archived entry", None, archived.index)?;
+            self.gauge("archive_index", "Index of the newest archived entry", archived.index)?;
         }
         if let Some(bytes) = status.stored_bytes {
-            self.gauge(
-                "archive_stored",
-                "Size of this cluster's files in the archive",
-                Some(&Unit::Bytes),
-                bytes,
-            )?;
-            self.gauge("archive_gaps", "Gaps in the archived log", None, status.gaps.len() as u64)?;
+            self.bytes("archive_stored", "Size of this cluster's files in the archive", bytes)?;
+            self.gauge("archive_gaps", "Gaps in the archived log", status.gaps.len() as u64)?;
         }
         // The alert rules of 0.4.0 learn of a rollback only from this gauge.
         let is_ahead = !status.rolled_back.is_empty();
         let help = "1 if the last upload or retention run failed, or the archive is ahead, otherwise 0";
-        self.gauge("archive_failing", help, None, (status.error.is_some() || is_ahead).into())?;
+        self.gauge("archive_failing", help, (status.error.is_some() || is_ahead).into())?;
         let help =
             "1 if restore-from would not restore this cluster after the loss of all disks, otherwise 0";
-        self.gauge("archive_restore_blocked", help, None, status.restore_problem.is_some().into())?;
+        self.gauge("archive_restore_blocked", help, status.restore_problem.is_some().into())?;
         let help = "1 if the archive holds writes that the cluster has lost in a rollback, otherwise 0";
-        self.gauge("archive_ahead", help, None, is_ahead.into())?;
+        self.gauge("archive_ahead", help, is_ahead.into())?;
         self.counter("archive_errors", "Failed uploads and retention runs of this node", totals.errors)?;
         self.counter(
             "archive_uploaded_bytes",

@@ -1,6 +1,7 @@
 //! The series that explain latency and risk. They come from one [`NodeMetrics`] and one [`Durability`].
 
 use std::fmt;
+use std::time::Duration;
 
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -10,10 +11,7 @@ use prometheus_client::registry::Unit;
 use quorate_engine::admin::{Acknowledge, Durability};
 use quorate_engine::metrics::{ElectionCause, Histogram, Latencies, NodeMetrics, PeerMetrics};
 
-use super::Writer;
-
-const SECONDS: Option<&Unit> = Some(&Unit::Seconds);
-const BYTES: Option<&Unit> = Some(&Unit::Bytes);
+use super::{BYTES, SECONDS, Writer, integer, seconds};
 
 impl Writer<'_> {
     /// `cluster` is the cluster's ID.
@@ -30,16 +28,11 @@ impl Writer<'_> {
         self.peers(metrics)?;
         self.headroom(metrics)?;
         let help = "1 if files in the data directory were deleted or moved, otherwise 0";
-        self.gauge("data_files_missing", help, None, metrics.missing_file.is_some().into())?;
+        self.gauge("data_files_missing", help, metrics.missing_file.is_some().into())?;
         let help = "Members that have applied writes which the cluster has lost";
-        self.gauge("members_with_lost_writes", help, None, metrics.lost_writes.len() as u64)?;
-        self.gauge(
-            "blocked_clients",
-            "Clients that wait in a blocking command",
-            None,
-            metrics.blocked_clients,
-        )?;
-        self.gauge("subscribers", "Clients with a Pub/Sub subscription", None, metrics.subscribers)?;
+        self.gauge("members_with_lost_writes", help, metrics.lost_writes.len() as u64)?;
+        self.gauge("blocked_clients", "Clients that wait in a blocking command", metrics.blocked_clients)?;
+        self.gauge("subscribers", "Clients with a Pub/Sub subscription", metrics.subscribers)?;
         self.counter(
             "lease_reads_local",
             "Lease reads that needed no read index",
@@ -58,13 +51,12 @@ impl Writer<'_> {
         self.gauge(
             "acknowledge_memory",
             "1 if the setting acknowledge is memory, otherwise 0",
-            None,
             is_memory.into(),
         )?;
         let help = "Entries that this node, as the leader, committed before a majority had fsynced them";
         self.counter("memory_commits", help, durability.memory_commits)?;
         let help = "1 if the node may have lost entries in a crash and has not caught up, otherwise 0";
-        self.gauge("in_doubt", help, None, durability.in_doubt.into())?;
+        self.gauge("in_doubt", help, durability.in_doubt.into())?;
         let help =
             "Unix time of the latest report that acknowledged writes may be missing; 0 if there is none";
         self.seconds(
@@ -91,7 +83,7 @@ impl Writer<'_> {
                 &latency.read_index,
             ),
         ] {
-            encode(histogram, self.0.encode_descriptor(name, help, SECONDS, MetricType::Histogram)?)?;
+            self.single(name, help, SECONDS, Buckets(histogram))?;
         }
         let snapshots = [("write", &latency.snapshot_write), ("install", &latency.snapshot_install)];
         self.histograms("snapshot_duration", "Time to write or install a snapshot", "operation", snapshots)?;
@@ -100,37 +92,26 @@ impl Writer<'_> {
     }
 
     fn consensus(&mut self, metrics: &NodeMetrics) -> fmt::Result {
-        self.gauge("voter", "1 if the node is a voter, otherwise 0", None, metrics.voter.into())?;
-        self.gauge("voters", "Number of voters", None, metrics.voters)?;
-        self.gauge(
-            "voters_reachable",
-            "Voters that respond, including this node",
-            None,
-            metrics.voters_reachable,
-        )?;
+        self.gauge("voter", "1 if the node is a voter, otherwise 0", metrics.voter.into())?;
+        self.gauge("voters", "Number of voters", metrics.voters)?;
+        self.gauge("voters_reachable", "Voters that respond, including this node", metrics.voters_reachable)?;
         if metrics.voters_wanted > 0 {
-            self.gauge("voters_wanted", "The number in voters-file", None, metrics.voters_wanted)?;
+            self.gauge("voters_wanted", "The number in voters-file", metrics.voters_wanted)?;
         }
         self.seconds("election_timeout", "The setting election", metrics.election_ms)?;
         self.counter("leader_changes", "New leaders that this node has seen", metrics.leader_changes)?;
         let help = "Elections that this node has won, by their cause";
-        let mut family = self.0.encode_descriptor("elections_won", help, None, MetricType::Counter)?;
-        for cause in ElectionCause::ALL {
-            let won = ConstCounter::new(metrics.elections_won.get(cause).copied().unwrap_or(0));
-            won.encode(family.encode_family(&[("cause", cause.name())])?)?;
-        }
-        Ok(())
+        let won =
+            |cause: &ElectionCause| ConstCounter::new(metrics.elections_won.get(cause).copied().unwrap_or(0));
+        let causes = ElectionCause::ALL.iter().map(|cause| ([("cause", cause.name())], won(cause)));
+        self.family("elections_won", help, None, causes)
     }
 
     fn peers(&mut self, metrics: &NodeMetrics) -> fmt::Result {
-        if metrics.peers.is_empty() {
-            return Ok(());
-        }
         let mut each = |name: &str, help: &str, unit: Option<&Unit>, value: fn(&PeerMetrics) -> f64| {
-            let mut family = self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-            metrics.peers.iter().try_for_each(|(id, peer)| {
-                ConstGauge::new(value(peer)).encode(family.encode_family(&[("peer", *id)])?)
-            })
+            let peers =
+                metrics.peers.iter().map(|(id, peer)| ([("peer", *id)], ConstGauge::new(value(peer))));
+            self.family(name, help, unit, peers)
         };
         each("peer_up", "1 if the peer responds to pings, otherwise 0", None, |peer| peer.reachable.into())?;
         each("peer_voter", "1 if the peer is a voter, otherwise 0", None, |peer| peer.voter.into())?;
@@ -145,26 +126,21 @@ impl Writer<'_> {
 
     fn headroom(&mut self, NodeMetrics { disk, memory, .. }: &NodeMetrics) -> fmt::Result {
         if let Some(disk) = disk {
-            self.gauge("disk_size", "Size of the data volume", BYTES, disk.size_bytes)?;
-            self.gauge("disk_free", "Free space of the data volume", BYTES, disk.free_bytes)?;
-            self.gauge(
+            self.bytes("disk_size", "Size of the data volume", disk.size_bytes)?;
+            self.bytes("disk_free", "Free space of the data volume", disk.free_bytes)?;
+            self.bytes(
                 "disk_reserved",
                 "Free space that is reserved for the next snapshot",
-                BYTES,
                 disk.reserved_bytes,
             )?;
             self.gauge(
                 "disk_full",
                 "1 if writes are rejected for lack of space, otherwise 0",
-                None,
                 disk.full.into(),
             )?;
         }
-        let help = "Resident memory, by its use";
-        let mut family = self.0.encode_descriptor("memory_part", help, BYTES, MetricType::Gauge)?;
-        for (part, bytes) in memory.parts.named() {
-            ConstGauge::new(bytes.cast_signed()).encode(family.encode_family(&[("part", part)])?)?;
-        }
+        let parts = memory.parts.named().into_iter().map(|(part, bytes)| ([("part", part)], integer(bytes)));
+        self.family("memory_part", "Resident memory, by its use", BYTES, parts)?;
         // A limit of 0 would make every ratio infinite, so it has no series.
         [
             ("memory_used", "Memory that counts against the tightest limit", memory.used_bytes),
@@ -178,22 +154,12 @@ impl Writer<'_> {
         ]
         .into_iter()
         .filter(|(_, _, bytes)| *bytes > 0)
-        .try_for_each(|(name, help, bytes)| self.gauge(name, help, BYTES, bytes))
+        .try_for_each(|(name, help, bytes)| self.bytes(name, help, bytes))
     }
 
     /// The classic format has no type `info`, so this is a gauge in both.
     fn info(&mut self, name: &str, help: &str, labels: &[(&str, &str)]) -> fmt::Result {
-        let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)
-    }
-
-    pub(super) fn seconds(&mut self, name: &str, help: &str, millis: u64) -> fmt::Result {
-        ConstGauge::new(seconds(millis)).encode(self.0.encode_descriptor(
-            name,
-            help,
-            SECONDS,
-            MetricType::Gauge,
-        )?)
+        self.family(name, help, None, [(labels, integer(1))])
     }
 
     fn histograms<'h, K: ToString>(
@@ -203,25 +169,23 @@ impl Writer<'_> {
         label: &str,
         histograms: impl IntoIterator<Item = (K, &'h Histogram)>,
     ) -> fmt::Result {
-        let mut histograms = histograms.into_iter().peekable();
-        if histograms.peek().is_none() {
-            return Ok(());
-        }
-        let mut family = self.0.encode_descriptor(name, help, SECONDS, MetricType::Histogram)?;
-        histograms.try_for_each(|(key, histogram)| {
-            encode(histogram, family.encode_family(&[(label, key.to_string())])?)
-        })
+        let series = histograms.into_iter().map(|(key, one)| ([(label, key.to_string())], Buckets(one)));
+        self.family(name, help, SECONDS, series)
     }
 }
 
-fn encode(histogram: &Histogram, mut encoder: MetricEncoder<'_>) -> fmt::Result {
-    let bound = |bound: Option<std::time::Duration>| {
-        bound.map_or(f64::INFINITY, |time| time.as_micros() as f64 / 1e6)
-    };
-    let buckets: Vec<_> = histogram.buckets().map(|(upper, count)| (bound(upper), count)).collect();
-    encoder.encode_histogram::<NoLabelSet>(histogram.sum_us as f64 / 1e6, histogram.count(), &buckets, None)
-}
+#[derive(Debug)]
+struct Buckets<'a>(&'a Histogram);
 
-fn seconds(millis: u64) -> f64 {
-    millis as f64 / 1000.0
+impl EncodeMetric for Buckets<'_> {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
+        let bound =
+            |bound: Option<Duration>| bound.map_or(f64::INFINITY, |time| time.as_micros() as f64 / 1e6);
+        let buckets: Vec<_> = self.0.buckets().map(|(upper, count)| (bound(upper), count)).collect();
+        encoder.encode_histogram::<NoLabelSet>(self.0.sum_us as f64 / 1e6, self.0.count(), &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
 }
