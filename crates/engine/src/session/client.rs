@@ -10,11 +10,10 @@ use quorate_commands::{Args, Error, State};
 
 use super::backend::{Backend, ReadMode};
 use super::context::ServerContext;
+use super::hello::BAD_NAME;
 use super::pause::PauseScope;
 use super::registry::{Class, ConnectedClient, cluster_wide_id};
 use super::{Flow, Session, remote_clients, signed};
-
-const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
 /// The longest client or library name. Redis has no limit.
 const NAME_BYTES_MAX: usize = 4096;

@@ -15,14 +15,9 @@ use quorate_resp::Protocol;
 use super::acl_log::Context;
 use super::backend::Backend;
 use super::diagnosis::MEMORY_DOCTOR;
+use super::hello::{self, NO_PASSWORD_SET, WRONG_PASSWORD};
 use super::unavailable::Failed;
 use super::{Flow, Session, signed};
-
-const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
-const NO_PASSWORD_SET: &str = "ERR AUTH <password> called without any password configured for the default user. \
-                               Are you sure your configuration is correct?";
-const HELLO_NOT_AUTHENTICATED: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> \
-     option can be used to authenticate the client and select the RESP protocol version at the same time";
 
 impl<B: Backend> Session<B> {
     /// Runs a command that depends only on the connection, and so need not wait for pending requests.
@@ -232,23 +227,13 @@ impl<B: Backend> Session<B> {
     }
 
     async fn hello(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let protocol = match args.get(1) {
-            None => None,
-            Some(text) => match quorate_resp::parse_i64(text) {
-                Some(2) => Some(Protocol::Resp2),
-                Some(3) => Some(Protocol::Resp3),
-                Some(_) => return Err(Error::text("NOPROTO unsupported protocol version")),
-                None => {
-                    return Err(Error::text("ERR Protocol version is not an integer or out of range"));
-                }
-            },
-        };
+        let protocol = hello::protocol(args)?;
         let (credentials, name) = hello_options(args)?;
         if let Some((user, password)) = credentials {
             self.authenticate(user, password, args).await?;
         }
         if self.must_authenticate() && !self.login.awaits_startup() {
-            return Err(Error::text(HELLO_NOT_AUTHENTICATED));
+            return Err(Error::text(hello::NOT_AUTHENTICATED));
         }
         if let Some(name) = name {
             let name = name.to_owned();
@@ -264,25 +249,9 @@ impl<B: Backend> Session<B> {
     fn write_hello_reply(&mut self) {
         let facts = self.backend.facts();
         let role = if facts.shown_master().is_some() { "replica" } else { "master" };
-        let version = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
+        let (version, mode) = (self.redis_version(), self.backend.context().redis_mode());
         let id = signed(self.client.id);
-        let (redis_version, mode) = (self.redis_version(), self.backend.context().redis_mode());
-        let reply = &mut self.output.reply;
-        reply.map(7);
-        for (name, value) in [("server", "redis"), ("version", redis_version)] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        }
-        for (name, value) in [("proto", version), ("id", id)] {
-            reply.bulk(name.as_bytes());
-            reply.integer(value);
-        }
-        for (name, value) in [("mode", mode), ("role", role)] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        }
-        reply.bulk(b"modules");
-        reply.array(0);
+        hello::write_reply(&mut self.output.reply, version, id, &[("mode", mode), ("role", role)]);
     }
 
     /// Releases watched keys, subscriptions, tracking and `MONITOR`. Call it before writing a connection's last reply,

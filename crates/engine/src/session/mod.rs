@@ -33,6 +33,7 @@ mod deliveries;
 mod diagnosis;
 mod execute;
 mod expiry_check;
+pub mod hello;
 mod in_memory;
 mod info;
 mod log_level;

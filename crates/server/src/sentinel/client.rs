@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use quorate_commands::{Args, DEFAULT_USER, Error, User, glob};
 use quorate_engine::session::Tunables;
+use quorate_engine::session::hello::{self, BAD_NAME, NO_PASSWORD_SET, WRONG_PASSWORD};
 use quorate_resp::{Protocol, Reply};
 
 use super::events::Event;
@@ -19,12 +20,6 @@ use super::{ClientInfo, Shared, info};
 /// Channels and patterns that one client may subscribe to.
 const SUBSCRIPTIONS_MAX: usize = 128;
 
-const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
-const NO_PASSWORD_SET: &str = "ERR AUTH <password> called without any password configured for the default user. \
-                               Are you sure your configuration is correct?";
-const HELLO_NOT_AUTHENTICATED: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> \
-     option can be used to authenticate the client and select the RESP protocol version at the same time";
-const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 /// Longest name of a client, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
@@ -216,7 +211,8 @@ impl Client {
                 ));
             }
             "reset" => self.reset(reply),
-            _quit => {
+            // QUIT
+            _ => {
                 reply.ok();
                 return Ok(Action::Close);
             }
@@ -323,13 +319,7 @@ impl Client {
     }
 
     fn hello(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<(), Error> {
-        let protocol = match args.get(1).map(quorate_resp::parse_i64) {
-            None => self.protocol,
-            Some(Some(2)) => Protocol::Resp2,
-            Some(Some(3)) => Protocol::Resp3,
-            Some(Some(_)) => return Err(Error::text("NOPROTO unsupported protocol version")),
-            Some(None) => return Err(Error::text("ERR Protocol version is not an integer or out of range")),
-        };
+        let protocol = hello::protocol(args)?.unwrap_or(self.protocol);
         let mut at = 2;
         while at < args.len() {
             if args.is(at, "auth") && at + 2 < args.len() {
@@ -345,24 +335,12 @@ impl Client {
             }
         }
         if self.must_authenticate(tunables) {
-            return Err(Error::text(HELLO_NOT_AUTHENTICATED));
+            return Err(Error::text(hello::NOT_AUTHENTICATED));
         }
         self.set_protocol(protocol);
         reply.set_protocol(protocol);
-        reply.map(6);
-        let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-        for (name, value) in [("server", "redis"), ("version", self.shared.view().redis_version)] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        }
-        for (name, value) in [("proto", version), ("id", self.peer.reply_id())] {
-            reply.bulk(name.as_bytes());
-            reply.integer(value);
-        }
-        reply.bulk(b"mode");
-        reply.bulk(b"sentinel");
-        reply.bulk(b"modules");
-        reply.array(0);
+        let version = self.shared.view().redis_version;
+        hello::write_reply(reply, version, self.peer.reply_id(), &[("mode", "sentinel")]);
         Ok(())
     }
 

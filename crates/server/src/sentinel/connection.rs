@@ -25,7 +25,7 @@ use crate::resp::AUTH_TIMEOUT;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_BYTES: usize = 4 * 1024;
-/// Bytes of replies that are written before more requests are answered.
+/// Bytes of replies that are written before more requests run.
 const REPLIES_BYTES: usize = 64 * 1024;
 
 /// Requests to a Sentinel are small.
@@ -200,16 +200,16 @@ mod tests {
         let mut connection = Connection::new(facade, peer);
         let sent = 10_000;
         connection.input.extend_from_slice(&b"CLIENT LIST\r\n".repeat(sent));
-        let mut answered = 0;
+        let mut replied = 0;
         loop {
             assert!(connection.process_input());
             let replies = connection.reply.take();
             assert!(replies.len() < 2 * REPLIES_BYTES, "{} bytes at once", replies.len());
-            answered += replies.windows(4).filter(|bytes| bytes == b" id=" || bytes == b"\nid=").count();
+            replied += replies.windows(4).filter(|bytes| bytes == b" id=" || bytes == b"\nid=").count();
             if !connection.has_backlog {
                 break;
             }
         }
-        assert_eq!(answered, sent);
+        assert_eq!(replied, sent);
     }
 }

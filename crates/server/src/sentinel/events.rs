@@ -182,12 +182,12 @@ mod tests {
         let three = facts();
         let mut two = three.clone();
         two.members.pop();
-        let mut silent = three.clone();
-        silent.members[2].alive = false;
+        let mut unreachable = three.clone();
+        unreachable.members[2].alive = false;
         let mut starting = three.clone();
         starting.members[2].closed = true;
-        let [two, three, silent, starting] =
-            [two, three, silent, starting].map(|f| view(&f, Roles::Any, Duration::ZERO, None));
+        let [two, three, unreachable, starting] =
+            [two, three, unreachable, starting].map(|f| view(&f, Roles::Any, Duration::ZERO, None));
         let replica = "slave 10.0.0.3:6379 10.0.0.3 6379 @ hsts 10.0.0.2 6379";
         let id = three.sentinel_id(3);
         assert_eq!(
@@ -197,8 +197,8 @@ mod tests {
                 format!("+sentinel sentinel {id} 10.0.0.3 26379 @ hsts 10.0.0.2 6379")
             ]
         );
-        assert_eq!(lines(&three, &silent), [format!("+sdown {replica}")]);
-        assert_eq!(lines(&silent, &starting), [""; 0], "alive, and of no use to clients yet");
+        assert_eq!(lines(&three, &unreachable), [format!("+sdown {replica}")]);
+        assert_eq!(lines(&unreachable, &starting), [""; 0], "alive, and of no use to clients yet");
         assert_eq!(lines(&starting, &three), [format!("-sdown {replica}")]);
     }
 }

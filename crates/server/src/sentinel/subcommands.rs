@@ -112,7 +112,7 @@ pub(super) fn execute(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Res
         }
         b"get-master-addr-by-name" => {
             arity(3)?;
-            // A node that cannot serve directs no client to itself: the client asks the next one.
+            // A node that cannot serve directs no client to itself: the client tries the next one.
             let found = shared.find_master_name(args.at(2)).filter(|_| view.down.is_none());
             match found.and_then(|_| view.master()) {
                 Some(master) => address(&master.address, reply),
@@ -316,10 +316,10 @@ fn is_down(view: &View, args: Args<'_>, reply: &mut Reply) {
     let master = view.master().filter(|master| {
         master.address.host.as_bytes() == args.at(2) && args.integer(3) == Ok(i64::from(master.address.port))
     });
-    let asks_for_vote = master.is_some() && args.at(5) != b"*";
+    let requests_vote = master.is_some() && args.at(5) != b"*";
     reply.array(3);
     reply.integer(i64::from(master.is_some() && view.down.is_some()));
-    match view.leader.filter(|_| asks_for_vote) {
+    match view.leader.filter(|_| requests_vote) {
         Some(leader) => {
             reply.bulk(view.sentinel_id(leader).as_bytes());
             reply.integer(i64::try_from(view.epoch).unwrap_or(i64::MAX));

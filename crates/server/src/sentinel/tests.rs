@@ -25,7 +25,7 @@ struct TestServer {
     _stop: DropGuard,
 }
 
-async fn serve(roles: Roles, asks_password: bool) -> TestServer {
+async fn serve(roles: Roles, requires_password: bool) -> TestServer {
     let backend = Arc::new(InMemoryBackend::new(Settings::default()));
     backend.set_facts(NodeFacts { in_touch: true, ..facts() });
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -33,12 +33,8 @@ async fn serve(roles: Roles, asks_password: bool) -> TestServer {
     let failovers = Arc::new(AtomicUsize::new(0));
     let counted = failovers.clone();
     let names = vec!["mymaster".to_owned(), "myprimary".to_owned()];
-    let options = SentinelOptions {
-        names,
-        roles,
-        requires_password: asks_password,
-        connection_limit: ConnectionLimit::default(),
-    };
+    let options =
+        SentinelOptions { names, roles, requires_password, connection_limit: ConnectionLimit::default() };
     let facade = Sentinel::new(backend.clone(), options, move || {
         counted.fetch_add(1, SeqCst);
     });
