@@ -65,7 +65,7 @@ mod tests {
         let started = Arc::clone(&has_started);
         let check = move |_| {
             started.notify_one();
-            let _elapsed = released.recv_timeout(Duration::from_secs(30));
+            let _ = released.recv_timeout(Duration::from_secs(30));
             ControlFlow::Break(())
         };
         let unblock = async {

@@ -225,12 +225,12 @@ mod tests {
         let setting = |allowed| Number { name: "size", group: "", doc: "", default: 4096, allowed };
         let bounded = setting(Unit::Bytes.from(1024).to(1 << 30));
         assert_eq!((bounded.check(1024), bounded.check(1 << 30)), (Ok(()), Ok(())));
-        let said = |number| bounded.check(number).expect_err("out of bounds").to_string();
-        assert_eq!(said(1023), "size: 1023 is out of range: must be from 1kb to 1gb");
-        assert_eq!(said(2 << 30), "size: 2gb is out of range: must be from 1kb to 1gb");
+        let error = |number| bounded.check(number).expect_err("out of bounds").to_string();
+        assert_eq!(error(1023), "size: 1023 is out of range: must be from 1kb to 1gb");
+        assert_eq!(error(2 << 30), "size: 2gb is out of range: must be from 1kb to 1gb");
         let open = setting(Unit::Count.from(1));
         assert_eq!(open.check(u64::MAX), Ok(()));
-        let said = open.check(0).expect_err("out of bounds").to_string();
-        assert_eq!(said, "size: 0 is out of range: must be at least 1");
+        let error = open.check(0).expect_err("out of bounds").to_string();
+        assert_eq!(error, "size: 0 is out of range: must be at least 1");
     }
 }

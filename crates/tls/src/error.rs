@@ -36,6 +36,11 @@ pub enum Error {
     Together(String),
 }
 
+/// A rustls error that is not about a single file.
+pub(crate) fn together(error: rustls::Error) -> Error {
+    Error::Together(explain_tls(&error))
+}
+
 fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }

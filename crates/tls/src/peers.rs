@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::advice::Defect;
 use crate::client::server_name;
-use crate::error::{explain_tls, is_plaintext_peer};
+use crate::error::{explain_tls, is_plaintext_peer, together};
 use crate::files::FileStamps;
 use crate::rejections::Rejections;
 use crate::{Error, Files, Reload, Stream, Validity, explain, provider};
@@ -164,11 +164,11 @@ impl PeerCertificate {
     /// Checks that the certificate is valid for the host of `address`.
     ///
     /// # Errors
-    /// A human-readable reason.
-    pub fn check_names(&self, address: &str) -> Result<(), String> {
-        let name = server_name(host(address)).map_err(|error| error.to_string())?;
-        let parsed = ParsedCertificate::try_from(&self.0).map_err(|error| explain_tls(&error))?;
-        verify_server_name(&parsed, &name).map_err(|error| explain_tls(&error))
+    /// It is not, or the host is invalid.
+    pub fn check_names(&self, address: &str) -> Result<(), Error> {
+        let name = server_name(host(address)).map_err(|error| Error::Together(error.to_string()))?;
+        let parsed = ParsedCertificate::try_from(&self.0).map_err(together)?;
+        verify_server_name(&parsed, &name).map_err(together)
     }
 }
 
@@ -213,7 +213,6 @@ fn load_configs(files: &Files) -> Result<Arc<Configs>, Error> {
         // Not an error: a single node has always started with such a certificate.
         tracing::warn!(file = %files.cert.display(), "{what}");
     }
-    let together = |error: rustls::Error| Error::Together(explain_tls(&error));
     let no_ca = || {
         Error::Together(
             "TLS between nodes requires a CA file; set peer-tls-ca-cert-file or tls-ca-cert-file".into(),

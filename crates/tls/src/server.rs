@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
 use crate::advice::Defect;
+use crate::error::together;
 use crate::files::FileStamps;
 use crate::rejections::Rejections;
 use crate::{Error, Files, Reload, Stream, Validity, provider};
@@ -161,7 +162,6 @@ impl Reload for Server {
 
 fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Error> {
     let material = options.files.load()?;
-    let together = |error: rustls::Error| Error::Together(crate::error::explain_tls(&error));
     let builder = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&options.protocols.versions())
         .map_err(together)?;
@@ -171,9 +171,9 @@ fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Erro
             let what = "client certificate authentication is enabled, but no CA file is configured";
             return Err(Error::Together(what.to_owned()));
         }
-        (asked, Some(roots)) => {
+        (mode, Some(roots)) => {
             let mut verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-            if asked == ClientCertificates::Optional {
+            if mode == ClientCertificates::Optional {
                 verifier = verifier.allow_unauthenticated();
             }
             let verifier = verifier.build().map_err(|error| Error::Together(error.to_string()))?;
@@ -181,8 +181,8 @@ fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Erro
         }
     };
     // Without client certificates, no CA is in use.
-    let asks = options.clients != ClientCertificates::No;
-    let validity = Validity { ca: material.validity.ca.filter(|_| asks), ..material.validity };
+    let verifies = options.clients != ClientCertificates::No;
+    let validity = Validity { ca: material.validity.ca.filter(|_| verifies), ..material.validity };
     if let Some(defect @ Defect::Version1) = material.defect {
         tracing::warn!(
             file = %options.files.cert.display(),

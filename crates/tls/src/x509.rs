@@ -166,7 +166,7 @@ mod tests {
             assert!(Certificate::parse(&whole[..at]).is_none(), "{at} bytes");
             let mut corrupt = whole.clone();
             corrupt[at] ^= 0xff;
-            let _any = Certificate::parse(&corrupt).map(|certificate| certificate.expiry());
+            let _ = Certificate::parse(&corrupt).map(|certificate| certificate.expiry());
         }
     }
 }

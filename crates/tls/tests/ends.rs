@@ -67,33 +67,33 @@ async fn handshake(server: &Server, client: &Client, host: &str) -> (String, Str
         stream.flush().await?;
         stream.read_u8().await
     };
-    let answering = async {
+    let accepting = async {
         let mut stream = server.accept(far).await?;
         let byte = stream.read_u8().await?;
         stream.write_all(&[byte]).await?;
         stream.flush().await?;
         // Until the other end has had its byte.
-        let _end = stream.read_u8().await;
+        let _ = stream.read_u8().await;
         Ok(())
     };
-    let (called, answered): (std::io::Result<u8>, std::io::Result<()>) = tokio::join!(calling, answering);
-    let said = |result: Result<(), std::io::Error>| {
-        result.map_or_else(|error| explain(&error), |()| "well".to_owned())
+    let (called, accepted): (std::io::Result<u8>, std::io::Result<()>) = tokio::join!(calling, accepting);
+    let describe = |result: Result<(), std::io::Error>| {
+        result.map_or_else(|error| explain(&error), |()| "ok".to_owned())
     };
-    (said(called.map(drop)), said(answered))
+    (describe(called.map(drop)), describe(accepted))
 }
 
 #[tokio::test]
-async fn clients_are_let_in_by_the_rules() {
-    let place = Fixture::new();
+async fn client_certificates_are_verified_as_configured() {
+    let fixture = Fixture::new();
     let foreign = Authority::new("foreign");
-    place.ca.issue(place.path(), "good", &["client"], Valid::Now);
-    place.ca.issue(place.path(), "old", &["client"], Valid::Past);
-    foreign.issue(place.path(), "foreign", &["client"], Valid::Now);
+    fixture.ca.issue(fixture.path(), "good", &["client"], Valid::Now);
+    fixture.ca.issue(fixture.path(), "old", &["client"], Valid::Past);
+    foreign.issue(fixture.path(), "foreign", &["client"], Valid::Now);
     use ClientCertificates::{No, Optional, Required};
     let cases = [
-        (No, None, "localhost", "well", "well"),
-        (No, None, "127.0.0.1", "well", "well"),
+        (No, None, "localhost", "ok", "ok"),
+        (No, None, "127.0.0.1", "ok", "ok"),
         (
             No,
             None,
@@ -101,18 +101,18 @@ async fn clients_are_let_in_by_the_rules() {
             "not valid for elsewhere; it is valid for",
             "rejected our certificate as invalid",
         ),
-        (Optional, None, "localhost", "well", "well"),
-        (Optional, Some("good"), "localhost", "well", "well"),
+        (Optional, None, "localhost", "ok", "ok"),
+        (Optional, Some("good"), "localhost", "ok", "ok"),
         (Optional, Some("foreign"), "localhost", "does not trust the CA", "not signed by a trusted CA"),
-        (Required, Some("good"), "localhost", "well", "well"),
+        (Required, Some("good"), "localhost", "ok", "ok"),
         (Required, None, "localhost", "none was sent", "sent no certificate"),
         (Required, Some("old"), "localhost", "our certificate as expired", "has expired ("),
         (Required, Some("foreign"), "localhost", "does not trust the CA", "not signed by a trusted CA"),
     ];
-    for (clients, certificate, host, client_says, server_says) in cases {
-        let said = handshake(&place.server(clients), &place.client(certificate), host).await;
-        assert!(said.0.contains(client_says), "{clients:?} {certificate:?} {host}: the client says {said:?}");
-        assert!(said.1.contains(server_says), "{clients:?} {certificate:?} {host}: the server says {said:?}");
+    for (clients, certificate, host, client_result, server_result) in cases {
+        let results = handshake(&fixture.server(clients), &fixture.client(certificate), host).await;
+        assert!(results.0.contains(client_result), "{clients:?} {certificate:?} {host}: {results:?}");
+        assert!(results.1.contains(server_result), "{clients:?} {certificate:?} {host}: {results:?}");
     }
 }
 
@@ -121,47 +121,47 @@ const ENDS: [i64; 2] = [1_609_459_200, 4_733_510_400];
 
 #[test]
 fn the_expiry_of_the_certificates_in_use_is_known() {
-    let place = Fixture::new();
-    let server = place.server(ClientCertificates::Required);
+    let fixture = Fixture::new();
+    let server = fixture.server(ClientCertificates::Required);
     assert_eq!(server.validity().own, Some(ENDS[1]));
     assert!(server.validity().ca.is_some_and(|end| end > ENDS[1]), "the CA's is the year 4096");
-    assert_eq!(place.server(ClientCertificates::No).validity(), Validity { own: Some(ENDS[1]), ca: None });
-    let peers = place.peers("server", "ca");
+    assert_eq!(fixture.server(ClientCertificates::No).validity(), Validity { own: Some(ENDS[1]), ca: None });
+    let peers = fixture.peers("server", "ca");
     assert_eq!(peers.validity(), server.validity());
 
-    place.ca.issue(place.path(), "server", &["localhost"], Valid::Past);
+    fixture.ca.issue(fixture.path(), "server", &["localhost"], Valid::Past);
     assert_eq!(server.validity().own, Some(ENDS[1]), "not read yet");
     server.reload().expect("good files");
     peers.reload().expect("good files");
     assert_eq!((server.validity().own, peers.validity().own), (Some(ENDS[0]), Some(ENDS[0])));
-    std::fs::write(place.path().join("server.key"), "x").expect("it writes");
+    std::fs::write(fixture.path().join("server.key"), "x").expect("it writes");
     server.reload().expect_err("no key");
     assert_eq!(server.validity().own, Some(ENDS[0]), "what is in use");
 }
 
 #[tokio::test]
 async fn new_files_are_used_and_bad_ones_are_not() {
-    let place = Fixture::new();
-    let server = place.server(ClientCertificates::No);
-    let client = place.client(None);
+    let fixture = Fixture::new();
+    let server = fixture.server(ClientCertificates::No);
+    let client = fixture.client(None);
     assert!(!server.has_changed());
-    assert_eq!(handshake(&server, &client, "localhost").await.0, "well");
+    assert_eq!(handshake(&server, &client, "localhost").await.0, "ok");
 
-    place.ca.issue(place.path(), "server", &["renewed"], Valid::Now);
+    fixture.ca.issue(fixture.path(), "server", &["renewed"], Valid::Now);
     assert!(server.has_changed());
     assert!(handshake(&server, &client, "renewed").await.0.contains("is not valid for"), "not read yet");
     server.reload().expect("good files");
     assert!(!server.has_changed());
-    assert_eq!(handshake(&server, &client, "renewed").await.0, "well");
+    assert_eq!(handshake(&server, &client, "renewed").await.0, "ok");
 
     // The key of another certificate, an invalid key, and no key.
-    place.ca.issue(place.path(), "other", &["other"], Valid::Now);
-    let key = place.path().join("server.key");
-    let secret = std::fs::read_to_string(place.path().join("other.key")).expect("a key");
-    let spoilt = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+    fixture.ca.issue(fixture.path(), "other", &["other"], Valid::Now);
+    let key = fixture.path().join("server.key");
+    let secret = std::fs::read_to_string(fixture.path().join("other.key")).expect("a key");
+    let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     for (contents, expected) in [
         (Some(secret.as_str()), "does not match the certificate"),
-        (Some(spoilt), "encrypted private keys are not supported"),
+        (Some(encrypted), "encrypted private keys are not supported"),
         (Some("x"), "no PEM private key"),
         (None, "cannot read"),
     ] {
@@ -174,47 +174,47 @@ async fn new_files_are_used_and_bad_ones_are_not() {
         assert!(error.contains(expected) && error.contains("server.key"), "{error}");
         assert!(!secret.lines().any(|line| line.len() > 20 && error.contains(line)), "a key in an error");
         assert!(!server.has_changed(), "what was tried is not tried again before it changes");
-        assert_eq!(handshake(&server, &client, "renewed").await.0, "well", "the old files stay");
+        assert_eq!(handshake(&server, &client, "renewed").await.0, "ok", "the old files stay");
     }
 }
 
-async fn peer_handshake(caller: &Peers, answerer: &Peers, address: &str, claimed: &str) -> (String, String) {
+async fn peer_handshake(caller: &Peers, acceptor: &Peers, address: &str, claimed: &str) -> (String, String) {
     let (near, far) = duplex(1 << 16);
-    let said = |failure: PeerFailure| match failure {
+    let describe = |failure: PeerFailure| match failure {
         PeerFailure::Plain(error) => format!("plain: {error}"),
         PeerFailure::Refused(reason) => reason,
     };
     let calling = async {
-        let mut stream = caller.connect(address, near).await.map_err(said)?;
+        let mut stream = caller.connect(address, near).await.map_err(describe)?;
         // In TLS 1.3 the server verifies our certificate after our side of the handshake has finished.
         stream.read_u8().await.map_err(|error| explain(&error))
     };
-    let answering = async {
-        let (mut stream, certificate) = answerer.accept(far).await.map_err(said)?;
-        certificate.check_names(claimed)?;
+    let accepting = async {
+        let (mut stream, certificate) = acceptor.accept(far).await.map_err(describe)?;
+        certificate.check_names(claimed).map_err(|error| error.to_string())?;
         stream.write_all(b"x").await.map_err(|error| explain(&error))?;
         stream.flush().await.map_err(|error| explain(&error))
     };
-    let (called, answered): (Result<u8, String>, Result<(), String>) = tokio::join!(calling, answering);
+    let (called, accepted): (Result<u8, String>, Result<(), String>) = tokio::join!(calling, accepting);
     (
-        called.map_or_else(|error| error, |_| "well".to_owned()),
-        answered.map_or_else(|error| error, |()| "well".to_owned()),
+        called.map_or_else(|error| error, |_| "ok".to_owned()),
+        accepted.map_or_else(|error| error, |()| "ok".to_owned()),
     )
 }
 
 #[tokio::test]
-async fn nodes_know_each_other_by_their_hosts() {
-    let place = Fixture::new();
+async fn peers_verify_the_host_names_of_each_other() {
+    let fixture = Fixture::new();
     let foreign = Authority::new("foreign");
-    foreign.write(place.path(), "foreign-ca");
-    place.ca.issue(place.path(), "one", &["10.0.0.1", "one.example"], Valid::Now);
-    place.ca.issue(place.path(), "two", &["10.0.0.2"], Valid::Now);
-    place.ca.issue(place.path(), "old", &["10.0.0.1"], Valid::Past);
-    foreign.issue(place.path(), "foreign", &["10.0.0.1"], Valid::Now);
-    let answerer = place.peers("two", "ca");
+    foreign.write(fixture.path(), "foreign-ca");
+    fixture.ca.issue(fixture.path(), "one", &["10.0.0.1", "one.example"], Valid::Now);
+    fixture.ca.issue(fixture.path(), "two", &["10.0.0.2"], Valid::Now);
+    fixture.ca.issue(fixture.path(), "old", &["10.0.0.1"], Valid::Past);
+    foreign.issue(fixture.path(), "foreign", &["10.0.0.1"], Valid::Now);
+    let acceptor = fixture.peers("two", "ca");
     let cases = [
-        ("one", "10.0.0.2:1", "10.0.0.1:1", "well", "well"),
-        ("one", "10.0.0.2:1", "one.example:1", "well", "well"),
+        ("one", "10.0.0.2:1", "10.0.0.1:1", "ok", "ok"),
+        ("one", "10.0.0.2:1", "one.example:1", "ok", "ok"),
         (
             "one",
             "10.0.0.3:1",
@@ -226,21 +226,22 @@ async fn nodes_know_each_other_by_their_hosts() {
         ("old", "10.0.0.2:1", "10.0.0.1:1", "our certificate as expired", "has expired ("),
         ("foreign", "10.0.0.2:1", "10.0.0.1:1", "does not trust the CA", "not signed by a trusted CA"),
     ];
-    for (name, address, claimed, caller_says, answerer_says) in cases {
-        let said = peer_handshake(&place.peers(name, "ca"), &answerer, address, claimed).await;
-        assert!(said.0.contains(caller_says), "{name} {address} {claimed}: the caller says {said:?}");
-        assert!(said.1.contains(answerer_says), "{name} {address} {claimed}: the answerer says {said:?}");
+    for (name, address, claimed, caller_result, acceptor_result) in cases {
+        let results = peer_handshake(&fixture.peers(name, "ca"), &acceptor, address, claimed).await;
+        assert!(results.0.contains(caller_result), "{name} {address} {claimed}: {results:?}");
+        assert!(results.1.contains(acceptor_result), "{name} {address} {claimed}: {results:?}");
     }
-    let said = peer_handshake(&place.peers("one", "foreign-ca"), &answerer, "10.0.0.2:1", "10.0.0.1:1").await;
-    assert!(said.0.contains("not signed by a trusted CA"), "{said:?}");
+    let results =
+        peer_handshake(&fixture.peers("one", "foreign-ca"), &acceptor, "10.0.0.2:1", "10.0.0.1:1").await;
+    assert!(results.0.contains("not signed by a trusted CA"), "{results:?}");
 }
 
 #[tokio::test]
 async fn a_plaintext_peer_is_distinguished_from_a_rejection() {
-    let place = Fixture::new();
-    let peers = place.peers("server", "ca");
-    let plain = async |words: &[u8], mut far: DuplexStream| {
-        far.write_all(words).await.expect("it fits");
+    let fixture = Fixture::new();
+    let peers = fixture.peers("server", "ca");
+    let plain = async |bytes: &[u8], mut far: DuplexStream| {
+        far.write_all(bytes).await.expect("it fits");
         far
     };
     let (near, far) = duplex(4096);
