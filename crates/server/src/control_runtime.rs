@@ -1,7 +1,7 @@
 //! The thread of the admin port, the probe port and the status reports.
 //!
-//! A long read occupies its connection thread, which may be the only one. The node is alive meanwhile, and must tell its
-//! supervisor so.
+//! A long read occupies its connection thread, which may be the only one. The node is alive meanwhile, and must report
+//! that to its supervisor.
 
 use std::io;
 

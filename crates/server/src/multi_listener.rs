@@ -35,7 +35,7 @@ impl MultiListener {
     /// A required address cannot be bound.
     pub(crate) async fn bind_all(list: &str, only_v6: bool) -> Result<MultiListener, Unbound> {
         let bind = |address, several| -> BoxFuture<'static, _> {
-            Box::pin(std::future::ready(bind(address, several || only_v6)))
+            Box::pin(std::future::ready(listen(address, several || only_v6)))
         };
         let mut sockets = listen_at(list, bind).await?;
         add_localhost(&mut sockets);
@@ -98,7 +98,7 @@ fn add_localhost(sockets: &mut Vec<TcpListener>) {
         let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port()));
         let is_local = [Ipv4Addr::LOCALHOST, Ipv4Addr::UNSPECIFIED].iter().any(|ip| at.ip() == *ip);
         if is_local && !bound.contains(&localhost) && !bound.contains(&everywhere) {
-            match bind(localhost, true) {
+            match listen(localhost, true) {
                 Ok(socket) => sockets.push(socket),
                 Err(error) => {
                     tracing::info!(address = %localhost, %error, "cannot bind IPv6 loopback; continuing without it")
@@ -108,15 +108,20 @@ fn add_localhost(sockets: &mut Vec<TcpListener>) {
     }
 }
 
-/// Binds one address. `only_v6` sets `IPV6_V6ONLY`.
-fn bind(address: SocketAddr, only_v6: bool) -> io::Result<TcpListener> {
+/// Binds one address, without listening. `only_v6` sets `IPV6_V6ONLY`.
+pub(crate) fn bind(address: SocketAddr, only_v6: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(only_v6)?;
     }
-    socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+fn listen(address: SocketAddr, only_v6: bool) -> io::Result<TcpListener> {
+    let socket = bind(address, only_v6)?;
+    socket.set_nonblocking(true)?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }

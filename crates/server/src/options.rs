@@ -148,18 +148,21 @@ impl ServeOptions {
         Ok(HostPort { host, port: bound.port }.to_string())
     }
 
+    /// Returns the bind addresses of each TCP port, with the name of its setting. They are empty if it is disabled.
+    pub(crate) fn binds(&self) -> [(&'static str, String); 7] {
+        [
+            ("resp-bind", self.resp_bind.clone()),
+            ("tls-port", self.tls_bind().unwrap_or_default()),
+            ("admin-bind", self.admin_bind.clone()),
+            ("probe-bind", self.probe_bind.clone()),
+            ("sentinel-bind", self.sentinel_bind.clone()),
+            ("sentinel-tls-port", self.sentinel_tls_bind().unwrap_or_default()),
+            ("peer-bind", self.peer_bind.clone()),
+        ]
+    }
+
     fn check_addresses(&self) -> Result<(), OptionsError> {
-        let (tls, sentinel_tls) =
-            (self.tls_bind().unwrap_or_default(), self.sentinel_tls_bind().unwrap_or_default());
-        let binds = [
-            ("resp-bind", &self.resp_bind),
-            ("tls-port", &tls),
-            ("admin-bind", &self.admin_bind),
-            ("probe-bind", &self.probe_bind),
-            ("sentinel-bind", &self.sentinel_bind),
-            ("sentinel-tls-port", &sentinel_tls),
-            ("peer-bind", &self.peer_bind),
-        ];
+        let binds = self.binds();
         let mut taken: Vec<(&str, HostPort<'_>)> = Vec::new();
         for (name, bind) in binds.iter().filter(|(_, bind)| !bind.is_empty()) {
             let binds = Binds::parse(bind).map_err(|e| OptionsError(format!("{name}: {e}")))?;
@@ -185,7 +188,7 @@ impl ServeOptions {
                 taken.push((name, address.clone()));
             }
         }
-        if self.cluster_enabled && self.resp_bind.is_empty() && tls.is_empty() {
+        if self.cluster_enabled && self.resp_bind.is_empty() && self.tls_bind().is_none() {
             return Err(OptionsError(
                 "cluster-enabled: requires a TCP port; set resp-bind or tls-port".into(),
             ));

@@ -210,7 +210,7 @@ mod tests {
         for wrong in
             ["", "tiny\n", "two words are no secret", "line-one-is-long\nline-two", "é23456789abcdef0123"]
         {
-            let error = read(wrong).expect_err("refused").to_string();
+            let error = read(wrong).expect_err("rejected").to_string();
             assert!(error.starts_with("admin-token-file: ") && error.contains("token"), "{error}");
             assert!(wrong.is_empty() || !error.contains(wrong.trim()), "{error}");
         }
@@ -288,7 +288,7 @@ mod tests {
             assert_eq!(read(text.as_bytes()).expect("a password"), expected);
         }
         for wrong in [&b""[..], b"\nsecond", b"\xff\xfeo\0n\0e\0", b"\xff", &[b'x'; SECRET_BYTES_MAX + 1]] {
-            let error = read(wrong).expect_err("refused").to_string();
+            let error = read(wrong).expect_err("rejected").to_string();
             assert!(error.starts_with("requirepass-file: ") && !error.contains("second"), "{error}");
         }
     }

@@ -61,23 +61,23 @@ impl Targets for Connections {
                     return Answers { replies: vec![Err(text); count], lost: None };
                 }
             };
-            let mut answers = Answers::default();
+            let mut result = Answers::default();
             if connection.write(&requests, target.timeout).await.is_err() {
-                answers.lost = Some(Lost::Writing);
-                return answers;
+                result.lost = Some(Lost::Writing);
+                return result;
             }
             drop(requests);
-            while answers.replies.len() < count {
+            while result.replies.len() < count {
                 match connection.reply(target.timeout).await {
-                    Ok(reply) => answers.replies.push(reply),
+                    Ok(reply) => result.replies.push(reply),
                     Err(_) => {
-                        answers.lost = Some(Lost::Reading);
-                        return answers;
+                        result.lost = Some(Lost::Reading);
+                        return result;
                     }
                 }
             }
             self.keep(connection);
-            answers
+            result
         })
     }
 

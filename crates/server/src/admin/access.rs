@@ -108,11 +108,9 @@ impl Access {
     /// Returns the ACL that applies to the caller's view of keys and clients.
     async fn authorize(&self, head: &Parts) -> Result<Viewer, Problem> {
         let AdminOptions { token, read_token, metrics_open, open, .. } = &self.options;
-        check_site(token.is_some(), head).map_err(|detail| Problem::new(ProblemKind::Forbidden, detail))?;
+        check_site(token.is_some(), head)?;
         let is_other_origin = is_other_origin(head);
-        if is_other_origin && !head.headers.contains_key(CONSOLE_HEADER) {
-            return Err(Problem::new(ProblemKind::Forbidden, OTHER_ORIGIN));
-        }
+        permit(!is_other_origin || head.headers.contains_key(CONSOLE_HEADER), OTHER_ORIGIN)?;
         // An unknown path reaches no handler.
         let route = head.extensions.get::<MatchedPath>();
         let needed =
@@ -159,10 +157,8 @@ impl Access {
             });
         }
 
-        // Behind a proxy that replaces `Host`, only credentials tell the console from a page that uses DNS rebinding.
-        if is_other_origin {
-            return Err(Problem::new(ProblemKind::Forbidden, OTHER_ORIGIN));
-        }
+        // Behind a proxy that replaces `Host`, only credentials distinguish the console from DNS rebinding.
+        permit(!is_other_origin, OTHER_ORIGIN)?;
 
         // Invalid credentials count as none: scripts send the same header to nodes with and without a token.
         let is_proxied = PROXY_HEADERS.iter().any(|name| head.headers.contains_key(*name));
@@ -222,20 +218,18 @@ fn credentials<'a>(head: &'a Parts, scheme: &str) -> Option<&'a [u8]> {
     (name.eq_ignore_ascii_case(scheme.as_bytes()) && value.starts_with(b" ")).then(|| value.trim_ascii())
 }
 
-fn check_site(has_token: bool, head: &Parts) -> Result<(), &'static str> {
+fn check_site(has_token: bool, head: &Parts) -> Result<(), Problem> {
     let host = head.headers.get(HOST).and_then(|h| h.to_str().ok());
-    if !has_token && host.is_some_and(|host| !is_address_or_localhost(host)) {
-        return Err(
-            "without a token, the Host header must be localhost or an IP address; set admin-token-file to \
-             use host names",
-        );
-    }
+    let detail = "without a token, the Host header must be localhost or an IP address; set admin-token-file to \
+                  use host names";
+    permit(has_token || host.is_none_or(is_address_or_localhost), detail)?;
     // A foreign page cannot read the response to a GET, but it could time a search to guess names.
     let site = head.headers.get("sec-fetch-site");
-    if is_search(head.uri.path()) && site.is_some_and(|site| site == "cross-site" || site == "same-site") {
-        return Err("pages of other origins cannot request keys or clients");
-    }
-    Ok(())
+    let is_foreign = site.is_some_and(|site| site == "cross-site" || site == "same-site");
+    permit(
+        !(is_foreign && is_search(head.uri.path())),
+        "pages of other origins cannot request keys or clients",
+    )
 }
 
 /// Whether a page sends this change, and its origin differs from `Host`.

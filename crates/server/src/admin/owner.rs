@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn users_outside_the_user_namespace_are_not_the_node_s_user() {
+    fn an_unmapped_uid_is_never_trusted() {
         assert_eq!(classify(65534, 65534, Some(65534)), Owner::Unknown);
         assert_eq!(classify(65534, 65534, None), Owner::Trusted(65534));
         assert_eq!(classify(0, 999, Some(65534)), Owner::Trusted(0));

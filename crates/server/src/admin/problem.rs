@@ -72,19 +72,22 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    fn status(self) -> StatusCode {
+    fn status_and_title(self) -> (StatusCode, &'static str) {
         match self {
-            Self::Invalid => StatusCode::BAD_REQUEST,
-            Self::NotFound => StatusCode::NOT_FOUND,
-            Self::Unsafe | Self::Busy => StatusCode::CONFLICT,
-            Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
-            Self::Internal | Self::Other => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::Forbidden => StatusCode::FORBIDDEN,
-            Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::Invalid => (StatusCode::BAD_REQUEST, "Invalid request"),
+            Self::NotFound => (StatusCode::NOT_FOUND, "Not found"),
+            Self::Unsafe => (StatusCode::CONFLICT, "Rejected: the change would put the cluster at risk"),
+            Self::Busy => (StatusCode::CONFLICT, "Busy; retry later"),
+            Self::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "Cluster or node unavailable"),
+            Self::Timeout => (StatusCode::GATEWAY_TIMEOUT, "Request timed out"),
+            Self::Internal | Self::Other => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
+            Self::Unauthorized => (StatusCode::UNAUTHORIZED, "Valid credentials are required"),
+            Self::Forbidden => (StatusCode::FORBIDDEN, "Access denied"),
+            Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "Method not allowed"),
+            Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "Request body too large"),
+            Self::UnsupportedMediaType => {
+                (StatusCode::UNSUPPORTED_MEDIA_TYPE, "Content-Type must be application/json")
+            }
         }
     }
 
@@ -101,41 +104,6 @@ impl ProblemKind {
             503 => Self::Unavailable,
             400..=499 => Self::Invalid,
             _ => Self::Internal,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Invalid => "invalid",
-            Self::NotFound => "not-found",
-            Self::Unsafe => "unsafe",
-            Self::Busy => "busy",
-            Self::Unavailable => "unavailable",
-            Self::Timeout => "timeout",
-            Self::Internal => "internal",
-            Self::Unauthorized => "unauthorized",
-            Self::Forbidden => "forbidden",
-            Self::MethodNotAllowed => "method-not-allowed",
-            Self::TooLarge => "too-large",
-            Self::UnsupportedMediaType => "unsupported-media-type",
-            Self::Other => "other",
-        }
-    }
-
-    fn title(self) -> &'static str {
-        match self {
-            Self::Invalid => "Invalid request",
-            Self::NotFound => "Not found",
-            Self::Unsafe => "Rejected: the change would put the cluster at risk",
-            Self::Busy => "Busy; retry later",
-            Self::Unavailable => "Cluster or node unavailable",
-            Self::Timeout => "Request timed out",
-            Self::Internal | Self::Other => "Internal error",
-            Self::Unauthorized => "Valid credentials are required",
-            Self::Forbidden => "Access denied",
-            Self::MethodNotAllowed => "Method not allowed",
-            Self::TooLarge => "Request body too large",
-            Self::UnsupportedMediaType => "Content-Type must be application/json",
         }
     }
 }
@@ -157,13 +125,10 @@ impl From<RefusalKind> for ProblemKind {
 impl Problem {
     /// A problem of a kind, with the kind's status.
     pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Self {
-        Self {
-            type_uri: format!("urn:quorate:problem:{}", kind.name()),
-            title: kind.title().to_owned(),
-            status: kind.status().as_u16(),
-            detail: detail.into(),
-            kind,
-        }
+        let (status, title) = kind.status_and_title();
+        let type_uri =
+            format!("urn:quorate:problem:{}", serde_json::json!(kind).as_str().unwrap_or_default());
+        Self { type_uri, title: title.to_owned(), status: status.as_u16(), detail: detail.into(), kind }
     }
 }
 
@@ -225,26 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_in_the_type_is_the_serialised_kind() {
-        use ProblemKind::*;
-        let kinds = [
-            Invalid,
-            NotFound,
-            Unsafe,
-            Busy,
-            Unavailable,
-            Timeout,
-            Internal,
-            Unauthorized,
-            Forbidden,
-            MethodNotAllowed,
-            TooLarge,
-            UnsupportedMediaType,
-        ];
-        for kind in kinds {
-            assert_eq!(serde_json::to_value(kind).expect("JSON"), kind.name());
-            assert!(kind.status().is_client_error() || kind.status().is_server_error());
-        }
+    fn a_kind_of_a_later_version_is_read() {
         let later: ProblemKind = serde_json::from_str("\"teapot\"").expect("unknown kinds are read");
         assert_eq!(later, ProblemKind::Other);
     }

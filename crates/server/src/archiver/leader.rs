@@ -1,7 +1,7 @@
 //! The leader's part of archiving, for one term.
 //!
 //! The log and snapshots are uploaded side by side, so that a large snapshot does not delay the log. After any failure
-//! of the log, the leader asks the store again where the archive ends. Listing all files is slow, so it runs separately,
+//! of the log, the leader checks in the store again where the archive ends. Listing all files is slow, so it runs separately,
 //! and uploads keep its result current.
 
 use std::convert::Infallible;

@@ -108,7 +108,7 @@ impl ClusterEmulation for Emulation {
             readiness: node.readiness(),
             client,
         };
-        self.topology.answer(query, args, reply)
+        self.topology.execute(query, args, reply)
     }
 
     fn tls_port(&self) -> u16 {
@@ -130,7 +130,7 @@ impl Topology {
         Shard::of(&view, self.all_masters, uses_tls, tls_port)
     }
 
-    fn answer<'a>(
+    fn execute<'a>(
         &self,
         query: impl FnOnce() -> Query<'a>,
         args: Args<'_>,

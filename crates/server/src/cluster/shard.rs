@@ -1,7 +1,7 @@
 //! The emulated shard as one client sees it, in the reply formats of Redis Cluster.
 //!
 //! Invariants: each address appears once; a TLS client is given only TLS ports; a node that reports the master as down
-//! gives no slot map, so that the client asks another node.
+//! gives no slot map, so that the client tries another node.
 
 use quorate_commands::{Error, SLOTS};
 use quorate_resp::Reply;
@@ -28,7 +28,7 @@ pub(super) struct Shard {
 struct ShardNode {
     id: String,
     host: String,
-    /// The port for the client that asks.
+    /// The port for the requesting client.
     port: u16,
     plain_port: Option<u16>,
     tls_port: Option<u16>,
@@ -190,7 +190,7 @@ impl Shard {
 }
 
 /// The slot map omits nodes that cannot serve, but never all of them: clients forget the nodes that are not listed, and
-/// could not ask anyone after the master has failed.
+/// could not query any node after the master has failed.
 fn assign_slots(master: &mut ShardNode, others: &mut [ShardNode], all_masters: bool) {
     let lists_all = !others.iter().any(|node| node.accepts_clients);
     let mut last = SLOTS - 1;

@@ -25,7 +25,7 @@ impl Fixture {
     }
 
     /// The reply, with `|` for line ends and `#N` for the id of node N.
-    fn ask(&self, request: &str) -> String {
+    fn send(&self, request: &str) -> String {
         let id = |node: u64| format!("{node:08x}{}", self.facts.cluster);
         let request =
             (0..=3).fold(request.to_owned(), |text, node| text.replace(&format!("#{node}"), &id(node)));
@@ -40,7 +40,7 @@ impl Fixture {
             },
         };
         let mut reply = Reply::new(Protocol::Resp2);
-        if let Err(error) = self.topology.answer(|| query, Args::new(&args), &mut reply) {
+        if let Err(error) = self.topology.execute(|| query, Args::new(&args), &mut reply) {
             return error.to_string();
         }
         let text = String::from_utf8_lossy(reply.as_bytes()).replace("\r\n", "|");
@@ -52,7 +52,7 @@ impl Fixture {
     fn check_slots(&self, nodes: &[(u64, u16)]) {
         let node = |(node, port): &(u64, u16)| format!("*4|$8|10.0.0.{node}|:{port}|$40|#{node}|*0|");
         let listed: String = nodes.iter().map(node).collect();
-        assert_eq!(self.ask("SLOTS"), format!("*1|*{}|:0|:16383|{listed}", 2 + nodes.len()));
+        assert_eq!(self.send("SLOTS"), format!("*1|*{}|:0|:16383|{listed}", 2 + nodes.len()));
     }
 }
 
@@ -66,12 +66,12 @@ fn the_master_of_the_sentinel_view_owns_all_slots() {
     let lines = "#3 10.0.0.3:6379@0 master - 0 0 7 connected 0-16383\n\
                  #1 10.0.0.1:6379@0 slave,fail #3 0 0 7 disconnected\n\
                  #2 10.0.0.2:6379@0 myself,slave #3 0 0 7 connected\n";
-    assert!(node.ask("nodes").contains(lines), "{}", node.ask("nodes"));
+    assert!(node.send("nodes").contains(lines), "{}", node.send("nodes"));
     assert!(
-        node.ask("SHARDS")
+        node.send("SHARDS")
             .contains("#1|$2|ip|$8|10.0.0.1|$8|endpoint|$8|10.0.0.1|$4|role|$7|replica|$6|health|$4|fail|")
     );
-    assert!(node.ask("INFO").contains("|cluster_state:ok|"));
+    assert!(node.send("INFO").contains("|cluster_state:ok|"));
 }
 
 #[test]
@@ -88,24 +88,24 @@ fn with_all_masters_each_serving_follower_has_one_slot() {
     node.topology.all_masters = true;
     let range = |first, last, node| format!("*3|:{first}|:{last}|*4|$8|10.0.0.{node}|:6379|$40|#{node}|*0|");
     let ranges = [range(0, 16381, 1), range(16382, 16382, 2), range(16383, 16383, 3)];
-    assert_eq!(node.ask("SLOTS"), format!("*3|{}", ranges.concat()));
-    assert!(node.ask("INFO").contains("|cluster_size:3|"));
-    assert_eq!(node.ask("SHARDS").matches("|master|").count(), 3);
-    assert_eq!([node.ask("REPLICAS #2"), node.ask("MYSHARDID")], ["*0|", "$40|#2|"]);
+    assert_eq!(node.send("SLOTS"), format!("*3|{}", ranges.concat()));
+    assert!(node.send("INFO").contains("|cluster_size:3|"));
+    assert_eq!(node.send("SHARDS").matches("|master|").count(), 3);
+    assert_eq!([node.send("REPLICAS #2"), node.send("MYSHARDID")], ["*0|", "$40|#2|"]);
 
     (node.facts.leader, node.facts.members[0].alive) = (Some(3), false);
-    assert_eq!(node.ask("SLOTS"), format!("*2|{}{}", range(0, 16382, 3), range(16383, 16383, 2)));
+    assert_eq!(node.send("SLOTS"), format!("*2|{}{}", range(0, 16382, 3), range(16383, 16383, 2)));
     let lines = "#3 10.0.0.3:6379@0 master - 0 0 7 connected 0-16382\n\
                  #1 10.0.0.1:6379@0 slave,fail #3 0 0 7 disconnected\n\
                  #2 10.0.0.2:6379@0 myself,master - 0 0 7 connected 16383\n";
-    assert!(node.ask("NODES").contains(lines), "{}", node.ask("NODES"));
+    assert!(node.send("NODES").contains(lines), "{}", node.send("NODES"));
 }
 
 #[test]
 fn behind_one_load_balancer_the_only_line_is_myself() {
     let mut node = Fixture::new(Roles::Leader);
     node.facts.members.iter_mut().for_each(|member| member.resp = "10.0.0.9:6379".into());
-    let nodes = node.ask("NODES");
+    let nodes = node.send("NODES");
     assert!(nodes.contains("|#1 10.0.0.9:6379@0 myself,master ") && !nodes.contains("slave"), "{nodes}");
 }
 
@@ -114,12 +114,12 @@ fn a_node_without_a_quorum_gives_no_slot_map() {
     let mut node = Fixture::new(Roles::Leader);
     node.readiness = Err(NotReady::NoQuorum { leader: 1 });
     for request in ["SLOTS", "SHARDS"] {
-        assert_eq!(node.ask(request), "CLUSTERDOWN The cluster is down");
+        assert_eq!(node.send(request), "CLUSTERDOWN The cluster is down");
     }
-    assert!(node.ask("INFO").contains("|cluster_state:fail|"));
-    assert!(node.ask("NODES").contains(" master,fail "));
+    assert!(node.send("INFO").contains("|cluster_state:fail|"));
+    assert!(node.send("NODES").contains(" master,fail "));
     (node.readiness, node.facts) = (Ok(()), NodeFacts::default());
-    assert_eq!(node.ask("SLOTS"), "CLUSTERDOWN The cluster is down");
+    assert_eq!(node.send("SLOTS"), "CLUSTERDOWN The cluster is down");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn a_tls_client_is_given_only_tls_ports() {
     node.check_slots(&[(2, 7002), (3, 7003)]);
     node.topology.peer_tls_ports.write().insert(1, 7001);
     node.check_slots(&[(1, 7001), (2, 7002), (3, 7003)]);
-    assert!(node.ask("SHARDS").contains("$4|port|:6379|$8|tls-port|:7001|"));
+    assert!(node.send("SHARDS").contains("$4|port|:6379|$8|tls-port|:7001|"));
     node.local_port = 6379;
     node.check_slots(&[(1, 6379), (2, 6379), (3, 6379)]);
 }
@@ -161,6 +161,6 @@ fn other_subcommands_reply_or_say_what_to_use() {
         ("COUNTKEYSINSLOT 1", "ERR CLUSTER COUNTKEYSINSLOT is not supported"),
         ("what", "ERR unknown subcommand 'what'. Try CLUSTER HELP."),
     ] {
-        assert!(node.ask(request).starts_with(start), "{request}: {}", node.ask(request));
+        assert!(node.send(request).starts_with(start), "{request}: {}", node.send(request));
     }
 }

@@ -18,19 +18,19 @@ use crate::{ArchiveStatus, Binds, ServeOptions, TlsAuthClients};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Facts {
     pub(super) answered_by: u64,
-    /// Why the answering node is not ready.
+    /// Why the queried node is not ready.
     pub(super) trouble: String,
-    /// Whether the answering node is still reading its data, so that its members are unknown.
+    /// Whether the queried node is still reading its data, so that its members are unknown.
     pub(super) is_recovering: bool,
     pub(super) leader: Option<u64>,
     /// Whether the voters are changing. A quorum then needs a majority of both sets, which only the status knows.
     pub(super) is_joint: bool,
     pub(super) has_joint_quorum: bool,
-    /// Empty if the answering node is not a member.
+    /// Empty if the queried node is not a member.
     pub(super) members: BTreeMap<u64, Member>,
 }
 
-/// One member, as the answering node sees it.
+/// One member, as the queried node sees it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Member {
     pub(super) number: u32,

@@ -62,7 +62,7 @@ fn a_client_certificate_cannot_authenticate_a_node() {
         ..good()
     };
     type Case = (&'static str, fn(&mut ServeOptions));
-    let refused: &[Case] = &[
+    let rejected: &[Case] = &[
         ("one CA", |_| ()),
         ("the same by name", |o| o.peer_tls_ca_cert_file = Some("ca.crt".into())),
         ("who wants to", |o| o.tls_auth_clients = TlsAuthClients::Optional),
@@ -70,7 +70,7 @@ fn a_client_certificate_cannot_authenticate_a_node() {
             (o.tls_port, o.sentinel_tls_port) = (String::new(), "h:26380".into());
         }),
     ];
-    for (name, change) in refused {
+    for (name, change) in rejected {
         let mut options = shared();
         change(&mut options);
         let error = options.check().expect_err(name).to_string();

@@ -196,7 +196,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             }
         };
         self.client.presence.note_left();
-        // Tell publishers that this client no longer receives push messages.
+        // Notify publishers that this client no longer receives push messages.
         self.client.close_push_queue();
         let mut flushed = false;
         if end == End::AfterReplies {

@@ -85,13 +85,13 @@ impl Listener {
         let Listener { plain, tls, unix, options } = self;
         let connections = TaskTracker::new();
         let now = CancellationToken::new();
-        let shared = Shared {
+        let shared = Arc::new(Shared {
             backend: Arc::clone(&backend),
             connections: connections.clone(),
             stop: Stop { drain: shutdown.clone(), now: now.clone() },
             protected_mode: options.protected_mode,
             connection_limit: options.connection_limit,
-        };
+        });
         shared.backend.context().limit_clients(shared.connection_limit.max());
         let running = TaskTracker::new();
         let loops = tasks.until(&shutdown, &running);
@@ -132,18 +132,6 @@ struct Shared<B> {
     stop: Stop,
     protected_mode: bool,
     connection_limit: ConnectionLimit,
-}
-
-impl<B> Clone for Shared<B> {
-    fn clone(&self) -> Shared<B> {
-        Shared {
-            backend: Arc::clone(&self.backend),
-            connections: self.connections.clone(),
-            stop: self.stop.clone(),
-            protected_mode: self.protected_mode,
-            connection_limit: self.connection_limit.clone(),
-        }
-    }
 }
 
 impl<B: Backend> Shared<B> {
@@ -216,7 +204,7 @@ impl<B: Backend> Shared<B> {
     }
 
     /// Spawns a TLS connection. The handshake runs in its task, so it does not delay accepting.
-    fn spawn_tls(&self, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
+    fn spawn_tls(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
         let Some(permit) = self.acquire_permit() else { return };
         let Some(handshake) = acceptor.permit() else {
             self.backend.context().note_connection_limit("the limit on TLS handshakes");
@@ -239,16 +227,16 @@ impl<B: Backend> Shared<B> {
         });
     }
 
-    async fn serve_tls(self, mut stream: Stream<TcpStream>, peer: SocketAddr) {
+    async fn serve_tls(&self, mut stream: Stream<TcpStream>, peer: SocketAddr) {
         let session = match self.admit(origin(stream.get_ref().0, peer), true) {
             Ok(session) => session,
             Err(reason) => {
-                let refuse = async {
+                let reject = async {
                     stream.write_all(reason.to_string().as_bytes()).await?;
                     stream.shutdown().await
                 };
                 // The write is best effort.
-                return drop(tokio::time::timeout(REJECTION_TIMEOUT, refuse).await);
+                return drop(tokio::time::timeout(REJECTION_TIMEOUT, reject).await);
             }
         };
         if let Err(error) = configure_socket(stream.get_ref().0, session.tunables()) {
@@ -256,7 +244,7 @@ impl<B: Backend> Shared<B> {
             return;
         }
         let (reader, writer) = tokio::io::split(stream);
-        connection::serve(session, reader, writer, self.stop).await;
+        connection::serve(session, reader, writer, self.stop.clone()).await;
     }
 
     fn spawn_unix(&self, mut stream: UnixStream, path: &Path) {
@@ -280,7 +268,7 @@ impl<B: Backend> Shared<B> {
     }
 }
 
-async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Shared<B>, acceptor: Option<TlsAcceptor>) {
+async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Arc<Shared<B>>, acceptor: Option<TlsAcceptor>) {
     loop {
         let accepted = tokio::select! {
             biased;
@@ -295,7 +283,7 @@ async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Shared<B>, acceptor
     }
 }
 
-async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Shared<B>) {
+async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Arc<Shared<B>>) {
     loop {
         let accepted = tokio::select! {
             biased;
@@ -322,7 +310,7 @@ async fn back_off(context: &ServerContext, error: &io::Error) {
 }
 
 /// Delivers Pub/Sub messages to clients, off the consensus runtime.
-async fn deliver_messages<B: Backend>(shared: Shared<B>) {
+async fn deliver_messages<B: Backend>(shared: Arc<Shared<B>>) {
     tokio::select! {
         () = shared.stop.drain.cancelled() => {}
         () = shared.backend.context().deliver_pushes() => {}
@@ -330,7 +318,7 @@ async fn deliver_messages<B: Backend>(shared: Shared<B>) {
 }
 
 /// Refreshes changed settings and samples rates.
-async fn tick<B: Backend>(shared: Shared<B>) {
+async fn tick<B: Backend>(shared: Arc<Shared<B>>) {
     let context = shared.backend.context();
     let mut pause = REFRESH_INTERVAL;
     loop {

@@ -55,7 +55,7 @@ impl Writer for unix::WriteHalf<'_> {
     }
 }
 
-/// Asks the kernel directly, because the runtime may not have seen the close yet.
+/// Queries the kernel directly, because the runtime may not have seen the close yet.
 fn is_closed(socket: &SockRef<'_>) -> bool {
     match socket.peek(&mut [MaybeUninit::uninit()]) {
         Ok(read) => read == 0,

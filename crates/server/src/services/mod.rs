@@ -121,7 +121,7 @@ pub struct Services {
     tasks: TaskGroup,
 }
 
-/// Starts a node and the services that `options` ask for.
+/// Starts a node and the services that `options` enable.
 ///
 /// # Errors
 /// The node or the archiver's thread cannot be started.

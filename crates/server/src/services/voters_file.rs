@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::{FileSystem, host_files};
 use crate::{OptionsError, ServeOptions};
 
-/// The most voters that the file may ask for. A node searches the addresses of this many nodes for its cluster.
+/// The most voters that the file may specify. A node searches the addresses of this many nodes for its cluster.
 pub(crate) const VOTERS_MAX: u32 = 9;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FILE_BYTES_MAX: u64 = 4096;

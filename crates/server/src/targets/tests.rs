@@ -54,16 +54,16 @@ async fn a_connection_is_reused_only_with_the_same_credentials() {
     ])
     .await;
     let connections = Connections::default();
-    let answers = send(&connections, &target(port, &["secret"]), 2).await;
-    assert_eq!(answers, Answers { replies: vec![Ok(()), Err("ERR no".to_owned())], lost: None });
+    let result = send(&connections, &target(port, &["secret"]), 2).await;
+    assert_eq!(result, Answers { replies: vec![Ok(()), Err("ERR no".to_owned())], lost: None });
     assert_eq!(connections.idle(), 1);
     // Different credentials get a different connection.
     assert_eq!(send(&connections, &target(port, &[]), 1).await.replies, [Ok(())]);
     assert_eq!(connections.idle(), 2);
     // The password has been changed there meanwhile.
-    let refused = Err("WRONGPASS no".to_owned());
-    let answers = send(&connections, &target(port, &["secret"]), 2).await;
-    assert_eq!(answers, Answers { replies: vec![refused.clone(), refused], lost: None });
+    let rejected = Err("WRONGPASS no".to_owned());
+    let result = send(&connections, &target(port, &["secret"]), 2).await;
+    assert_eq!(result, Answers { replies: vec![rejected.clone(), rejected], lost: None });
     assert_eq!(connections.idle(), 1);
     let login = "*2|$4|AUTH|$6|secret|*2|$6|SELECT|$1|3|";
     for expected in [(0, login), (0, "*1|"), (1, "*2|$6|SELECT|$1|3|"), (1, "*1|"), (0, login)] {
@@ -98,15 +98,15 @@ async fn an_unresponsive_server_times_out() {
     ] {
         let (port, _requests) = scripted_server(vec![part]).await;
         let connections = Connections::default();
-        let answers = send(&connections, &target(port, &[]), 2).await;
-        assert_eq!((answers, connections.idle()), (Answers { replies, lost: reading }, 0));
+        let result = send(&connections, &target(port, &[]), 2).await;
+        assert_eq!((result, connections.idle()), (Answers { replies, lost: reading }, 0));
     }
     // It hangs.
     let (port, _requests) = scripted_server(vec![vec![Some("+OK\r\n"), Some("+OK\r\n")]]).await;
     let hanging = Target { timeout: Duration::from_millis(50), ..target(port, &[]) };
     let connections = Connections::default();
-    let answers = send(&connections, &hanging, 2).await;
-    assert!(answers.lost.is_some() && connections.idle() == 0, "{answers:?}");
+    let result = send(&connections, &hanging, 2).await;
+    assert!(result.lost.is_some() && connections.idle() == 0, "{result:?}");
     // Nobody is there.
     assert_eq!(send(&connections, &target(0, &[]), 1).await.lost, Some(Lost::Writing));
     let unknown = Target { host: "nowhere.invalid".to_owned(), ..target(0, &[]) };

@@ -229,7 +229,7 @@ async fn no_route_ignores_an_argument_of_a_change() {
 }
 
 #[tokio::test]
-async fn a_remark_or_a_cache_buster_is_ignored() {
+async fn names_that_no_route_takes_are_ignored() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     for (line, body, is_accepted) in [
         ("POST /v1/snapshots?_=1712345678", "", true),

@@ -11,17 +11,16 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorate_engine::metrics::Histogram;
 use quorate_engine::{Unbound, listen_at};
-use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpSocket, lookup_host};
 use tokio::time::{Instant, timeout};
 
 use super::finding;
-use crate::ServeOptions;
 use crate::doctor::facts::Latency;
 use crate::doctor::observer::{failed_lookup, slow_lookup};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::rules::{self, text};
 use crate::doctor::table::{Kind, LOOKUP_TIMEOUT};
+use crate::{ServeOptions, multi_listener};
 
 /// How long the check waits for a name, and for a connection.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,20 +30,13 @@ const ATTEMPTS: usize = 3;
 
 /// `own_ports` are those of a running node, which frees them when it restarts.
 pub(super) async fn ports(options: &ServeOptions, own_ports: &[u16]) -> Vec<Finding> {
-    let ports = [
-        ("resp-bind", options.resp_bind.clone()),
-        ("tls-port", options.tls_bind().unwrap_or_default()),
-        ("admin-bind", options.admin_bind.clone()),
-        ("probe-bind", options.probe_bind.clone()),
-        ("sentinel-bind", options.sentinel_bind.clone()),
-        ("sentinel-tls-port", options.sentinel_tls_bind().unwrap_or_default()),
-        ("peer-bind", options.peer_bind.clone()),
-    ];
     let mut findings = Vec::new();
-    for (name, list) in ports {
+    for (name, list) in options.binds() {
         let bind = |address: SocketAddr, only_v6| {
             let is_own = own_ports.contains(&address.port());
-            std::future::ready(if is_own { Ok(()) } else { try_bind(address, only_v6) }).boxed()
+            // A socket with `SO_REUSEADDR` that does not listen keeps no other process from binding the address.
+            let bound = if is_own { Ok(()) } else { multi_listener::bind(address, only_v6).map(drop) };
+            std::future::ready(bound).boxed()
         };
         if let Err(Unbound { address, source }) = listen_at(&list, bind).await {
             findings.push(unavailable(name, &address, &source));
@@ -77,16 +69,6 @@ pub(super) fn ports_of(pid: u32) -> Option<Vec<u16>> {
     // Every node has a peer port, so a process without any is in another namespace.
     Some(tables.iter().flat_map(|table| table.lines()).filter_map(port).collect::<Vec<_>>())
         .filter(|ports| !ports.is_empty())
-}
-
-/// A socket with `SO_REUSEADDR` that does not listen keeps no other process from binding the address.
-fn try_bind(address: SocketAddr, only_v6: bool) -> io::Result<()> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(only_v6)?;
-    }
-    socket.bind(&address.into())
 }
 
 fn check_socket_path(path: &Path) -> io::Result<()> {

@@ -19,7 +19,7 @@ const CAUSES: [Kind; 7] = [
 /// Why the cluster serves no client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outage {
-    /// The answering node cannot tell yet.
+    /// The queried node does not know yet.
     Unknown,
     NotMember,
     NoQuorum,

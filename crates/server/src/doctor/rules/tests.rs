@@ -141,7 +141,7 @@ fn slow_down(facts: &mut Facts, median_ms: u64, normal_ms: u64) {
 }
 
 #[test]
-fn clients() {
+fn findings_about_clients() {
     check(
         3,
         &[
@@ -218,7 +218,7 @@ fn a_link_that_works_in_one_direction() {
 }
 
 #[test]
-fn availability() {
+fn findings_about_availability() {
     check(
         3,
         &[
@@ -256,7 +256,7 @@ fn availability() {
 }
 
 #[test]
-fn managed_membership() {
+fn findings_about_managed_membership() {
     check(
         3,
         &[
@@ -276,7 +276,7 @@ fn managed_membership() {
 }
 
 #[test]
-fn learners() {
+fn findings_about_learners() {
     check(
         3,
         &[
@@ -336,7 +336,7 @@ fn a_cause_hides_its_consequences() {
 }
 
 #[test]
-fn disks() {
+fn findings_about_disks() {
     check(
         3,
         &[
@@ -362,7 +362,7 @@ fn disks() {
 }
 
 #[test]
-fn links() {
+fn findings_about_links() {
     check(
         3,
         &[
@@ -386,7 +386,7 @@ fn links() {
 }
 
 #[test]
-fn memory_clocks_and_certificates() {
+fn findings_about_memory_clocks_and_certificates() {
     fn cache(facts: &mut Facts, id: u64) -> &mut Memory {
         let memory = &mut node(facts, id).memory;
         memory.evicts = true;
@@ -419,7 +419,7 @@ fn memory_clocks_and_certificates() {
 }
 
 #[test]
-fn configuration() {
+fn findings_about_configuration() {
     check(
         3,
         &[
@@ -445,7 +445,7 @@ fn archive(facts: &mut Facts, id: u64) -> &mut ArchiveStatus {
 }
 
 #[test]
-fn archives() {
+fn findings_about_the_archive() {
     fn gap(facts: &mut Facts, age_ms: i64) {
         archive(facts, 1).gaps = vec![ArchiveGap { first: 5, last: 9, time_ms: -age_ms }];
     }
@@ -484,7 +484,7 @@ fn archives() {
 }
 
 #[test]
-fn durability() {
+fn findings_about_durability() {
     fn report_loss(facts: &mut Facts, age_ms: i64) {
         let report = serde_json::json!({ "after_ms": 1, "reported_ms": 1000 });
         node(facts, 2).durability.loss = serde_json::from_value(report).unwrap();
@@ -515,7 +515,7 @@ fn durability() {
 }
 
 #[test]
-fn verdicts() {
+fn the_verdict_summarises_the_findings() {
     let rows: [(u64, Change, Status, &str); 8] = [
         (3, |_| (), Status::Ok, "Healthy. The cluster survives one node failure."),
         (

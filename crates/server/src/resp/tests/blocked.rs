@@ -17,7 +17,7 @@ fn message(text: &str) -> String {
 async fn until_blocked(served: &TestServer, wanted: usize) {
     let blocked =
         || served.backend.context().clients.all().iter().filter(|client| client.is_blocked()).count();
-    until("as many wait", || blocked() == wanted).await;
+    until("the clients are blocked", || blocked() == wanted).await;
 }
 
 async fn until_gone(served: &TestServer, left: usize) {
@@ -39,7 +39,7 @@ async fn listener(served: &TestServer) -> TestClient {
 async fn a_blocked_client_gets_pushes_at_once_and_in_log_order() {
     let served = TestServer::new().await;
     let mut other = served.connect().await;
-    for (wait, change, answer, reply) in [
+    for (wait, change, change_reply, reply) in [
         ("BLPOP q 0", "RPUSH q x", ":1\r\n", SERVED),
         ("BLMOVE q p LEFT LEFT 0", "RPUSH q x", ":1\r\n", "$1\r\nx\r\n"),
         ("XREAD BLOCK 0 STREAMS s $", "XADD s 1-1 f v", "$3\r\n1-1\r\n", ""),
@@ -54,7 +54,7 @@ async fn a_blocked_client_gets_pushes_at_once_and_in_log_order() {
         waiting.expect(INVALID).await;
         // All in one entry of the log.
         other.send(format!("PUBLISH news early\r\n{change}\r\nPUBLISH news late\r\n")).await;
-        other.expect(&format!(":1\r\n{answer}:1\r\n")).await;
+        other.expect(&format!(":1\r\n{change_reply}:1\r\n")).await;
         waiting.expect(&message("early")).await;
         if reply.is_empty() {
             // A read blocks locally, and replies with the state at the time it runs again.
@@ -148,8 +148,8 @@ async fn a_disconnect_is_noticed_behind_pipelined_input() {
         }
     }
     // The query buffer limit also applies to the input behind a blocked command.
-    let solo = Arc::clone(&served.backend);
-    solo.configure(&[("client-query-buffer-limit", "1048576")]);
+    let backend = Arc::clone(&served.backend);
+    backend.configure(&[("client-query-buffer-limit", "1048576")]);
     let mut waiting = served.connect().await;
     waiting.send("BLPOP q 0\r\n").await;
     until_blocked(&served, 1).await;
@@ -186,10 +186,11 @@ async fn the_pipeline_of_a_killed_client_is_dropped() {
 async fn a_blocked_client_does_not_delay_shutdown() {
     for wait in ["BLPOP q 0", "XREAD BLOCK 0 STREAMS s $", "WAIT 1 0", "SET paused x"] {
         let served = TestServer::new().await;
-        let (solo, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
+        let (backend, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
         let is_paused = wait.starts_with("SET");
         if is_paused {
-            solo.context()
+            backend
+                .context()
                 .pause
                 .begin(quorate_engine::session::PauseScope::All, std::time::Duration::from_secs(600));
         }
@@ -198,19 +199,19 @@ async fn a_blocked_client_does_not_delay_shutdown() {
         let started = std::time::Instant::now();
         served.stop().await;
         assert!(started.elapsed() < quorate_settings::DRAIN_MAX.default_duration() / 2, "{wait}");
-        assert_eq!(waiting.read_to_end().await, "", "{wait}: it is not answered what did not happen");
-        assert_eq!(solo.with_state(|state| state.waiters.len()), 0, "{wait}");
+        assert_eq!(waiting.read_to_end().await, "", "{wait}: a command that did not run gets no reply");
+        assert_eq!(backend.with_state(|state| state.waiters.len()), 0, "{wait}");
     }
 }
 
 #[tokio::test]
 async fn a_client_unblocked_at_shutdown_gets_its_element() {
     let served = TestServer::new().await;
-    let (solo, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
+    let (backend, mut waiting) = (Arc::clone(&served.backend), served.connect().await);
     waiting.send("BLPOP q 0\r\n").await;
     until_blocked(&served, 1).await;
     // Nothing else runs between the two.
-    let mut other = Session::new(Arc::clone(&solo), ClientOrigin::default());
+    let mut other = Session::new(Arc::clone(&backend), ClientOrigin::default());
     let _ = other.execute(&mut [Request::from_args(["RPUSH", "q", "x"])].into()).await;
     served.shutdown.cancel();
     assert_eq!(waiting.read_to_end().await, SERVED);

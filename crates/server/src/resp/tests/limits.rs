@@ -24,21 +24,21 @@ async fn too_many_clients_are_refused() {
     let mut three = served.connect().await;
     assert_eq!(three.read_to_end().await, "-ERR max number of clients reached\r\n");
     drop(two);
-    until("there is room", || served.backend.context().clients.len() == 1).await;
+    until("a client has left", || served.backend.context().clients.len() == 1).await;
     served.connect().await.check("PING", "+PONG\r\n").await;
     assert_eq!(served.backend.context().stats.connections_rejected.load(Relaxed), 1);
     served.stop().await;
 }
 
 #[tokio::test]
-async fn clients_leave_descriptors_to_the_node() {
+async fn the_descriptor_limit_caps_the_clients() {
     // The limit applies regardless of `maxclients`, and before a client has sent anything.
     let served = TestServer::with(bind(&options(), None, 2).await);
     let (mut one, two) = (served.connect().await, served.connect().await);
     assert_eq!(served.connect().await.read_to_end().await, "-ERR max number of clients reached\r\n");
     one.check("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$1\r\n2\r\n").await;
     drop(two);
-    until("there is room", || served.backend.context().clients.len() == 1).await;
+    until("a client has left", || served.backend.context().clients.len() == 1).await;
     served.stop().await;
 }
 
@@ -91,7 +91,7 @@ async fn an_unauthenticated_client_has_a_low_output_limit() {
             break;
         }
     }
-    until("the client is cut off", || served.backend.context().clients.is_empty()).await;
+    until("the client is disconnected", || served.backend.context().clients.is_empty()).await;
     let mut rest = Vec::new();
     let _ = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
     assert_eq!(served.backend.context().output_bytes(), 0);
@@ -125,7 +125,7 @@ async fn a_client_that_does_not_read_holds_bounded_memory() {
             break;
         }
     }
-    until("the client is cut off", || served.backend.context().clients.is_empty()).await;
+    until("the client is disconnected", || served.backend.context().clients.is_empty()).await;
     let mut rest = Vec::new();
     let _ = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
     assert!(rest.len() < 2000 * 60_000, "{}", rest.len());
@@ -160,7 +160,7 @@ async fn a_client_that_does_not_read_its_pushes_is_disconnected() {
     let piece = bytes::Bytes::from(vec![b'x'; 60_000]);
     let sent = (0..2000).take_while(|_| client.send(piece.clone(), &limits)).count();
     assert!(sent < 2000, "the limit holds");
-    until("the client is cut off", || served.backend.context().clients.is_empty()).await;
+    until("the client is disconnected", || served.backend.context().clients.is_empty()).await;
     assert_eq!(served.backend.context().output_bytes(), 0);
     assert!(wire.read_to_end().await.len() <= 2000 * 60_000);
     served.stop().await;
@@ -187,14 +187,14 @@ async fn pushes_are_bounded_without_any_setting() {
             tokio::task::yield_now().await;
         }
         assert!(sent < 1000, "{sent} MiB are kept for a client that does not read (waits: {waits})");
-        until("the client is cut off", || clients.is_empty()).await;
+        until("the client is disconnected", || clients.is_empty()).await;
         assert_eq!(served.backend.context().output_bytes(), 0);
         served.stop().await;
     }
 }
 
 #[tokio::test]
-async fn a_status_reply_passes_any_output_limit() {
+async fn a_status_reply_is_exempt_from_output_limits() {
     let served = TestServer::new().await;
     served.backend.configure(&[("client-output-buffer-limit", "normal 1 1 1")]);
     let mut wire = served.connect().await;
@@ -250,12 +250,12 @@ async fn shutdown_finishes_in_flight_requests() {
     busy.send("SET a 1\r\nGET a\r\n").await;
     until("the request is under way", || served.backend.rounds().1 == 1).await;
     let address = served.address();
-    let solo = Arc::clone(&served.backend);
+    let backend = Arc::clone(&served.backend);
     let stopping = tokio::spawn(served.stop());
     assert_eq!(idle.read_to_end().await, "");
     let refused = tokio::net::TcpStream::connect(address).await;
     assert!(refused.is_err(), "nobody listens any more");
-    solo.release();
+    backend.release();
     assert_eq!(busy.read_to_end().await, "+OK\r\n$1\r\n1\r\n");
     within(stopping).await.expect("it stops");
 }
@@ -272,7 +272,7 @@ async fn shutdown_does_not_wait_forever() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_named() {
+async fn the_bind_error_names_the_address() {
     let served = TestServer::new().await;
     let address = served.address();
     let taken = ServeOptions { resp_bind: address.to_string(), ..options() };

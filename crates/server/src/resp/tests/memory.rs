@@ -285,7 +285,7 @@ async fn connections_that_fill_the_share_are_kept_and_new_ones_refused() {
 #[tokio::test]
 async fn idle_and_blocked_connections_cost_little() {
     let served = TestServer::new().await;
-    let (_silent, mut used, mut blocked) = (served.pipe(), served.pipe(), served.pipe());
+    let (_unused, mut used, mut blocked) = (served.pipe(), served.pipe(), served.pipe());
     used.check(&["PING"], "+PONG\r\n").await;
     blocked.send("BLPOP q 0\r\n").await;
     until("it is blocked", || served.backend.context().clients.all().iter().any(|each| each.is_blocked()))
@@ -343,7 +343,7 @@ async fn maxmemory_clients_counts_the_state_of_a_session() {
 }
 
 #[tokio::test]
-async fn the_element_of_an_evicted_client_is_put_back() {
+async fn the_pending_delivery_of_an_evicted_client_is_returned() {
     let served = TestServer::new().await;
     let (mut worker, mut other, job) = (served.pipe(), served.pipe(), "j".repeat(MIB));
     other.check(&["RPUSH", "q", &job], ":1\r\n").await;

@@ -64,7 +64,7 @@ impl TestServer {
 
     async fn stop(self) {
         self.shutdown.cancel();
-        within(self.task).await.expect("the listener ends in order");
+        within(self.task).await.expect("a graceful shutdown");
     }
 }
 

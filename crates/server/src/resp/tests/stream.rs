@@ -57,7 +57,7 @@ async fn a_half_closed_client_gets_its_replies() {
 }
 
 #[tokio::test]
-async fn quit_answers_and_closes() {
+async fn quit_replies_and_closes() {
     let served = TestServer::new().await;
     let mut wire = served.connect().await;
     wire.send("SET a 1\r\nQUIT\r\nSET a 2\r\n").await;
@@ -236,7 +236,7 @@ async fn a_unix_socket_is_served_and_removed() {
     let mut got = vec![0; 400];
     let mut len = 0;
     while !got[..len].ends_with(b"\n\r\n") {
-        len += within(stream.read(&mut got[len..])).await.expect("it answers");
+        len += within(stream.read(&mut got[len..])).await.expect("a reply");
     }
     let text = String::from_utf8_lossy(&got[..len]);
     assert!(text.starts_with("+PONG\r\n$") && text.contains(" flags=U "), "{text}");
