@@ -1,4 +1,4 @@
-//! `quorate backup` and `quorate verify`.
+//! `quorate backup`.
 //!
 //! [`quorate_recovery::backup`] defines the format. This module downloads a backup over the admin API and
 //! reports the results.
@@ -17,13 +17,10 @@ use quorate_engine::admin::Backup;
 use quorate_recovery::backup::{self, BackupError, Contents};
 use serde_json::{Value, json};
 
-use crate::credentials::CredentialArgs;
-use crate::endpoint::{Endpoint, Fallback};
+use crate::endpoint::{AdminArgs, Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
 use crate::progress::Progress;
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
@@ -38,11 +35,7 @@ pub(crate) struct BackupArgs {
     /// The backup file to write. It must not exist yet.
     file: PathBuf,
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
     /// Replace the file if it exists.
     #[arg(long)]
     force: bool,
@@ -51,30 +44,11 @@ pub(crate) struct BackupArgs {
     json: bool,
 }
 
-/// Arguments of `quorate verify`.
-#[derive(Debug, Args)]
-pub(crate) struct VerifyArgs {
-    /// The backup file, a node's snapshot file, or an archive: a directory or an s3:// URL.
-    file: PathBuf,
-    /// Verify an archive only from its last snapshot before this moment, such as "1 day ago". It fails if the archive
-    /// ends before that time. This also resumes an interrupted run.
-    #[arg(long, value_name = "MOMENT")]
-    since: Option<crate::replay::Moment>,
-    #[command(flatten)]
-    store: crate::replay::ArchiveArgs,
-    /// Check only the checksums, without decoding values. This avoids loading the dataset into memory.
-    #[arg(long)]
-    checksums_only: bool,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
-}
-
 /// Creates, downloads and verifies a backup.
-pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
     check_target(&args.file, args.force)?;
     let part = with_suffix(&args.file, ".part");
-    let endpoint = Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::DevCluster)?;
+    let endpoint = args.admin.endpoint(Fallback::DevCluster)?;
     let client =
         |url: &String, time_max| Endpoint { urls: vec![url.clone()], ..endpoint.clone() }.client(time_max);
     let fetched = fetch(&endpoint.urls, client, &part);
@@ -104,25 +78,6 @@ pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
             file.display()
         )));
     }
-    Ok(())
-}
-
-/// Verifies a backup.
-pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    if let Some(location) = args.file.to_str().filter(|location| crate::replay::is_archive(location)) {
-        let (since, checksums_only, json) = (args.since.as_ref(), args.checksums_only, args.json);
-        let options = crate::verify::Options { since, checksums_only, json };
-        return crate::verify::archive(&args.store.open(location)?, &options);
-    }
-    if args.since.is_some() {
-        return Err(usage(format!(
-            "--since applies only to an archive, and {} is not a directory",
-            args.file.display()
-        )));
-    }
-    let contents =
-        backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
-    print_contents(args.json, &args.file, &contents, Value::Null);
     Ok(())
 }
 
@@ -192,8 +147,7 @@ fn fetch(
     let mut last_failure = Failure::new(Code::Usage, anyhow!("no node URL given; use --url HOST:PORT"));
     let mut unavailable = Vec::new();
     for url in urls {
-        let made: Result<Backup, CallError> =
-            client(url, SNAPSHOT_TIMEOUT).send::<(), _>("POST", "/v1/backups", None);
+        let made: Result<Backup, CallError> = client(url, SNAPSHOT_TIMEOUT).send("POST", "/v1/backups", None);
         match made {
             Ok(made) => {
                 let mut download = Download::start(&client(url, SNAPSHOT_TIMEOUT), &made.id, made.bytes)?;

@@ -50,7 +50,7 @@ pub(crate) struct BenchArgs {
     pipeline: u32,
     /// Target throughput across all connections, in requests per second (operations with P1 to P3). Latency
     /// is then measured from each request's scheduled start [default: unlimited, or set by the profile].
-    #[arg(long, value_parser = rate)]
+    #[arg(long, value_parser = rate::<1_000_000_000>)]
     rate: Option<f64>,
     /// Multiplier for the profile's rate. 0 means unlimited.
     #[arg(long, default_value_t = 1.0, value_parser = scale)]
@@ -107,18 +107,15 @@ pub(crate) struct BenchArgs {
     histogram: Option<PathBuf>,
 }
 
-fn rate(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(rate) if rate > 0.0 && rate <= 1e9 => Ok(rate),
-        _ => Err("expected requests per second, above 0 and at most 1000000000".into()),
-    }
+/// Parses a rate of requests per second, up to `MAX`.
+pub(crate) fn rate<const MAX: u32>(text: &str) -> anyhow::Result<f64> {
+    let rate = text.parse().ok().filter(|rate: &f64| *rate > 0.0 && *rate <= f64::from(MAX));
+    rate.with_context(|| format!("expected requests per second, above 0 and at most {MAX}"))
 }
 
-fn scale(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(scale) if (0.0..=1e6).contains(&scale) => Ok(scale),
-        _ => Err("expected a number from 0 to 1000000".into()),
-    }
+fn scale(text: &str) -> anyhow::Result<f64> {
+    let scale = text.parse().ok().filter(|scale: &f64| (0.0..=1e6).contains(scale));
+    scale.context("expected a number from 0 to 1000000")
 }
 
 fn pattern() -> impl TypedValueParser<Value = Pattern> {

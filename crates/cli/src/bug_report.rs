@@ -6,19 +6,14 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use clap::Args;
-use quorate_server::admin::ProblemKind;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::credentials::CredentialArgs;
-use crate::endpoint::{Endpoint, Fallback};
+use crate::endpoint::{AdminArgs, Fallback};
 use crate::exit::Failure;
-use crate::http::CallError;
 use crate::output;
 use crate::settings::duration;
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 
 /// Arguments of `quorate bug-report`.
 #[derive(Debug, Args)]
@@ -27,27 +22,16 @@ pub(crate) struct BugReportArgs {
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
     /// Timeout for the response of each node.
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = duration)]
     timeout: Duration,
 }
 
 pub(crate) fn run(args: &BugReportArgs) -> Result<(), Failure> {
-    let endpoint = Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::DevCluster)?;
-    let body = endpoint.client(args.timeout).get_text("/v1/bug-report").map_err(|error| match error {
-        CallError::Problem(problem) if problem.kind == ProblemKind::NotFound => Failure::from(anyhow!(
-            "the node's version cannot create a bug report; query a node that has been upgraded"
-        )),
-        error => Failure::from(error),
-    })?;
-    let report: Map<String, Value> = serde_json::from_str(&body)
-        .context("unexpected response; check that the URL is a node's admin API")?;
-    let report = Value::Object(report);
+    let endpoint = args.admin.endpoint(Fallback::DevCluster)?;
+    let too_old = "the node's version cannot create a bug report; query a node that has been upgraded";
+    let report = Value::Object(endpoint.client(args.timeout).get_report("/v1/bug-report", too_old)?);
     let text = format!("{report:#}\n");
     let seconds = report["created_ms"].as_i64().unwrap_or(0) / 1000;
     let path = args.file.clone().unwrap_or_else(|| format!("quorate-bug-report-{seconds}.json").into());

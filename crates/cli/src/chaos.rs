@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use quorate_chaos::{
     Cluster, ClusterOptions, FaultKind, Faults, Login, Options, Requirement, Sentinels, Target, Workload,
@@ -84,7 +84,7 @@ pub(crate) struct ChaosArgs {
     #[arg(short, long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=60))]
     clients: u32,
     /// Requests per second per client.
-    #[arg(long, default_value_t = 50.0, value_parser = rate)]
+    #[arg(long, default_value_t = 50.0, value_parser = crate::bench::rate::<100_000>)]
     rate: f64,
     /// Duration of the run.
     #[arg(short, long, value_name = "TIME", default_value = "1m", value_parser = duration)]
@@ -136,27 +136,20 @@ struct FaultCommand(String, String);
 #[derive(Debug, Clone, Copy)]
 struct FaultArg(Option<FaultKind>);
 
-fn parse_sentinels(text: &str) -> Result<SentinelArg, String> {
-    let (name, addresses) = text.split_once('@').ok_or("expected NAME@HOST:PORT,…")?;
+fn parse_sentinels(text: &str) -> anyhow::Result<SentinelArg> {
+    let (name, addresses) = text.split_once('@').context("expected NAME@HOST:PORT,…")?;
     let address = |text: &str| HostPort::parse(text.trim()).map(|address| address.to_string());
-    let addresses =
-        addresses.split(',').map(address).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
-    if name.trim().is_empty() {
-        return Err("expected NAME@HOST:PORT,…".into());
-    }
+    let addresses = addresses.split(',').map(address).collect::<Result<_, _>>()?;
+    ensure!(!name.trim().is_empty(), "expected NAME@HOST:PORT,…");
     Ok(SentinelArg(Sentinels { name: name.trim().to_owned(), addresses }))
 }
 
-fn parse_fault_command(text: &str) -> Result<FaultCommand, String> {
-    match text.split_once('=') {
-        Some((name, line)) if !name.is_empty() && !line.trim().is_empty() => {
-            Ok(FaultCommand(name.to_owned(), line.to_owned()))
-        }
-        _ => Err("expected NAME=COMMAND".into()),
-    }
+fn parse_fault_command(text: &str) -> anyhow::Result<FaultCommand> {
+    let pair = text.split_once('=').filter(|(name, line)| !name.is_empty() && !line.trim().is_empty());
+    pair.map(|(name, line)| FaultCommand(name.to_owned(), line.to_owned())).context("expected NAME=COMMAND")
 }
 
-fn parse_fault(text: &str) -> Result<FaultArg, String> {
+fn parse_fault(text: &str) -> anyhow::Result<FaultArg> {
     let text = text.trim();
     if text == "none" {
         return Ok(FaultArg(None));
@@ -164,21 +157,14 @@ fn parse_fault(text: &str) -> Result<FaultArg, String> {
     let found = FaultKind::ALL.iter().find(|(name, ..)| *name == text);
     let names: Vec<_> = FaultKind::ALL.iter().map(|(name, ..)| *name).collect();
     found
-        .map(|(_, trick, _)| FaultArg(Some(*trick)))
-        .ok_or_else(|| format!("expected one of {}, none", names.join(", ")))
+        .map(|(_, kind, _)| FaultArg(Some(*kind)))
+        .with_context(|| format!("expected one of {}, none", names.join(", ")))
 }
 
-fn parse_workload(text: &str) -> Result<Workload, String> {
+fn parse_workload(text: &str) -> anyhow::Result<Workload> {
     let found = Workload::ALL.iter().find(|(name, _)| *name == text.trim());
     let names: Vec<_> = Workload::ALL.iter().map(|(name, _)| *name).collect();
-    found.map(|(_, load)| *load).ok_or_else(|| format!("expected one of {}", names.join(", ")))
-}
-
-fn rate(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(rate) if rate > 0.0 && rate <= 1e5 => Ok(rate),
-        _ => Err("expected requests per second, above 0 and at most 100000".into()),
-    }
+    found.map(|(_, load)| *load).with_context(|| format!("expected one of {}", names.join(", ")))
 }
 
 /// Records a history, or reads the one of `--judge`, then checks it and prints the result.
@@ -212,30 +198,19 @@ fn report(args: &ChaosArgs, history: &History, verdict: &Verdict) -> Result<(), 
         let written = args.judge.as_ref().unwrap_or(&args.history);
         output::note(&format!("history: {}, report: {}\n", written.display(), args.page.display()));
     }
-    let unhealed = history.faults.iter().find(|fault| fault.lasting);
-    let failure = |code, reason| Failure { reported: args.json, ..Failure::new(code, reason) };
-    if !verdict.is_valid() {
-        return Err(failure(
-            Code::Failed,
-            anyhow!("consistency check failed: the history contains anomalies"),
-        ));
-    }
-    if let Some(fault) = unhealed {
-        return Err(failure(
-            Code::Failed,
-            anyhow!("some servers did not recover after a fault: {}", fault.name),
-        ));
-    }
-    if verdict.answered > 0 && verdict.power_cuts.is_some_and(|power_cuts| power_cuts.lost_writes.is_none()) {
-        return Err(failure(
-            Code::Unavailable,
-            anyhow!("cannot check for lost writes: the final read failed"),
-        ));
-    }
-    if verdict.answered == 0 {
-        return Err(failure(Code::Unavailable, anyhow!("no request succeeded")));
-    }
-    Ok(())
+    let is_unread = verdict.power_cuts.is_some_and(|power_cuts| power_cuts.lost_writes.is_none());
+    let (code, reason) = if !verdict.is_valid() {
+        (Code::Failed, anyhow!("consistency check failed: the history contains anomalies"))
+    } else if let Some(fault) = history.faults.iter().find(|fault| fault.lasting) {
+        (Code::Failed, anyhow!("some servers did not recover after a fault: {}", fault.name))
+    } else if verdict.answered == 0 {
+        (Code::Unavailable, anyhow!("no request succeeded"))
+    } else if is_unread {
+        (Code::Unavailable, anyhow!("cannot check for lost writes: the final read failed"))
+    } else {
+        return Ok(());
+    };
+    Err(Failure { reported: args.json, ..Failure::new(code, reason) })
 }
 
 fn write(path: &Path, write: impl FnOnce(BufWriter<File>) -> std::io::Result<()>) -> Result<(), Failure> {
@@ -290,10 +265,10 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
 
 /// Shows progress: one updating line on a terminal, otherwise a line every ten seconds.
 fn show(live: &quorate_chaos::Progress, progress: &mut Progress) {
-    let [answered, refused, unknown] = live.counts;
+    let [succeeded, rejected, unknown] = live.counts;
     let seconds = live.elapsed.as_secs();
     let line = format!(
-        "{seconds:>5} s  {answered} succeeded, {refused} rejected, {unknown} unknown  {}",
+        "{seconds:>5} s  {succeeded} succeeded, {rejected} rejected, {unknown} unknown  {}",
         live.activity
     );
     if progress.is_terminal() || seconds.is_multiple_of(10) {
@@ -320,10 +295,10 @@ fn selected_faults(args: &ChaosArgs) -> Result<Vec<FaultKind>, Failure> {
         let possible = FaultKind::ALL
             .iter()
             .filter(|(_, kind, need)| *kind != FaultKind::PowerCut && lacks(*kind, *need).is_none());
-        return Ok(possible.map(|(_, trick, _)| *trick).collect());
+        return Ok(possible.map(|(_, kind, _)| *kind).collect());
     }
-    let wanted: Vec<FaultKind> = args.faults.iter().filter_map(|FaultArg(trick)| *trick).collect();
-    for (name, kind, need) in FaultKind::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
+    let wanted: Vec<FaultKind> = args.faults.iter().filter_map(|FaultArg(kind)| *kind).collect();
+    for (name, kind, need) in FaultKind::ALL.iter().filter(|(_, kind, _)| wanted.contains(kind)) {
         if let Some(lacking) = lacks(*kind, *need) {
             return Err(usage(format!("--faults {name} requires {lacking}")));
         }

@@ -7,24 +7,20 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use clap::Args;
 use quorate_archive::format_time;
-use quorate_server::admin::ProblemKind;
 use quorate_server::doctor::{self, Report, Status};
 use quorate_settings::printable;
 use serde_json::json;
 
 use crate::account::Account;
-use crate::credentials::CredentialArgs;
-use crate::endpoint::{Endpoint, Fallback};
+use crate::endpoint::{AdminArgs, Fallback};
 use crate::exit::Failure;
-use crate::http::{AdminClient, CallError};
+use crate::http::AdminClient;
 use crate::local_node::{LocalNode, PACKAGED_CONFIG};
 use crate::service_user;
 use crate::settings::{ServeArgs, duration, environment, load};
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 
 /// The exit status when there is no diagnosis.
 pub(crate) const UNKNOWN: u8 = 3;
@@ -49,11 +45,7 @@ pub(crate) struct DoctorArgs {
     #[arg(long, value_name = "USER", requires = "config")]
     run_as: Option<String>,
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
     /// Timeout for the response of each node.
     #[arg(long, value_name = "TIME", default_value = "8s", value_parser = duration)]
     timeout: Duration,
@@ -95,8 +87,7 @@ fn exit_status(status: Status) -> u8 {
 }
 
 fn query(args: &DoctorArgs) -> Result<Report, Failure> {
-    let endpoint =
-        Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::dev_cluster(args.json))?;
+    let endpoint = args.admin.endpoint(Fallback::dev_cluster(args.json))?;
     let (nodes, mut client) = (endpoint.urls.len(), endpoint.client(args.timeout));
     let mut report = fetch(&client)?;
     // A node that is starting knows nothing of the cluster yet.
@@ -115,14 +106,7 @@ fn query(args: &DoctorArgs) -> Result<Report, Failure> {
 
 fn fetch(client: &AdminClient) -> Result<Report, Failure> {
     // A node that is paused or runs an older version must not hide the diagnosis of the next one.
-    let body = client.get_text("/v1/doctor").map_err(|error| match error {
-        CallError::Problem(problem) if problem.kind == ProblemKind::NotFound => {
-            Failure::from(anyhow!("the node's version has no doctor; query a node that has been upgraded"))
-        }
-        error => Failure::from(error),
-    })?;
-    Ok(serde_json::from_str(&body)
-        .context("unexpected response; check that the URL is a node's admin API")?)
+    client.get_report("/v1/doctor", "the node's version has no doctor; query a node that has been upgraded")
 }
 
 fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {

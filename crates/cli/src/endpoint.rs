@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
 use quorate_server::Secret;
 use quorate_server::admin::is_read_only;
 use ureq::tls::TlsConfig;
@@ -23,6 +24,23 @@ use crate::local_node::{LocalNode, LocalPort};
 use crate::output;
 use crate::tls::TlsArgs;
 use crate::url::{self, UrlArgs, is_listening};
+
+/// The flags of a command that calls the admin API.
+#[derive(Debug, Args)]
+pub(crate) struct AdminArgs {
+    #[command(flatten)]
+    url: UrlArgs,
+    #[command(flatten)]
+    credentials: CredentialArgs,
+    #[command(flatten)]
+    tls: TlsArgs,
+}
+
+impl AdminArgs {
+    pub(crate) fn endpoint(&self, fallback: Fallback) -> Result<Endpoint, Failure> {
+        Endpoint::find(&self.url, Some(&self.credentials), &self.tls, fallback)
+    }
+}
 
 /// The admin API of one or more nodes of a cluster.
 #[derive(Debug, Clone, Default)]
@@ -111,7 +129,8 @@ impl Endpoint {
         match Endpoint::of(node, port, credentials.clone(), tls) {
             Ok(local) if local.tls.is_none() => Ok(local),
             Ok(local) => Ok(Endpoint { unconfigured: unconfigured().ok().map(Box::new), ..local }),
-            Err(_unusable_ca_file) => unconfigured(),
+            // The CA file is unusable.
+            Err(_) => unconfigured(),
         }
     }
 

@@ -34,7 +34,7 @@ pub(crate) struct HealthArgs {
 
 /// Succeeds if the node reports that it is healthy.
 pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
-    // No discovery: a `quorate dev` cluster on the same host must never answer a probe.
+    // No discovery: a `quorate dev` cluster on the same host must never respond to a probe.
     let client = Endpoint::find(&args.url, None, &args.tls, Fallback::None)?.client(args.timeout);
     let (path, state) = if args.live { ("/livez", "alive") } else { ("/readyz", "ready") };
     client.get_text(path)?;
@@ -48,69 +48,44 @@ pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-    use std::net::TcpListener;
+    use std::net::{SocketAddr, TcpListener};
+
+    use quorate_testkit::fixed_server;
 
     use super::*;
     use crate::exit::Code;
 
-    /// Starts a fake node that sends one response. Returns its URL and a thread that yields the request line.
-    fn node(answer: &'static str) -> (String, std::thread::JoinHandle<String>) {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port of loopback is free");
-        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let server = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("the health check connects");
-            let mut request = Vec::new();
-            let mut part = [0; 1024];
-            while !request.ends_with(b"\r\n\r\n") {
-                let length = stream.read(&mut part).expect("the health check asks");
-                assert_ne!(length, 0, "the request broke off");
-                request.extend_from_slice(&part[..length]);
-            }
-            stream.write_all(answer.as_bytes()).expect("the health check listens");
-            String::from_utf8_lossy(&request).lines().next().unwrap_or_default().to_owned()
-        });
-        (url, server)
-    }
-
-    fn check(url: String, live: bool) -> Result<(), Failure> {
-        let url = UrlArgs { url: vec![url] };
-        run(&HealthArgs {
-            url,
-            live,
-            metrics: false,
-            tls: TlsArgs::default(),
-            timeout: Duration::from_secs(10),
-        })
+    fn check(address: SocketAddr, live: bool) -> Result<(), Failure> {
+        let (url, timeout) = (UrlArgs { url: vec![format!("http://{address}")] }, Duration::from_secs(10));
+        run(&HealthArgs { url, live, metrics: false, tls: TlsArgs::default(), timeout })
     }
 
     #[test]
     fn readiness_and_liveness_use_different_paths() {
         let healthy = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 3\r\n\r\nok\n";
         for (live, expected) in [(false, "GET /readyz HTTP/1.1"), (true, "GET /livez HTTP/1.1")] {
-            let (url, server) = node(healthy);
-            check(url, live).expect("the node is well");
-            assert_eq!(server.join().expect("the node answered"), expected);
+            let (address, requests) = fixed_server(healthy.as_bytes());
+            check(address, live).expect("the node is healthy");
+            assert_eq!(requests.recv().expect("a request").lines().next(), Some(expected));
         }
     }
 
     #[test]
     fn unready_node_reports_the_reason() {
-        let (url, server) = node(concat!(
+        let response = concat!(
             "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/problem+json\r\n",
             "content-length: 112\r\n\r\n",
             r#"{"type":"about:blank","title":"Unavailable","status":503,"detail":"no leader is known","kind":"unavailable"}    "#,
-        ));
-        let failure = check(url, false).expect_err("the node is not ready");
-        server.join().expect("the node answered");
+        );
+        let failure = check(fixed_server(response.as_bytes()).0, false).expect_err("the node is not ready");
         assert_eq!((failure.code, failure.to_string().as_str()), (Code::Unavailable, "no leader is known"));
     }
 
     #[test]
     fn refused_connection_is_unavailable() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port of loopback is free");
-        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+        let address = listener.local_addr().expect("it is bound");
         drop(listener);
-        assert_eq!(check(url, false).expect_err("nobody is there").code, Code::Unavailable);
+        assert_eq!(check(address, false).expect_err("nothing listens").code, Code::Unavailable);
     }
 }

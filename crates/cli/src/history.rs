@@ -11,13 +11,11 @@ use clap::Args;
 use quorate_recovery::replay::{Call, Cause, Data, Key, Observer, Position, Replay, Step};
 use serde_json::json;
 
-use crate::credentials::CredentialArgs;
+use crate::endpoint::AdminArgs;
 use crate::exit::Failure;
 use crate::output;
 use crate::progress::Progress;
 use crate::replay::{self, ArchiveArgs, Moment, Source, Span, Stop, format_time};
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 
 /// Without `--full`, a command is printed with at most this many arguments, each of at most so many bytes.
 const ARGUMENTS_MAX: usize = 12;
@@ -47,11 +45,7 @@ pub(crate) struct HistoryArgs {
     #[command(flatten)]
     store: ArchiveArgs,
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
 }
 
 /// Prints the writes to a key, oldest first.
@@ -65,7 +59,7 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
             archive.note_others(&mut Progress::new());
             Box::new(archive)
         }
-        None => Box::new(replay::ClusterSource::open(&args.url, &args.credentials, &args.tls)?),
+        None => Box::new(replay::ClusterSource::open(&args.admin)?),
     };
     let (source, progress) = (&*source, &mut Progress::new());
     if let Err(failure) = source.resolve(None) {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use quorate_engine::admin::ClusterStatus;
 use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind, StatusResponse};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use ureq::config::Config;
 use ureq::http::{Request, Response, StatusCode, Uri, header};
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
@@ -68,9 +68,9 @@ pub(crate) enum CallError {
 }
 
 impl AdminClient {
-    /// A client of the nodes at `urls`, tried in order.
-    pub(crate) fn new(urls: &[String], credentials: Option<Credentials>, timeout: Duration) -> Self {
-        Self::of(Endpoint { urls: urls.to_vec(), credentials, ..Endpoint::default() }, timeout)
+    /// A client of the nodes at `urls`, tried in order, without credentials.
+    pub(crate) fn new(urls: &[String], timeout: Duration) -> Self {
+        Self::of(Endpoint { urls: urls.to_vec(), ..Endpoint::default() }, timeout)
     }
 
     /// A client of an endpoint, whose URLs may be `https`.
@@ -109,23 +109,23 @@ impl AdminClient {
     pub(crate) fn post_bytes<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, CallError> {
         let url = self.endpoint.urls.first().ok_or_else(no_url)?;
         let content = Content { media_type: "application/octet-stream", bytes: body };
-        self.parse(url, self.run(url, "POST", path, Some(content))?)
+        self.call(url, "POST", path, Some(content))
     }
 
-    /// Whether `GET path` answers with success; for health checks.
+    /// Whether `GET path` succeeds; for health checks.
     pub(crate) fn is_ok(&self, path: &str) -> bool {
-        let answers = |url: &String| {
-            self.exchange::<()>(url, "GET", path, None).is_ok_and(|response| response.status().is_success())
+        let succeeds = |url: &String| {
+            self.run(url, "GET", path, None).is_ok_and(|response| response.status().is_success())
         };
-        self.endpoint.urls.iter().any(answers)
+        self.endpoint.urls.iter().any(succeeds)
     }
 
     /// Returns the text of the first successful response to `GET path`.
     pub(crate) fn get_text(&self, path: &str) -> Result<String, CallError> {
         let mut last = no_url();
         for url in &self.endpoint.urls {
-            let answer = self.exchange::<()>(url, "GET", path, None);
-            match answer.and_then(|response| success(url, response)) {
+            let result = self.run(url, "GET", path, None);
+            match result.and_then(|response| success(url, response)) {
                 Ok(text) => return Ok(text),
                 Err(error) => last = self.with_auth_hint(error),
             }
@@ -133,10 +133,20 @@ impl AdminClient {
         Err(last)
     }
 
+    /// Parses the result of [`Self::get_text`]. `if_too_old` is the error for a node whose version lacks the route.
+    pub(crate) fn get_report<T: DeserializeOwned>(&self, path: &str, if_too_old: &str) -> Result<T, Failure> {
+        let body = match self.get_text(path) {
+            Err(error) if error.is(ProblemKind::NotFound) => return Err(anyhow!("{if_too_old}").into()),
+            body => body?,
+        };
+        Ok(serde_json::from_str(&body)
+            .context("unexpected response; check that the URL is a node's admin API")?)
+    }
+
     /// Streams the response of the first node to `GET path`, without a size limit.
     pub(crate) fn get_stream(&self, path: &str) -> Result<Box<dyn Read>, CallError> {
         let url = self.endpoint.urls.first().ok_or_else(no_url)?;
-        let response = self.exchange::<()>(url, "GET", path, None)?;
+        let response = self.run(url, "GET", path, None)?;
         if response.status().is_success() {
             return Ok(Box::new(response.into_body().into_with_config().limit(u64::MAX).reader()));
         }
@@ -156,14 +166,14 @@ impl AdminClient {
     pub(crate) fn full_status(&self) -> Result<StatusResponse, CallError> {
         let mut best: Option<Result<StatusResponse, CallError>> = None;
         for url in &self.endpoint.urls {
-            let answer = self.send_to::<(), StatusResponse>(url, "GET", "/v1/cluster", None);
-            best = match (best, answer) {
+            let result = self.call::<StatusResponse>(url, "GET", "/v1/cluster", None);
+            best = match (best, result) {
                 (_, Ok(full)) if full.status.quorum && full.status.leader.is_some() => return Ok(full),
                 (Some(Ok(best)), Ok(full)) if best.status.committed >= full.status.committed => {
                     Some(Ok(best))
                 }
                 (Some(Ok(best)), Err(_)) => Some(Ok(best)),
-                (_, answer) => Some(answer),
+                (_, result) => Some(result),
             };
         }
         best.unwrap_or_else(|| Err(no_url()))
@@ -172,37 +182,36 @@ impl AdminClient {
     /// Sends a request with an optional JSON body and parses the JSON response.
     ///
     /// Tries the next node if one is unreachable or reports being unavailable, since the request then had no effect.
-    pub(crate) fn send<B: Serialize, T: DeserializeOwned>(
+    pub(crate) fn send<T: DeserializeOwned>(
         &self,
         method: &str,
         path: &str,
-        body: Option<&B>,
+        body: Option<&Value>,
     ) -> Result<T, CallError> {
+        let json = body.map(Value::to_string);
+        let content =
+            json.as_ref().map(|json| Content { media_type: "application/json", bytes: json.as_bytes() });
         let mut last_error = no_url();
         for url in &self.endpoint.urls {
-            match self.send_to(url, method, path, body) {
+            match self.call(url, method, path, content) {
                 Err(error @ CallError::Unreachable(_)) => last_error = error,
-                Err(CallError::Problem(problem)) if problem.kind == ProblemKind::Unavailable => {
-                    last_error = CallError::Problem(problem);
-                }
-                answer => return answer,
+                Err(error) if error.is(ProblemKind::Unavailable) => last_error = error,
+                result => return result,
             }
         }
         Err(last_error)
     }
 
-    fn send_to<B: Serialize, T: DeserializeOwned>(
+    /// Sends a request to one node, and parses the JSON response.
+    fn call<T: DeserializeOwned>(
         &self,
         url: &str,
         method: &str,
         path: &str,
-        body: Option<&B>,
+        content: Option<Content<'_>>,
     ) -> Result<T, CallError> {
-        self.parse(url, self.exchange(url, method, path, body)?)
-    }
-
-    fn parse<T: DeserializeOwned>(&self, url: &str, response: Response<Body>) -> Result<T, CallError> {
-        let text = success(url, response).map_err(|error| self.with_auth_hint(error))?;
+        let text = success(url, self.run(url, method, path, content)?)
+            .map_err(|error| self.with_auth_hint(error))?;
         let read = serde_json::from_str(&text);
         read.with_context(|| {
             format!("unexpected response from {url}; check that it runs a compatible version of Quorate")
@@ -228,18 +237,6 @@ impl AdminClient {
             problem.detail = format!("{} ({advice})", problem.detail);
         }
         error
-    }
-
-    fn exchange<B: Serialize>(
-        &self,
-        url: &str,
-        method: &str,
-        path: &str,
-        body: Option<&B>,
-    ) -> Result<Response<Body>, CallError> {
-        let json = body.map(serde_json::to_vec).transpose().map_err(|e| CallError::Unreachable(e.into()))?;
-        let content = json.as_deref().map(|bytes| Content { media_type: "application/json", bytes });
-        self.run(url, method, path, content)
     }
 
     /// Sends a request to one node. It is repeated, with less of the local configuration, only if it had no effect.

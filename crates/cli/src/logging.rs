@@ -22,7 +22,7 @@ use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
-use tracing_subscriber::reload::Handle;
+use tracing_subscriber::reload::{self, Handle};
 
 use crate::exit::Failure;
 use crate::settings::effective_log_filter;
@@ -79,7 +79,7 @@ pub(crate) struct Level {
     /// The per-target directives of `log-level`, each with a leading comma.
     target_directives: String,
     current: Mutex<&'static str>,
-    reload: Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
+    reload: Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>,
 }
 
 impl Level {
@@ -92,7 +92,7 @@ impl Level {
         Level {
             target_directives: parts.iter().map(|part| format!(",{part}")).collect(),
             current: Mutex::new(shown.map_or("debug", |(name, _)| name)),
-            reload: Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())),
+            reload: Box::new(move |filter| handle.reload(filter)),
         }
     }
 
@@ -122,7 +122,7 @@ impl Log for Level {
         let (name, level) = *known.ok_or_else(|| format!("unknown log level {wanted}"))?;
         let filter = parse_filter(&self.directives(level)).map_err(|error| error.to_string())?;
         let mut now = self.current.lock();
-        (self.reload)(filter)?;
+        (self.reload)(filter).map_err(|error| error.to_string())?;
         *now = name;
         drop(now);
         tracing::info!(level = name, "log level changed by a client");

@@ -107,7 +107,7 @@ enum Command {
     /// Create a backup from the data directory of a stopped node, optionally only up to a log entry.
     Recover(recover::RecoverArgs),
     /// Verify a backup file, or replay an archive and compare it with the states that the cluster had.
-    Verify(backup::VerifyArgs),
+    Verify(verify::VerifyArgs),
     /// List the writes to a key, from the nodes' log or from an archive.
     History(Box<history::HistoryArgs>),
     /// Check whether a node is ready to serve clients. If not, print the reason and exit with status 4.
@@ -144,11 +144,11 @@ fn main() -> ExitCode {
         Command::Chaos(args) => chaos::run(&args),
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(&args),
-        Command::Backup(args) => backup::backup(&args),
+        Command::Backup(args) => backup::run(&args),
         Command::Restore(args) => restore::run(&args),
         Command::Undo(args) => undo::run(&args),
         Command::Recover(args) => recover::run(&args),
-        Command::Verify(args) => backup::verify(&args),
+        Command::Verify(args) => verify::run(&args),
         Command::History(args) => history::run(&args),
         Command::Health(args) => health::run(&args),
         Command::Completions { shell } => {

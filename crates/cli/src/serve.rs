@@ -1,6 +1,6 @@
 //! `quorate serve`: settings, logging, runtime and signals around one node.
 
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,14 +23,12 @@ const STACK_BYTES: usize = 8 << 20;
 /// How long the process waits at exit for its threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is stopped.
 pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     let loaded = load(args, &environment()).map_err(usage)?;
-    if args.print_config {
-        output::text(&loaded.to_toml());
-    }
     let options = &loaded.options;
     if args.print_config {
+        output::text(&loaded.to_toml());
         return options.check().map_err(usage);
     }
     options.check_cluster().and_then(|()| options.check()).map_err(usage)?;
@@ -184,16 +182,8 @@ fn shutdown_on_signal(shutdown: CancellationToken) -> std::io::Result<impl Futur
 /// Shuts down at EOF on standard input, so that the node does not outlive a parent that holds the pipe.
 fn stop_at_end_of_stdin(shutdown: CancellationToken) {
     std::thread::spawn(move || {
-        let mut buffer = [0; 512];
-        let mut stdin = std::io::stdin().lock();
-        loop {
-            match stdin.read(&mut buffer) {
-                Ok(0) => break,
-                Ok(_) => {}
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(_) => break,
-            }
-        }
+        // A read error counts as the end.
+        let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         shutdown.cancel();
     });
 }

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail, ensure};
 use clap::Args;
 use quorate_settings::HostPort;
 use ureq::http::Uri;
@@ -77,7 +78,7 @@ fn choose(mut running: Vec<LocalCluster>, here: &Path) -> Result<Option<LocalClu
 }
 
 /// Normalizes `HOST:PORT`, `HOST`, `:PORT` or a URL into a URL.
-fn parse_url(text: &str) -> Result<String, String> {
+fn parse_url(text: &str) -> anyhow::Result<String> {
     let text = text.trim();
     if text.is_empty() {
         return Ok(String::new());
@@ -88,14 +89,10 @@ fn parse_url(text: &str) -> Result<String, String> {
     };
     match scheme.as_deref() {
         None | Some("http" | "https") => {}
-        Some("redis" | "rediss") => {
-            return Err(
-                "expected the admin API, not a Redis URL; the admin API listens on port 8379 by default \
-                 (see admin-bind)"
-                    .into(),
-            );
-        }
-        Some(_) => return Err("unsupported URL scheme: expected http or https".into()),
+        Some("redis" | "rediss") => bail!(
+            "expected the admin API, not a Redis URL; the admin API listens on port 8379 by default (see admin-bind)"
+        ),
+        Some(_) => bail!("unsupported URL scheme: expected http or https"),
     }
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (host, port) = host_and_port(authority)?;
@@ -107,14 +104,12 @@ fn parse_url(text: &str) -> Result<String, String> {
         port.unwrap_or_default(),
         path.trim_end_matches('/')
     );
-    match url.parse::<Uri>() {
-        Ok(_) => Ok(url),
-        Err(_) => Err("expected HOST:PORT or http://HOST:PORT".into()),
-    }
+    ensure!(url.parse::<Uri>().is_ok(), "expected HOST:PORT or http://HOST:PORT");
+    Ok(url)
 }
 
-fn host_and_port(text: &str) -> Result<(String, Option<u16>), String> {
-    let invalid = |cause: &str| format!("{cause}; expected HOST:PORT or http://HOST:PORT");
+fn host_and_port(text: &str) -> anyhow::Result<(String, Option<u16>)> {
+    let invalid = |cause: &str| anyhow!("{cause}; expected HOST:PORT or http://HOST:PORT");
     // The credentials of a proxy's URL are passed on.
     let (credentials, address) = text.split_at(text.rfind('@').map_or(0, |at| at + 1));
     match HostPort::parse_partial(address).map_err(|error| invalid(error.cause()))? {
@@ -155,7 +150,7 @@ mod tests {
             ("http://a.example/quorate/", "http://a.example/quorate"),
             (" ", ""),
         ] {
-            assert_eq!(parse_url(text).as_deref(), Ok(url), "{text}");
+            assert_eq!(parse_url(text).expect(text), url, "{text}");
         }
         for (text, why) in [
             ("redis://a.example:6379", "not a Redis URL"),
@@ -167,7 +162,7 @@ mod tests {
             ("a b", "expected HOST:PORT"),
             ("/", "expected HOST:PORT"),
         ] {
-            let error = parse_url(text).expect_err(text);
+            let error = parse_url(text).expect_err(text).to_string();
             assert!(error.contains(why), "{text}: {error}");
         }
     }
@@ -177,7 +172,7 @@ mod tests {
         let Some(url) = std::str::from_utf8(text).ok().and_then(|text| parse_url(text).ok()) else {
             return false;
         };
-        assert_eq!(parse_url(&url).as_ref(), Ok(&url));
+        assert_eq!(parse_url(&url).expect(&url), url);
         true
     }
 

@@ -1,5 +1,5 @@
-//! `quorate verify` on an archive: reads every file, replays the log, and compares the result with the states that the
-//! cluster had.
+//! `quorate verify`: checks a backup file or an archive. For an archive, it reads every file, replays the log, and
+//! compares the result with the states that the cluster had.
 //!
 //! The cluster left two kinds of evidence: the digests of its state checks, and its snapshots. After each snapshot the
 //! replay continues from that snapshot, so only one state is in memory, and a later run can resume there.
@@ -10,28 +10,58 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::ops::{ControlFlow, Range};
+use std::path::PathBuf;
 
 use anyhow::anyhow;
+use clap::Args;
 use quorate_archive::ENTRY_INTERVAL_MS_MAX;
+use quorate_recovery::backup;
 use quorate_recovery::replay::{Entry, Replay, is_state_check};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::backup::{backup_failure, print_contents};
 use crate::exit::{Code, Failure};
-use crate::output;
 use crate::progress::Progress;
-use crate::replay::{self, ArchiveSource, Moment, Snapshot, Source, Span, Stop, format_time};
+use crate::replay::{self, ArchiveArgs, ArchiveSource, Moment, Snapshot, Source, Span, Stop, format_time};
+use crate::{output, usage};
 
 const READ_BUFFER_BYTES: usize = 1 << 18;
 
-/// The options of a verification.
-pub(crate) struct Options<'a> {
-    pub(crate) since: Option<&'a Moment>,
-    pub(crate) checksums_only: bool,
-    pub(crate) json: bool,
+/// Arguments of `quorate verify`.
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// The backup file, a node's snapshot file, or an archive: a directory or an s3:// URL.
+    file: PathBuf,
+    /// Verify an archive only from its last snapshot before this moment, such as "1 day ago". It fails if the archive
+    /// ends before that time. This also resumes an interrupted run.
+    #[arg(long, value_name = "MOMENT")]
+    since: Option<Moment>,
+    #[command(flatten)]
+    store: ArchiveArgs,
+    /// Check only the checksums, without decoding values. This avoids loading the dataset into memory.
+    #[arg(long)]
+    checksums_only: bool,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
+    if let Some(location) = args.file.to_str().filter(|location| replay::is_archive(location)) {
+        return archive(&args.store.open(location)?, args);
+    }
+    if args.since.is_some() {
+        let file = args.file.display();
+        return Err(usage(format!("--since applies only to an archive, and {file} is not a directory")));
+    }
+    let contents =
+        backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
+    print_contents(args.json, &args.file, &contents, Value::Null);
+    Ok(())
 }
 
 /// Verifies an archive, and fails if it has a defect.
-pub(crate) fn archive(source: &ArchiveSource, options: &Options<'_>) -> Result<(), Failure> {
+fn archive(source: &ArchiveSource, options: &VerifyArgs) -> Result<(), Failure> {
     let mut verifier = Verifier {
         source,
         options,
@@ -62,7 +92,7 @@ struct Counts {
 
 struct Verifier<'a> {
     source: &'a ArchiveSource,
-    options: &'a Options<'a>,
+    options: &'a VerifyArgs,
     progress: Progress,
     counts: Counts,
     problems: Vec<String>,
@@ -84,7 +114,8 @@ impl Verifier<'_> {
         }
         self.tolerate(source.resolve(None))?;
         self.check_period();
-        let (spans, mut start) = replay::spans_since(source, self.options.since, &mut self.progress)?;
+        let (spans, mut start) =
+            replay::spans_since(source, self.options.since.as_ref(), &mut self.progress)?;
         let skipped = &source.spans()[..source.spans().len() - spans.len()];
         self.read.extend(skipped.iter().map(|span| (span.cluster, 0..span.last + 1)));
         for span in spans {
@@ -112,7 +143,7 @@ impl Verifier<'_> {
 
     /// Reports an archive that ends before `--since`. An idle cluster may have had no entry to archive in a short period.
     fn check_period(&mut self) {
-        if let (Some(Moment::Time(since)), Some(newest)) = (self.options.since, self.source.spans().last())
+        if let (Some(Moment::Time(since)), Some(newest)) = (&self.options.since, self.source.spans().last())
             && newest.end_ms.saturating_add(ENTRY_INTERVAL_MS_MAX.unsigned_abs()) < since.ms
         {
             self.problem(format!(

@@ -1,33 +1,17 @@
 //! Checks that every message in `docs/messages.md` appears verbatim in the source, since users find the page by
 //! searching for it.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+mod repository;
+
+use repository::{files, read};
 
 /// The maximum distance in the source between two parts of one message.
 const GAP_MAX: usize = 400;
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
 /// Returns the text of each source file, with string continuation lines joined.
 fn sources() -> Vec<String> {
-    let mut found = Vec::new();
-    let mut open = vec![root().join("crates")];
-    while let Some(dir) = open.pop() {
-        for entry in fs::read_dir(&dir).expect("a folder that can be read") {
-            let path = entry.expect("an entry").path();
-            if path.is_dir() {
-                if path.file_name().is_some_and(|name| name != "target" && name != "tests") {
-                    open.push(path);
-                }
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                found.push(join_continuations(&fs::read_to_string(&path).expect("a source file")));
-            }
-        }
-    }
-    found
+    let paths = files("crates", ".rs").into_iter().filter(|path| !path.contains("/tests/"));
+    paths.map(|path| join_continuations(&read(&path))).collect()
 }
 
 fn join_continuations(source: &str) -> String {
@@ -59,7 +43,7 @@ fn is_in(source: &str, message: &str) -> bool {
 
 #[test]
 fn explained_messages_are_in_the_source() {
-    let page = fs::read_to_string(root().join("docs/messages.md")).expect("the page");
+    let page = read("docs/messages.md");
     let (messages, sources) = (messages(&page), sources());
     assert!(messages.len() > 50, "the page has messages: {}", messages.len());
     let gone: Vec<_> =

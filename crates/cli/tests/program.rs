@@ -11,15 +11,15 @@ mod setup_changes;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorate_engine::admin::{Call, ClusterStatus, Done, Refusal, RefusalKind};
 use quorate_server::Secret;
 use quorate_server::admin::{self, AdminBackend, AdminOptions, Limits, router, run};
+use quorate_testkit::{Outcome, Running, wait_until};
 use quorate_tls::{ClientCertificates, Protocols, Server, ServerOptions};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -35,16 +35,8 @@ fn quorate(line: &str) -> Command {
     command
 }
 
-struct Outcome {
-    code: i32,
-    out: String,
-    err: String,
-}
-
 fn run_quorate(line: &str) -> Outcome {
-    let Output { status, stdout, stderr } = quorate(line).output().expect("runs");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    Outcome { code: status.code().expect("not killed"), out: text(stdout), err: text(stderr) }
+    Outcome::of(&mut quorate(line))
 }
 
 /// A fake admin backend with scripted responses.
@@ -73,13 +65,14 @@ impl AdminBackend for Fake {
     }
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.calls.lock().expect("calls").push(serde_json::to_value(call).expect("JSON"));
-        let mut refusals = self.rejections.lock().expect("refusals");
-        let next = if refusals.len() > 1 { refusals.remove(0) } else { refusals.first().copied().flatten() };
-        let answer = match next {
+        let mut rejections = self.rejections.lock().expect("rejections");
+        let next =
+            if rejections.len() > 1 { rejections.remove(0) } else { rejections.first().copied().flatten() };
+        let response = match next {
             Some(kind) => Err(Refusal { kind, detail: "because of the test".into() }),
             None => Ok(Done { changed: true, message: "done so".into(), nodes: vec![4] }),
         };
-        async { answer }.boxed()
+        async { response }.boxed()
     }
     fn live(&self) -> bool {
         true
@@ -98,6 +91,10 @@ struct Served {
     fake: Arc<Fake>,
     shutdown: CancellationToken,
     thread: Option<std::thread::JoinHandle<()>>,
+    /// Holds the file `token`.
+    dir: tempfile::TempDir,
+    /// The start of a `cluster` command, with the flags for this server.
+    cluster: String,
 }
 
 fn serve(fake: Fake) -> Served {
@@ -124,7 +121,18 @@ fn serve_with(fake: Fake, tls: Option<quorate_tls::Files>) -> Served {
             run(listener, tls, router(backend, &options), Limits::default(), stop).await;
         });
     });
-    Served { address, fake, shutdown, thread: Some(thread) }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let token = dir.path().join("token");
+    std::fs::write(&token, TOKEN).expect("writes");
+    let cluster = format!("cluster --url http://{address} --token-file {}", token.display());
+    Served { address, fake, shutdown, thread: Some(thread), dir, cluster }
+}
+
+impl Served {
+    /// Runs a subcommand of `quorate cluster` against this server.
+    fn run(&self, line: &str) -> Outcome {
+        run_quorate(&format!("{} {line}", self.cluster))
+    }
 }
 
 impl Drop for Served {
@@ -134,19 +142,9 @@ impl Drop for Served {
     }
 }
 
-/// Creates a directory with a token file, and returns the flags that use it.
-fn with_token(served: &Served) -> (tempfile::TempDir, String) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let path = dir.path().join("token");
-    std::fs::write(&path, TOKEN).expect("writes");
-    let flags = format!("cluster --url http://{} --token-file {}", served.address, path.display());
-    (dir, flags)
-}
-
 #[test]
 fn each_subcommand_makes_its_call() {
     let served = serve(Fake::default());
-    let (_dir, cluster) = with_token(&served);
     let cases = [
         ("promote 4 5", vec![json!({"call":"promote","nodes":[4,5],"force":false})]),
         ("demote 4 --force", vec![json!({"call":"demote","nodes":[4],"force":true})]),
@@ -166,14 +164,15 @@ fn each_subcommand_makes_its_call() {
         ),
     ];
     for (line, calls) in cases {
-        let ran = run_quorate(&format!("{cluster} {line}"));
+        let ran = served.run(line);
         assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{line}");
         assert_eq!(ran.out, "done so\n".repeat(calls.len()), "{line}");
         assert_eq!(std::mem::take(&mut *served.fake.calls.lock().expect("calls")), calls, "{line}");
     }
-    let json = run_quorate(&format!("{cluster} --json snapshot"));
-    let answer: Value = serde_json::from_str(&json.out).expect("JSON");
-    assert_eq!(answer, json!({"changed": true, "message": "done so", "nodes": [4]}));
+    assert_eq!(
+        served.run("--json snapshot").json(),
+        json!({"changed": true, "message": "done so", "nodes": [4]})
+    );
 }
 
 #[test]
@@ -189,20 +188,17 @@ fn the_exit_status_tells_what_to_do() {
     ];
     for (kind, code) in cases {
         let served = serve(Fake { rejections: vec![Some(kind)].into(), ..Fake::default() });
-        let (_dir, cluster) = with_token(&served);
-        let text = run_quorate(&format!("{cluster} demote 1"));
+        let text = served.run("demote 1");
         assert_eq!((text.code, text.err.as_str()), (code, "quorate: because of the test\n"), "{kind:?}");
-        let json = run_quorate(&format!("{cluster} demote 1 --json"));
+        let json = served.run("demote 1 --json");
         let problem: Value = serde_json::from_str(&json.err).expect("a problem");
         assert_eq!((json.code, &problem["detail"]), (code, &json!("because of the test")));
     }
     let served = serve(Fake::default());
-    let without = run_quorate(&format!("cluster status --url http://{}", served.address));
-    assert_eq!(without.code, 3, "{}", without.err);
-    assert!(without.err.contains("--token-file FILE"), "{}", without.err);
-    let (dir, cluster) = with_token(&served);
-    std::fs::write(dir.path().join("token"), "fedcba9876543210").expect("writes");
-    let wrong = run_quorate(&format!("{cluster} --json status"));
+    run_quorate(&format!("cluster status --url http://{}", served.address))
+        .expect_error(3, "--token-file FILE");
+    std::fs::write(served.dir.path().join("token"), "fedcba9876543210").expect("writes");
+    let wrong = served.run("--json status");
     let problem: Value = serde_json::from_str(&wrong.err).expect("a problem");
     assert_eq!((wrong.code, &problem["kind"]), (3, &json!("unauthorized")));
     assert!(problem["detail"].as_str().is_some_and(|text| text.contains("rejected the token")), "{problem}");
@@ -216,16 +212,14 @@ fn the_exit_status_tells_what_to_do() {
 #[test]
 fn status_is_printed_and_sets_the_exit_status() {
     let served = serve(Fake::default());
-    let (_dir, cluster) = with_token(&served);
-    let healthy = run_quorate(&format!("{cluster} status"));
+    let healthy = served.run("status");
     assert!(
         healthy.out.starts_with("cluster abcd: quorum, leader 1, term 3, committed 9 (seen by node 1)\nID ")
     );
     assert_eq!(healthy.code, 0);
 
     let served = serve(Fake { no_quorum: true, ..Fake::default() });
-    let (_dir, cluster) = with_token(&served);
-    let unhealthy = run_quorate(&format!("{cluster} status"));
+    let unhealthy = served.run("status");
     assert!(unhealthy.out.starts_with("cluster abcd: NO QUORUM, no leader"), "{}", unhealthy.out);
     assert_eq!((unhealthy.code, unhealthy.err.as_str()), (4, ""));
 }
@@ -233,13 +227,11 @@ fn status_is_printed_and_sets_the_exit_status() {
 #[test]
 fn unreachable_node_is_skipped() {
     let served = serve(Fake::default());
-    let (_dir, cluster) = with_token(&served);
     let gone = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
-    let both = cluster.replace("--url ", &format!("--url http://{gone},"));
+    let both = served.cluster.replace("--url ", &format!("--url http://{gone},"));
     assert_eq!(run_quorate(&format!("{both} status")).code, 0);
-    let none = run_quorate(&format!("cluster status --url http://{gone}"));
-    assert_eq!(none.code, 4);
-    assert!(none.err.contains("cannot reach http://127.0.0.1:"), "{}", none.err);
+    run_quorate(&format!("cluster status --url http://{gone}"))
+        .expect_error(4, "cannot reach http://127.0.0.1:");
 }
 
 #[test]
@@ -250,14 +242,12 @@ fn of_several_nodes_one_that_is_available_answers() {
         ..Fake::default()
     });
     let served = serve(Fake::default());
-    let (_dir, cluster) = with_token(&served);
-    let both = cluster.replace("--url ", &format!("--url http://{},", starting.address));
-    let status = run_quorate(&format!("{both} status"));
-    assert_eq!(status.code, 0, "{}", status.out);
+    let both = served.cluster.replace("--url ", &format!("--url http://{},", starting.address));
+    run_quorate(&format!("{both} status")).success();
     let change = run_quorate(&format!("{both} drain 1"));
     assert_eq!((change.code, change.out.as_str()), (0, "done so\n"), "{}", change.err);
     // Any other rejection is final, and no other node is tried.
-    *starting.fake.rejections.lock().expect("refusals") = vec![Some(RefusalKind::Unsafe)];
+    *starting.fake.rejections.lock().expect("rejections") = vec![Some(RefusalKind::Unsafe)];
     assert_eq!(run_quorate(&format!("{both} drain 1")).code, 3);
     assert_eq!(served.fake.calls.lock().expect("calls").len(), 1);
 }
@@ -266,10 +256,9 @@ fn of_several_nodes_one_that_is_available_answers() {
 fn waiting_tries_again_while_the_cluster_is_busy() {
     let busy = || vec![Some(RefusalKind::Busy), None].into();
     let served = serve(Fake { rejections: busy(), ..Fake::default() });
-    let (_dir, cluster) = with_token(&served);
-    assert_eq!(run_quorate(&format!("{cluster} promote 4")).code, 4);
-    *served.fake.rejections.lock().expect("refusals") = vec![Some(RefusalKind::Busy), None];
-    let waited = run_quorate(&format!("{cluster} promote 4 --wait 1m"));
+    assert_eq!(served.run("promote 4").code, 4);
+    *served.fake.rejections.lock().expect("rejections") = vec![Some(RefusalKind::Busy), None];
+    let waited = served.run("promote 4 --wait 1m");
     assert_eq!((waited.code, waited.out.as_str()), (0, "done so\n"));
     assert_eq!(served.fake.calls.lock().expect("calls").len(), 3);
 }
@@ -294,8 +283,7 @@ fn documented_configurations_are_valid() {
         let block = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
         std::fs::write(&settings, block.expect("a configuration file")).expect("writes");
         // No entry of the example's `peers` names this host.
-        let printed = run_quorate(&format!("serve --config {} --node 1 --print-config", settings.display()));
-        assert_eq!(printed.code, 0, "{name}: {}", printed.err);
+        run_quorate(&format!("serve --config {} --node 1 --print-config", settings.display())).success();
     }
 }
 
@@ -306,9 +294,8 @@ fn a_password_is_any_first_line() {
     std::fs::write(&dump, b"REDIS0003\xff").expect("writes");
     std::fs::write(&file, "päss word\n").expect("writes");
     let import = format!("import {} --to 127.0.0.1:1 --password-file {}", dump.display(), file.display());
-    let ran = run_quorate(&import);
     // It gets as far as to connect.
-    assert_eq!(ran.code, 4, "{}", ran.err);
+    run_quorate(&import).expect(4, "");
 }
 
 #[test]
@@ -319,7 +306,7 @@ fn completions_and_version_are_printed() {
     }
     let text = run_quorate("version").out;
     assert!(text.starts_with(concat!("quorate ", env!("CARGO_PKG_VERSION"))), "{text}");
-    let json: Value = serde_json::from_str(&run_quorate("version --json").out).expect("JSON");
+    let json = run_quorate("version --json").json();
     let formats = json["formats"].as_object().expect("formats by name");
     assert!(!formats.is_empty());
     let documented = documented_formats();
@@ -335,16 +322,13 @@ fn completions_and_version_are_printed() {
 fn manual_pages_are_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let man_dir = dir.path().join("share/man1");
-    let written = run_quorate(&format!("man {}", man_dir.display()));
-    assert_eq!(written.code, 0, "{}", written.err);
+    run_quorate(&format!("man {}", man_dir.display())).success();
     for (page, flag) in [("serve", "secret"), ("cluster-promote", "wait"), ("import", "dry")] {
         let text = std::fs::read_to_string(man_dir.join(format!("quorate-{page}.1"))).expect("a page");
         assert!(text.contains(flag), "{page}: {text}");
     }
-    let file = man_dir.join("quorate.1");
-    let refused = run_quorate(&format!("man {}", file.display()));
-    assert_eq!(refused.code, 1, "a file is no folder");
-    assert!(refused.err.contains(&file.display().to_string()), "{}", refused.err);
+    let not_a_directory = man_dir.join("quorate.1").display().to_string();
+    run_quorate(&format!("man {not_a_directory}")).expect_error(1, &not_a_directory);
 }
 
 /// The formats in the table of docs/formats.md that have a number.
@@ -372,18 +356,14 @@ fn closed_stdout_is_not_a_failure() {
 #[test]
 fn watch_runs_until_killed() {
     let served = serve(Fake::default());
-    let (dir, cluster) = with_token(&served);
-    let out = dir.path().join("out");
+    let out = served.dir.path().join("out");
     let file = std::fs::File::create(&out).expect("a file");
-    let mut child =
-        quorate(&format!("{cluster} --json status --watch=20ms")).stdout(file).spawn().expect("runs");
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while std::fs::read_to_string(&out).expect("text").lines().count() < 3 {
-        assert!(Instant::now() < deadline, "three lines in time");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    child.kill().expect("killed");
-    child.wait().expect("waited for");
+    let watch =
+        Running::start(quorate(&format!("{} --json status --watch=20ms", served.cluster)).stdout(file));
+    wait_until("three lines are printed", || {
+        std::fs::read_to_string(&out).expect("text").lines().count() >= 3
+    });
+    drop(watch);
     let text = std::fs::read_to_string(&out).expect("text");
     let status: Value = serde_json::from_str(text.lines().next().expect("a line")).expect("JSON");
     assert_eq!(status["cluster"], "abcd");

@@ -1,12 +1,12 @@
 //! Checks the rules of `docs/architecture.md` that the compiler does not: dependencies between crates and layers, the
 //! owners of external libraries, file length, and links in the documentation.
 //!
-//! These are plain text searches in manifests and sources.
+//! The checks of sources are plain text searches.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+mod repository;
+
+use repository::{files, read, root};
+use toml::{Table, Value};
 
 /// The workspace crates that each crate may depend on. A new dependency also belongs in `docs/architecture.md`.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -126,53 +126,12 @@ const LINES_MAX: usize = 600;
 /// Files that may be longer, and why.
 const LENGTH_EXEMPTIONS: &[(&str, &str)] = &[];
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// Returns the files below `dir` that end in `suffix`, relative to the repository root.
-fn files(dir: &str, suffix: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut open = vec![root().join(dir)];
-    while let Some(dir) = open.pop() {
-        for entry in fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display())) {
-            let path = entry.expect("a readable directory").path();
-            if path.is_dir() {
-                if path.file_name().is_some_and(|name| name != "target") {
-                    open.push(path);
-                }
-            } else if path.to_string_lossy().ends_with(suffix) {
-                let path = path.strip_prefix(root()).expect("found below the root").to_path_buf();
-                found.push(path.to_string_lossy().into_owned());
-            }
-        }
-    }
-    found.sort();
-    found
-}
-
 /// Returns a crate's normal dependencies, for all targets.
 fn dependencies(krate: &str) -> Vec<String> {
-    let manifest = read(&root().join("crates").join(krate).join("Cargo.toml"));
-    let mut names = Vec::new();
-    let mut inside = false;
-    for line in manifest.lines().map(str::trim) {
-        if line.starts_with('[') {
-            inside = line.ends_with("dependencies]")
-                && !line.contains("dev-dependencies")
-                && !line.contains("build-dependencies");
-        } else if inside && !line.starts_with('#') {
-            let name = line.split(['.', '=', ' ']).next().unwrap_or_default();
-            if !name.is_empty() {
-                names.push(name.to_owned());
-            }
-        }
-    }
-    names
+    let manifest: Table = read(&format!("crates/{krate}/Cargo.toml")).parse().expect("a valid manifest");
+    let targets = manifest.get("target").and_then(Value::as_table).into_iter().flat_map(Table::values);
+    let tables = targets.filter_map(|target| target.get("dependencies")).chain(manifest.get("dependencies"));
+    tables.filter_map(Value::as_table).flat_map(Table::keys).cloned().collect()
 }
 
 fn crates() -> Vec<String> {
@@ -219,7 +178,7 @@ fn external_libraries_have_one_owner() {
     for (krate, text, paths) in ALLOWED_PATHS {
         let paths: Vec<_> = paths.iter().map(|path| format!("crates/{krate}/{path}")).collect();
         for file in files(&format!("crates/{krate}/src"), ".rs") {
-            let here = read(&root().join(&file)).lines().any(|line| mentions(line, text));
+            let here = read(&file).lines().any(|line| mentions(line, text));
             if here && !paths.iter().any(|path| file.starts_with(path)) {
                 found.push(format!("{file} names {text}"));
             }
@@ -254,14 +213,14 @@ fn no_shipped_crate_enables_mutations() {
     let path = "quorate-mutations = { path = \"crates/mutations\", version = ";
     let mut found = Vec::new();
     for manifest in files("crates", "Cargo.toml").into_iter().chain(["Cargo.toml".to_owned()]) {
-        let text = read(&root().join(&manifest));
+        let text = read(&manifest);
         let named = text.lines().filter(|line| line.contains("quorate-mutations"));
-        let asks = named.filter(|line| {
+        let enabling = named.filter(|line| {
             let is_path = line.strip_prefix(path).is_some_and(|rest| !rest.contains("features"));
             !plain.contains(line) && !is_path
         });
         if manifest != "crates/testkit/Cargo.toml" {
-            found.extend(asks.map(|line| format!("{manifest}: {line}")));
+            found.extend(enabling.map(|line| format!("{manifest}: {line}")));
         }
     }
     let on_testkit = |krate: &String| dependencies(krate).iter().any(|name| name == "quorate-testkit");
@@ -288,7 +247,7 @@ fn engine_layers_use_only_lower_layers() {
         if rest.split('/').any(|part| part == "tests" || part == "tests.rs") {
             continue;
         }
-        for (line, name) in imports(&read(&root().join(&file))) {
+        for (line, name) in imports(&read(&file)) {
             // A re-export at the crate root would bypass the layers, so it is rejected too.
             let is_below = LAYERS[..=height].contains(&name.as_str());
             if !is_below {
@@ -320,7 +279,7 @@ fn the_raft_protocol_does_no_io() {
     let own = ["adapters", "transport", "Transport", "wire", "types", "Log::", "SnapshotStore"];
     let mut found = Vec::new();
     for file in files("crates/raft/src/protocol", ".rs") {
-        for line in read(&root().join(&file)).lines().take_while(|line| *line != "mod tests {") {
+        for line in read(&file).lines().take_while(|line| *line != "mod tests {") {
             let used = libraries.iter().chain(&std).chain(&own).filter(|text| mentions(line, text));
             found.extend(used.map(|text| format!("{file} uses {text}")));
         }
@@ -332,7 +291,7 @@ fn the_raft_protocol_does_no_io() {
 fn files_have_a_readable_length() {
     let mut found = Vec::new();
     for file in ["crates", "benches", "tests"].into_iter().flat_map(|dir| files(dir, ".rs")) {
-        let lines = read(&root().join(&file)).lines().count();
+        let lines = read(&file).lines().count();
         if lines > LINES_MAX && !LENGTH_EXEMPTIONS.iter().any(|(name, _)| *name == file) {
             found.push(format!("{file}: {lines} lines"));
         }
@@ -346,7 +305,7 @@ fn crates_have_a_module_doc() {
         let mut parts = file.split('/').skip(2);
         parts.next() == Some("src") && matches!(parts.next(), Some("lib.rs" | "main.rs"))
     });
-    let undocumented: Vec<_> = roots.filter(|file| !read(&root().join(file)).starts_with("//! ")).collect();
+    let undocumented: Vec<_> = roots.filter(|file| !read(file).starts_with("//! ")).collect();
     assert_none("crates without a module doc", &undocumented);
 }
 
@@ -369,14 +328,13 @@ fn broken(page: &str, link: &str) -> Option<String> {
         return None;
     }
     let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
-    let from = root().join(page);
-    let target =
-        if file.is_empty() { from.clone() } else { from.parent().expect("a page is in a folder").join(file) };
-    if !target.exists() {
+    let dir = page.rsplit_once('/').map_or(".", |(dir, _)| dir);
+    let target = if file.is_empty() { page.to_owned() } else { format!("{dir}/{file}") };
+    if !root().join(&target).exists() {
         return Some(format!("{page}: {link} is not there"));
     }
     let known = fragment.is_empty() || anchors(&read(&target)).iter().any(|anchor| anchor == fragment);
-    (!known).then(|| format!("{page}: {link} is no heading there"))
+    (!known).then(|| format!("{page}: {link} is not a heading there"))
 }
 
 #[test]
@@ -384,7 +342,7 @@ fn links_of_the_documentation_resolve() {
     let mut found = Vec::new();
     let top_level = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned);
     for page in files("docs", ".md").into_iter().chain(top_level) {
-        let text = read(&root().join(&page));
+        let text = read(&page);
         for part in text.split("](").skip(1) {
             found.extend(part.split(')').next().and_then(|link| broken(&page, link)));
         }
@@ -400,13 +358,13 @@ fn links_of_the_documentation_resolve() {
 
 #[test]
 fn embedding_example_matches_the_doctest() {
-    let page = read(&root().join("docs/embedding.md"));
+    let page = read("docs/embedding.md");
     let program = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
     let program = program.expect("a program in the page");
     // The library's example is compiled as a doctest.
     let compiled: String =
         program.lines().map(|line| format!("//! {line}").trim_end().to_owned() + "\n").collect();
-    let library = read(&root().join("crates/node/src/lib.rs"));
+    let library = read("crates/node/src/lib.rs");
     assert!(
         library.contains(&compiled),
         "the example of crates/node/src/lib.rs is not that of docs/embedding.md:\n{program}"

@@ -6,11 +6,15 @@
 
 pub mod certificates;
 pub mod client;
+mod command;
 pub mod compat;
+mod fixed_server;
 pub mod process;
 pub mod wait;
 
 pub use certificates::{Authority, Valid};
 pub use client::Client;
+pub use command::{Outcome, Running};
+pub use fixed_server::fixed_server;
 pub use process::{Cluster, Node, STARTUP_TIMEOUT};
 pub use wait::{until, wait_until};

@@ -1,13 +1,12 @@
 //! `quorate cluster`: inspects and changes a cluster through the admin API of any node.
 //!
-//! Each subcommand calls the API, and retries if asked to wait. The cluster enforces the safety rules.
+//! Each subcommand calls the API, and retries with `--wait`. The cluster enforces the safety rules.
 
 mod names;
 mod slow;
 mod table;
 mod watch;
 
-use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -18,19 +17,16 @@ use quorate_engine::admin::{Addresses, Done};
 use quorate_engine::metrics::SlowRequests;
 use quorate_server::admin::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::names::NodeName;
-use crate::credentials::CredentialArgs;
-use crate::endpoint::{Endpoint, Fallback};
+use crate::endpoint::{AdminArgs, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
 use crate::output;
 use crate::password::read_password_file;
 use crate::progress::Progress;
 use crate::settings::duration;
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -38,11 +34,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
     /// Timeout for each request.
     #[arg(long, global = true, value_name = "TIME", default_value = "60s", value_parser = duration)]
     timeout: Duration,
@@ -170,8 +162,7 @@ struct ChangeOptions {
 
 /// Runs the subcommand and prints its result.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
-    let endpoint =
-        Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::dev_cluster(args.json))?;
+    let endpoint = args.admin.endpoint(Fallback::dev_cluster(args.json))?;
     let client = endpoint.client(args.timeout);
     let result = match &args.action {
         Action::Status { watch: None } => status(&client, args.json),
@@ -239,7 +230,7 @@ fn status(client: &AdminClient, json: bool) -> Result<(), ClusterError> {
 }
 
 fn slow_requests(client: &AdminClient, limit: NonZeroUsize, json: bool) -> Result<(), ClusterError> {
-    let mut slow: SlowRequests = client.send::<(), _>("GET", "/v1/slow", None)?;
+    let mut slow: SlowRequests = client.send("GET", "/v1/slow", None)?;
     slow.requests.truncate(limit.get());
     if json {
         print_json(&slow);
@@ -256,7 +247,8 @@ fn reset_default_user(client: &AdminClient, password: &str, json: bool) -> Resul
 }
 
 fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), ClusterError> {
-    let none = ChangeOptions::default();
+    let request =
+        |method: &str, path: &str, body| call(client, method, path, body, &[], &ChangeOptions::default());
     let done = match action {
         Action::Status { .. } | Action::Slow { .. } | Action::ResetDefaultUser { .. } => {
             unreachable!("`run` handles these")
@@ -272,28 +264,20 @@ fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), Clust
             let nodes = &names::ids(client, nodes)?;
             let ids: Vec<String> = nodes.iter().map(u64::to_string).collect();
             let path = format!("/v1/nodes?nodes={}&force={}", ids.join(","), how.force);
-            call::<()>(client, "DELETE", &path, None, nodes, how)?
+            call(client, "DELETE", &path, None, nodes, how)?
         }
         Action::Replace { old, new, how } => {
             let (old, new) = (old.id(client)?, new.id(client)?);
             let body = Replacement { new, force: how.force };
-            call(client, "POST", &format!("/v1/nodes/{old}/replace"), Some(&body), &[new], how)?
+            call(client, "POST", &format!("/v1/nodes/{old}/replace"), Some(json!(body)), &[new], how)?
         }
-        Action::Transfer { to } => {
-            call(client, "POST", "/v1/leader/transfer", Some(&Transfer { to: *to }), &[], &none)?
-        }
-        Action::Drain { node } => {
-            call::<()>(client, "PUT", &format!("/v1/nodes/{node}/drain"), None, &[], &none)?
-        }
-        Action::Undrain { node } => {
-            call::<()>(client, "DELETE", &format!("/v1/nodes/{node}/drain"), None, &[], &none)?
-        }
-        Action::Set { name, value } => {
-            call(client, "PATCH", "/v1/settings", Some(&BTreeMap::from([(name, value)])), &[], &none)?
-        }
-        Action::AcceptLoss => call::<()>(client, "POST", "/v1/node/accept-loss", None, &[], &none)?,
+        Action::Transfer { to } => request("POST", "/v1/leader/transfer", Some(json!(Transfer { to: *to })))?,
+        Action::Drain { node } => request("PUT", &format!("/v1/nodes/{node}/drain"), None)?,
+        Action::Undrain { node } => request("DELETE", &format!("/v1/nodes/{node}/drain"), None)?,
+        Action::Set { name, value } => request("PATCH", "/v1/settings", Some(json!({ name: value })))?,
+        Action::AcceptLoss => request("POST", "/v1/node/accept-loss", None)?,
         Action::Snapshot { node } => {
-            call(client, "POST", "/v1/snapshots", Some(&TakeSnapshot { node: *node }), &[], &none)?
+            request("POST", "/v1/snapshots", Some(json!(TakeSnapshot { node: *node })))?
         }
     };
     print_done(&done, json);
@@ -308,7 +292,7 @@ fn add(client: &AdminClient, add: &AddArgs, json: bool) -> Result<(), ClusterErr
         sentinel: String::new(),
     };
     let body = AddNode { number: add.number, addresses };
-    let done = call(client, "POST", "/v1/nodes", Some(&body), &[], &add.how)?;
+    let done = call(client, "POST", "/v1/nodes", Some(json!(body)), &[], &add.how)?;
     print_done(&done, json);
     if add.promote {
         // The node must catch up first, which takes time proportional to the dataset.
@@ -326,15 +310,15 @@ fn post_nodes(
     how: &ChangeOptions,
 ) -> Result<Done, CallError> {
     let body = Nodes { nodes: nodes.to_vec(), force: how.force };
-    call(client, "POST", path, Some(&body), nodes, how)
+    call(client, "POST", path, Some(json!(body)), nodes, how)
 }
 
 /// Calls the API and shows the progress of `nodes`. Retries while the cluster is busy, for as long as `--wait` allows.
-fn call<B: Serialize + Sync>(
+fn call(
     client: &AdminClient,
     method: &str,
     path: &str,
-    body: Option<&B>,
+    body: Option<Value>,
     nodes: &[u64],
     how: &ChangeOptions,
 ) -> Result<Done, CallError> {
@@ -344,7 +328,7 @@ fn call<B: Serialize + Sync>(
         let (finished, wait) = mpsc::channel::<()>();
         scope.spawn(move || progress(client, nodes, start, &wait));
         let result = loop {
-            match client.send(method, path, body) {
+            match client.send(method, path, body.as_ref()) {
                 Err(error) if error.is_busy() && Instant::now() + RETRY_BACKOFF < deadline => {
                     std::thread::sleep(RETRY_BACKOFF);
                 }

@@ -4,7 +4,6 @@
 //!
 //! Invariant: a node has at most one process, and none once its supervisor has ended.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -17,6 +16,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::event::Event;
 use super::plan::NodePlan;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(1);
@@ -35,13 +35,6 @@ pub(super) enum Control {
     Stop,
     /// Kill the process and end the supervisor.
     StopNow,
-}
-
-/// An event that a supervisor reports.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ChildEvent {
-    Started { node: u32, pid: u32 },
-    Died { node: u32, reason: ExitReason, log_tail: Vec<String> },
 }
 
 /// How a node's process ended.
@@ -82,11 +75,11 @@ impl Serialize for ExitReason {
     }
 }
 
-/// Keeps one node running until told to stop. A closed `controls` channel means [`Control::StopNow`].
+/// Keeps one node running until it is stopped. A closed `controls` channel means [`Control::StopNow`].
 pub(super) async fn supervise(
     plan: NodePlan,
     mut controls: mpsc::Receiver<Control>,
-    events: mpsc::UnboundedSender<ChildEvent>,
+    events: mpsc::UnboundedSender<Event>,
 ) {
     let node = plan.number;
     loop {
@@ -95,7 +88,7 @@ pub(super) async fn supervise(
             Ok((mut child, pid)) => {
                 // `Child::wait` would close the pipe, which makes the node stop.
                 let _stdin = child.stdin.take();
-                let _ = events.send(ChildEvent::Started { node, pid });
+                let _ = events.send(Event::started(&plan, pid));
                 match wait_for_exit(&mut child, &mut controls).await {
                     Some(status) => exit_reason(status),
                     None => return,
@@ -103,14 +96,14 @@ pub(super) async fn supervise(
             }
         };
         let log_tail = tail(&plan.log);
-        let _ = events.send(ChildEvent::Died { node, reason, log_tail });
+        let _ = events.send(Event::NodeDied { node, reason, log_tail });
         if wait_before_restart(&mut controls).await.is_break() {
             return;
         }
     }
 }
 
-/// Waits for the process to exit, by itself or by [`Control::Kill`]. Returns `None` if it was told to stop.
+/// Waits for the process to exit, by itself or by [`Control::Kill`]. Returns `None` after a command to stop.
 async fn wait_for_exit(
     child: &mut Child,
     controls: &mut mpsc::Receiver<Control>,
@@ -118,7 +111,7 @@ async fn wait_for_exit(
     loop {
         let control = tokio::select! {
             status = child.wait() => return Some(status),
-            order = controls.recv() => order.unwrap_or(Control::StopNow),
+            control = controls.recv() => control.unwrap_or(Control::StopNow),
         };
         match control {
             Control::Kill => {
@@ -211,18 +204,10 @@ fn tail(log: &Path) -> Vec<String> {
         Ok(bytes)
     };
     let text = read().map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
-    let mut lines = VecDeque::new();
-    for line in text.lines() {
-        if line.starts_with("--- node ") {
-            lines.clear();
-            continue;
-        }
-        if lines.len() == TAIL_LINES {
-            lines.pop_front();
-        }
-        lines.push_back(line.to_owned());
-    }
-    lines.into()
+    let newest_first = text.lines().rev().take_while(|line| !line.starts_with("--- node "));
+    let mut lines: Vec<_> = newest_first.take(TAIL_LINES).map(str::to_owned).collect();
+    lines.reverse();
+    lines
 }
 
 #[cfg(test)]
@@ -248,21 +233,21 @@ mod tests {
 
     struct Supervised {
         controls: mpsc::Sender<Control>,
-        events: mpsc::UnboundedReceiver<ChildEvent>,
+        events: mpsc::UnboundedReceiver<Event>,
         task: tokio::task::JoinHandle<()>,
         _dir: tempfile::TempDir,
     }
 
     fn supervised(script: &str) -> Supervised {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (orders, received) = mpsc::channel(4);
-        let (sender, happened) = mpsc::unbounded_channel();
+        let (controls, received) = mpsc::channel(4);
+        let (sender, events) = mpsc::unbounded_channel();
         let task = tokio::spawn(supervise(plan(dir.path(), script), received, sender));
-        Supervised { controls: orders, events: happened, task, _dir: dir }
+        Supervised { controls, events, task, _dir: dir }
     }
 
     impl Supervised {
-        async fn next(&mut self) -> ChildEvent {
+        async fn next(&mut self) -> Event {
             timeout(Duration::from_secs(20), self.events.recv())
                 .await
                 .expect("in time")
@@ -270,12 +255,12 @@ mod tests {
         }
         async fn started(&mut self) -> u32 {
             match self.next().await {
-                ChildEvent::Started { node: 1, pid } => pid,
+                Event::NodeStarted { node: 1, pid, .. } => pid,
                 other => panic!("{other:?} instead of a start"),
             }
         }
-        async fn end(self, order: Control) {
-            self.controls.send(order).await.expect("still supervised");
+        async fn end(self, control: Control) {
+            self.controls.send(control).await.expect("still supervised");
             timeout(Duration::from_secs(20), self.task).await.expect("ends in time").expect("no panic");
         }
     }
@@ -292,7 +277,7 @@ mod tests {
         node.controls.send(Control::Kill).await.expect("still supervised");
         let died = node.next().await;
         assert!(
-            matches!(&died, ChildEvent::Died { reason, .. } if reason.to_string() == "was killed by signal 9"),
+            matches!(&died, Event::NodeDied { reason, .. } if reason.to_string() == "was killed by signal 9"),
             "{died:?}"
         );
         let second = node.started().await;
@@ -306,7 +291,7 @@ mod tests {
     async fn failed_node_reports_its_log_tail() {
         let mut node = supervised("echo starting; echo no such disk >&2; exit 7");
         node.started().await;
-        let expected = ChildEvent::Died {
+        let expected = Event::NodeDied {
             node: 1,
             reason: ExitReason::Status(7),
             log_tail: vec!["starting".into(), "no such disk".into()],
@@ -358,12 +343,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut plan = plan(dir.path(), "");
         plan.command = vec!["/nowhere/quorate".into()];
-        let (orders, received) = mpsc::channel(4);
-        let (sender, mut happened) = mpsc::unbounded_channel();
+        let (controls, received) = mpsc::channel(4);
+        let (sender, mut events) = mpsc::unbounded_channel();
         let task = tokio::spawn(supervise(plan, received, sender));
-        let died = happened.recv().await.expect("told");
-        assert!(matches!(&died, ChildEvent::Died { reason: ExitReason::NotStarted(_), .. }), "{died:?}");
-        drop(orders);
+        let died = events.recv().await.expect("an event");
+        assert!(matches!(&died, Event::NodeDied { reason: ExitReason::NotStarted(_), .. }), "{died:?}");
+        drop(controls);
         task.await.expect("no panic");
     }
 }

@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::check;
-use super::child::{ChildEvent, Control, supervise};
+use super::child::{Control, supervise};
 use super::event::{Event, Screen, Summary};
 use super::plan::Plan;
 use crate::exit::{Failure, in_one_line};
@@ -70,27 +70,21 @@ struct Nodes<'a> {
     plan: &'a Plan,
     controls: BTreeMap<u32, mpsc::Sender<Control>>,
     tasks: Vec<JoinHandle<()>>,
-    events: mpsc::UnboundedReceiver<ChildEvent>,
+    events: mpsc::UnboundedReceiver<Event>,
     client: AdminClient,
 }
 
 impl<'a> Nodes<'a> {
     fn start(plan: &'a Plan) -> Self {
-        let (sender, happened) = mpsc::unbounded_channel();
-        let (mut orders, mut tasks) = (BTreeMap::new(), Vec::new());
+        let (sender, events) = mpsc::unbounded_channel();
+        let (mut controls, mut tasks) = (BTreeMap::new(), Vec::new());
         for node in &plan.nodes {
-            let (order, received) = mpsc::channel(4);
-            orders.insert(node.number, order);
+            let (control, received) = mpsc::channel(4);
+            controls.insert(node.number, control);
             tasks.push(tokio::spawn(supervise(node.clone(), received, sender.clone())));
         }
         let urls: Vec<String> = plan.nodes.iter().map(|node| node.admin_url()).collect();
-        Self {
-            plan,
-            controls: orders,
-            tasks,
-            events: happened,
-            client: AdminClient::new(&urls, None, ADMIN_TIMEOUT),
-        }
+        Self { plan, controls, tasks, events, client: AdminClient::new(&urls, ADMIN_TIMEOUT) }
     }
 
     /// Waits until every node is ready, then runs the smoke test.
@@ -117,8 +111,8 @@ impl<'a> Nodes<'a> {
         let mut waiting: Vec<u32> = self.plan.nodes.iter().map(|node| node.number).collect();
         let mut deaths: BTreeMap<u32, u32> = BTreeMap::new();
         loop {
-            while let Ok(happened) = self.events.try_recv() {
-                if let ChildEvent::Died { node, reason, log_tail } = &happened {
+            while let Ok(event) = self.events.try_recv() {
+                if let Event::NodeDied { node, reason, log_tail } = &event {
                     let count = deaths.entry(*node).or_default();
                     *count += 1;
                     if *count == STARTUP_EXITS_MAX {
@@ -131,7 +125,7 @@ impl<'a> Nodes<'a> {
                     waiting.sort_unstable();
                     waiting.dedup();
                 }
-                self.report(&happened, screen);
+                screen.emit(&event);
             }
             let ready = self.ready(&waiting).await;
             for node in ready {
@@ -149,9 +143,8 @@ impl<'a> Nodes<'a> {
     /// Returns those of `numbers` that report ready.
     async fn ready(&self, numbers: &[u32]) -> Vec<u32> {
         let nodes = self.plan.nodes.iter().filter(|node| numbers.contains(&node.number));
-        let clients: Vec<_> = nodes
-            .map(|node| (node.number, AdminClient::new(&[node.admin_url()], None, ADMIN_TIMEOUT)))
-            .collect();
+        let clients: Vec<_> =
+            nodes.map(|node| (node.number, AdminClient::new(&[node.admin_url()], ADMIN_TIMEOUT))).collect();
         let probe = move || {
             clients.into_iter().filter(|(_, client)| client.is_ok("/readyz")).map(|(n, _)| n).collect()
         };
@@ -179,8 +172,8 @@ impl<'a> Nodes<'a> {
                 }
                 Err(error) => *reason = in_one_line(&error),
             }
-            while let Ok(happened) = self.events.try_recv() {
-                self.report(&happened, screen);
+            while let Ok(event) = self.events.try_recv() {
+                screen.emit(&event);
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -205,7 +198,7 @@ impl<'a> Nodes<'a> {
         let mut last_kill = Instant::now();
         loop {
             tokio::select! {
-                Some(happened) = self.events.recv() => self.report(&happened, screen),
+                Some(event) = self.events.recv() => screen.emit(&event),
                 _ = ticker.tick() => {
                     let summary = self.poll_status().await;
                     let due = options.kill_leader_every.is_some_and(|every| last_kill.elapsed() >= every);
@@ -227,24 +220,10 @@ impl<'a> Nodes<'a> {
         Summary::new(self.plan.nodes.len(), status.as_ref())
     }
 
-    fn report(&self, event: &ChildEvent, screen: &mut Screen) {
-        match event {
-            ChildEvent::Started { node, pid } => {
-                if let Some(plan) = self.plan.nodes.iter().find(|plan| plan.number == *node) {
-                    screen.emit(&Event::started(plan, *pid));
-                }
-            }
-            ChildEvent::Died { node, reason, log_tail } => {
-                let (reason, log_tail) = (reason.clone(), log_tail.clone());
-                screen.emit(&Event::NodeDied { node: *node, reason, log_tail });
-            }
-        }
-    }
-
     fn send(&self, node: u32, control: Control) {
-        if let Some(orders) = self.controls.get(&node) {
+        if let Some(sender) = self.controls.get(&node) {
             // A full queue already holds several such commands.
-            let _ = orders.try_send(control);
+            let _ = sender.try_send(control);
         }
     }
 

@@ -15,7 +15,7 @@ use crate::output::{CLEAR_LINE, escaped};
 const IDLE_STATUS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An event to show to the user.
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(super) enum Event {
     Starting {

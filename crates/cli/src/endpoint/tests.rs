@@ -1,34 +1,18 @@
 //! A configuration that differs from the running node. A free port stands for the default address.
 
-use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::sync::mpsc;
 
 use quorate_server::ServeOptions;
 use quorate_testkit::certificates::{Authority, Valid};
+use quorate_testkit::fixed_server;
 use quorate_testkit::process::free_ports;
 
 use super::*;
 
-/// Starts a plain HTTP server that accepts every request. Returns its address and the requests.
-fn plain_server() -> (SocketAddr, mpsc::Receiver<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, (sender, requests)) = (listener.local_addr().unwrap(), mpsc::channel());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let mut bytes = [0; 4096];
-            let length = stream.read(&mut bytes).unwrap_or(0);
-            let _test_is_over = sender.send(String::from_utf8_lossy(&bytes[..length]).to_lowercase());
-            let _client_is_gone = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok");
-        }
-    });
-    (address, requests)
-}
-
 #[test]
 fn tls_that_is_not_in_effect_does_not_lock_out_and_leaks_no_token() {
     let (dir, ca) = (tempfile::tempdir().unwrap(), Authority::new("ca"));
-    let (address, requests) = plain_server();
+    let (address, requests) = fixed_server(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok");
     std::fs::write(dir.path().join("token"), "0123456789abcdef").unwrap();
     for ca_file in [ca.write(dir.path(), "ca"), dir.path().join("missing")] {
         let options = ServeOptions {
@@ -43,7 +27,7 @@ fn tls_that_is_not_in_effect_does_not_lock_out_and_leaks_no_token() {
         let port = node.admin_port().unwrap();
         let endpoint = Endpoint::with_or_without(&node, &port, None, &TlsArgs::default()).unwrap();
         assert_eq!(endpoint.client(Duration::from_secs(60)).get_text("/v1/cluster").unwrap(), "ok");
-        let request = requests.try_iter().last().unwrap();
+        let request = requests.try_iter().last().unwrap().to_lowercase();
         assert!(request.starts_with("get /v1/cluster") && !request.contains("authorization"), "{request}");
     }
 }

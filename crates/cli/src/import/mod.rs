@@ -116,11 +116,11 @@ impl From<Conflict> for OnConflict {
     }
 }
 
-fn database(text: &str) -> Result<(u32, u32), String> {
+fn database(text: &str) -> anyhow::Result<(u32, u32)> {
     let number = |text: &str| {
         text.trim()
             .parse()
-            .map_err(|_| format!("invalid database {text:?}: expected a number, as in 0 or 0=3"))
+            .map_err(|_| anyhow::anyhow!("invalid database {text:?}: expected a number, as in 0 or 0=3"))
     };
     let (from, to) = text.split_once('=').unwrap_or((text, text));
     Ok((number(from)?, number(to)?))
@@ -373,13 +373,13 @@ mod tests {
 
     #[test]
     fn the_exit_status_tells_whether_to_try_again() {
-        let refused =
+        let rejected =
             |text: &str| Error::Rejected { who: "a".into(), request: "SET".into(), text: text.into() };
         let source = || io::Error::from(ErrorKind::UnexpectedEof);
         for (error, code) in [
-            (refused("LOADING The node is starting"), Code::Unavailable),
-            (refused("CLUSTERDOWN no leader"), Code::Unavailable),
-            (refused("NOAUTH Authentication required."), Code::Refused),
+            (rejected("LOADING The node is starting"), Code::Unavailable),
+            (rejected("CLUSTERDOWN no leader"), Code::Unavailable),
+            (rejected("NOAUTH Authentication required."), Code::Refused),
             (Error::Lost { what: "reading from a".into(), source: source() }, Code::Unavailable),
             (Error::Io { what: "dump.rdb".into(), source: source() }, Code::Failed),
             (Error::Conflict("a".into()), Code::Refused),

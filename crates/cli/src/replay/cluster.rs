@@ -12,12 +12,9 @@ use quorate_recovery::replay::Entry;
 use quorate_server::admin::ProblemKind;
 
 use super::{Snapshot, Source, Span};
-use crate::credentials::CredentialArgs;
-use crate::endpoint::{Endpoint, Fallback};
+use crate::endpoint::{AdminArgs, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 
 /// A little more than a node allows a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
@@ -35,10 +32,9 @@ pub(crate) struct ClusterSource {
 
 impl ClusterSource {
     /// Connects to a cluster, and lists what its nodes have.
-    pub(crate) fn open(url: &UrlArgs, credentials: &CredentialArgs, tls: &TlsArgs) -> Result<Self, Failure> {
-        let client =
-            Endpoint::find(url, Some(credentials), tls, Fallback::DevCluster)?.client(REQUEST_TIMEOUT);
-        let range: LogRange = client.send::<(), _>("GET", LOG, None).map_err(|error| {
+    pub(crate) fn open(admin: &AdminArgs) -> Result<Self, Failure> {
+        let client = admin.endpoint(Fallback::DevCluster)?.client(REQUEST_TIMEOUT);
+        let range: LogRange = client.send("GET", LOG, None).map_err(|error| {
             let is_old = error.is(ProblemKind::NotFound);
             let failure = Failure::from(error);
             let context = "the node does not serve its log; it may run an older version";
@@ -74,7 +70,7 @@ impl ClusterSource {
 
     /// Returns an index that includes every write that has been acknowledged by now.
     pub(crate) fn committed(&self) -> Result<u64, Failure> {
-        Ok(self.retry(|client| client.send::<(), LogRange>("GET", LOG, None))?.last)
+        Ok(self.retry(|client| client.send::<LogRange>("GET", LOG, None))?.last)
     }
 
     /// Sends an idempotent request, and repeats it during an election or while a node is down.

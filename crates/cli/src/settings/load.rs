@@ -284,52 +284,35 @@ mod tests {
 
     #[test]
     fn error_names_the_source_and_the_setting() {
-        type Case = (
-            Option<&'static str>,
-            &'static [(&'static str, &'static str)],
-            &'static [&'static str],
-            &'static str,
-        );
-        let cases: [Case; 14] = [
+        let fails = |loaded: Result<Loaded, String>, expected: &str| {
+            let error = loaded.expect_err(expected);
+            assert!(error.contains(expected), "{error} should contain {expected}");
+        };
+        for (file, expected) in [
+            ("resp-bnd = \"a:1\"", "quorate.toml, line 1: resp-bnd: unknown setting; did you mean resp-bind"),
+            ("# here\ndata_dir = \"a\"", "line 2: data_dir: unknown setting; did you mean data-dir?"),
+            ("port = 6380", "line 1: port: unknown node setting; use resp-bind"),
+            ("port 6380", "quorate.toml: this looks like a Redis configuration file"),
+            ("announce-resp = \"a:1,b:2\"", "only one address is allowed"),
             (
-                Some("resp-bnd = \"a:1\""),
-                &[],
-                &[],
-                "quorate.toml, line 1: resp-bnd: unknown setting; did you mean resp-bind",
-            ),
-            (
-                Some("# here\ndata_dir = \"a\""),
-                &[],
-                &[],
-                "line 2: data_dir: unknown setting; did you mean data-dir?",
-            ),
-            (Some("port = 6380"), &[], &[], "line 1: port: unknown node setting; use resp-bind"),
-            (Some("port 6380"), &[], &[], "quorate.toml: this looks like a Redis configuration file"),
-            (Some("announce-resp = \"a:1,b:2\""), &[], &[], "only one address is allowed"),
-            (
-                Some("resp-bind = \"a:1 b\""),
-                &[],
-                &[],
+                "resp-bind = \"a:1 b\"",
                 "resp-bind: invalid address \"b\", expected HOST:PORT: the port is missing",
             ),
-            (Some("resp-bind = 6379"), &[], &[], "0.0.0.0:6379"),
-            (Some("nonsense-of-mine = 1"), &[], &[], "see quorate serve --help"),
-            (Some("resp-bind = \"a\""), &[], &[], "quorate.toml, line 1: resp-bind: invalid address \"a\""),
-            (Some("threads = 1.5"), &[], &[], "threads: unsupported TOML float value"),
-            (Some("threads = "), &[], &[], "quorate.toml: "),
-            (None, &[("QUORATE_ELECTION", "soon")], &[], "QUORATE_ELECTION: invalid duration \"soon\""),
-            (
-                None,
-                &[],
-                &["--log-engine", "rocks"],
-                "--log-engine: invalid value \"rocks\": expected one of wal, sled",
-            ),
-            (None, &[("QUORATE_CONFIG", "/nowhere/quorate.toml")], &[], "/nowhere/quorate.toml: "),
-        ];
-        for (file, env, flags, expected) in cases {
-            let error = check(file, env, flags).expect_err(expected);
-            assert!(error.contains(expected), "{error} should contain {expected}");
+            ("resp-bind = 6379", "0.0.0.0:6379"),
+            ("nonsense-of-mine = 1", "see quorate serve --help"),
+            ("resp-bind = \"a\"", "quorate.toml, line 1: resp-bind: invalid address \"a\""),
+            ("threads = 1.5", "threads: unsupported TOML float value"),
+            ("threads = ", "quorate.toml: "),
+        ] {
+            fails(check(Some(file), &[], &[]), expected);
         }
+        fails(
+            check(None, &[("QUORATE_ELECTION", "soon")], &[]),
+            "QUORATE_ELECTION: invalid duration \"soon\"",
+        );
+        fails(check(None, &[("QUORATE_CONFIG", "/nowhere/quorate.toml")], &[]), "/nowhere/quorate.toml: ");
+        let unknown_engine = check(None, &[], &["--log-engine", "rocks"]);
+        fails(unknown_engine, "--log-engine: invalid value \"rocks\": expected one of wal, sled");
     }
 
     #[test]

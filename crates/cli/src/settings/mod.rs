@@ -69,9 +69,8 @@ pub(crate) fn environment() -> std::collections::BTreeMap<String, String> {
 }
 
 /// Parses a positive duration, for the flags of other commands.
-pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
-    match Unit::Millis.parse(text).map_err(|error| error.to_string())? {
-        0 => Err("expected a duration greater than zero".into()),
-        millis => Ok(std::time::Duration::from_millis(millis)),
-    }
+pub(crate) fn duration(text: &str) -> anyhow::Result<std::time::Duration> {
+    let millis = Unit::Millis.parse(text)?;
+    anyhow::ensure!(millis > 0, "expected a duration greater than zero");
+    Ok(std::time::Duration::from_millis(millis))
 }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs};
 
+use anyhow::{Context, bail};
+
 use crate::exit::Failure;
 use crate::usage;
 
@@ -10,7 +12,7 @@ use crate::usage;
 const HOSTS_MAX: usize = 9;
 
 /// Parses a DNS name or an IP address.
-pub(super) fn parse(text: &str) -> Result<String, String> {
+pub(super) fn parse(text: &str) -> anyhow::Result<String> {
     if let Ok(ip) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Ok(ip.to_string());
     }
@@ -26,12 +28,12 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
     if name.split('.').all(is_label) && !is_numeric {
         return Ok(name);
     }
-    Err("expected a DNS name or an IP address, without a user or a port".into())
+    bail!("expected a DNS name or an IP address, without a user or a port")
 }
 
 /// Parses `OLD=NEW`.
-pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
-    let (old, new) = text.split_once('=').ok_or("expected two hosts, separated by =")?;
+pub(super) fn parse_pair(text: &str) -> anyhow::Result<(String, String)> {
+    let (old, new) = text.split_once('=').context("expected two hosts, separated by =")?;
     Ok((parse(old.trim())?, parse(new.trim())?))
 }
 
@@ -90,7 +92,7 @@ mod tests {
     fn a_host_is_a_name_or_an_address() {
         for (text, host) in [("A.Example.", "a.example"), ("[fd00::1]", "fd00::1"), ("10.0.0.1", "10.0.0.1")]
         {
-            assert_eq!(parse(text).as_deref(), Ok(host));
+            assert_eq!(parse(text).expect(text), host);
         }
         for text in ["", "a:6379", "root@a", "a,b", "a..b", "../a", "10.0.0", "10.0.0.256", "a b"] {
             assert!(parse(text).is_err(), "{text}");
@@ -103,7 +105,7 @@ mod tests {
             return false;
         };
         assert!(!host.contains('/') && !host.starts_with('.'));
-        assert_eq!(parse(&host).as_ref(), Ok(&host));
+        assert_eq!(parse(&host).expect(&host), host);
         true
     }
 

@@ -98,8 +98,8 @@ pub(crate) struct InitArgs {
     no_resolve: bool,
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected two parts, separated by =")?;
+fn pair(text: &str) -> anyhow::Result<(String, String)> {
+    let (name, value) = text.split_once('=').context("expected two parts, separated by =")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
@@ -142,12 +142,8 @@ fn read_site(dir: &Path) -> Result<Option<Site>, Failure> {
     let invalid = |why: &str| usage(format!("{}: {why}", path.display()));
     let Some(text) = read_optional(&path)? else { return Ok(None) };
     let mut site: Site = toml::from_str(&text).map_err(|error| invalid(error.message()))?;
-    site.hosts = site
-        .hosts
-        .iter()
-        .map(|host| hosts::parse(host))
-        .collect::<Result<_, _>>()
-        .map_err(|why| invalid(&why))?;
+    let hosts: anyhow::Result<_> = site.hosts.iter().map(|host| hosts::parse(host)).collect();
+    site.hosts = hosts.map_err(|why| invalid(&why.to_string()))?;
     if !site.numbers.is_empty() && site.hosts.iter().any(|host| !site.numbers.contains_key(host)) {
         return Err(invalid("expected an entry in numbers for each host"));
     }

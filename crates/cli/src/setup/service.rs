@@ -11,13 +11,14 @@ use quorate_engine::admin::{Addresses, Done};
 use quorate_server::admin::{AddNode, ProblemKind};
 use quorate_server::{Binds, Secret, ServeOptions};
 use quorate_settings::HostPort;
+use serde_json::json;
 
 use super::bundle::FILE_SETTINGS;
 use super::{ADMIN_TOKEN, CA_CERTIFICATE};
 use crate::credentials::Credentials;
 use crate::endpoint::Endpoint;
 use crate::exit::{Code, Failure};
-use crate::http::{AdminClient, CallError};
+use crate::http::AdminClient;
 use crate::local_node::LocalNode;
 use crate::tls::TlsArgs;
 use crate::{output, url};
@@ -87,11 +88,9 @@ pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure
     systemctl(&["enable", UNIT])?;
     systemctl(&[if is_outdated { "restart" } else { "start" }, UNIT])?;
 
-    let others =
-        options.peers.iter().filter(|(number, _)| Some(**number) != options.node).map(|(_, peer)| peer);
     let is_down =
         |peer: &&String| !peer.to_socket_addrs().is_ok_and(|mut found| found.any(url::is_listening));
-    let down: Vec<&str> = others.filter(is_down).map(String::as_str).collect();
+    let down: Vec<&str> = other_peers(options).filter(is_down).map(String::as_str).collect();
     // A new cluster needs all of its nodes.
     if down.len() > if is_member { options.peers.len() / 2 } else { 0 } {
         output::line(&format!("The service has started. No node runs yet at {}.", down.join(", ")));
@@ -100,6 +99,10 @@ pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure
     wait_until_ready(config)?;
     output::line("The service has started, and the node is ready.");
     Ok(())
+}
+
+fn other_peers(options: &ServeOptions) -> impl Iterator<Item = &String> {
+    options.peers.iter().filter(|(number, _)| Some(**number) != options.node).map(|(_, peer)| peer)
 }
 
 /// Lets a running node load its new credentials, so that the next step of a rotation may follow at once.
@@ -119,8 +122,6 @@ fn peer_clients(options: &ServeOptions, dir: &Path) -> Option<Vec<(String, Admin
     let port = Binds::parse(&options.admin_bind).ok()?.all().next().filter(|_| options.admin_tls)?.port;
     let token = Secret::read("admin-token-file", &dir.join(ADMIN_TOKEN)).ok()?;
     let tls = TlsArgs::default().or_trusting(Some(&dir.join(CA_CERTIFICATE))).http().ok()?;
-    let others =
-        options.peers.iter().filter(|(number, _)| Some(**number) != options.node).map(|(_, peer)| peer);
     let client = |host: &str| {
         let endpoint = Endpoint {
             urls: vec![format!("https://{}", HostPort { host, port })],
@@ -130,21 +131,15 @@ fn peer_clients(options: &ServeOptions, dir: &Path) -> Option<Vec<(String, Admin
         };
         (host.to_owned(), endpoint.client(REQUEST_TIMEOUT))
     };
-    Some(
-        others
-            .chain(&options.join)
-            .filter_map(|peer| Some(client(HostPort::parse(peer).ok()?.host)))
-            .collect(),
-    )
+    let peers = other_peers(options).chain(&options.join);
+    Some(peers.filter_map(|peer| Some(client(HostPort::parse(peer).ok()?.host))).collect())
 }
 
 /// Returns another node that rejects the admin token in `dir`.
 pub(super) fn peer_that_rejects_token(options: &ServeOptions, dir: &Path) -> Option<String> {
     for (host, client) in peer_clients(options, dir)? {
         match client.get_text("/v1/node") {
-            Err(CallError::Problem(problem)) if problem.kind == ProblemKind::Unauthorized => {
-                return Some(host);
-            }
+            Err(error) if error.is(ProblemKind::Unauthorized) => return Some(host),
             Ok(_) => return None,
             Err(_) => {}
         }
@@ -159,10 +154,10 @@ pub(super) fn request_admission(options: &ServeOptions, dir: &Path) {
     let Some(peer) = options.announce_peer.as_ref().or(own).filter(|_| !has_data) else { return };
     let addresses = Addresses { peer: peer.clone(), ..Addresses::default() };
     let (body, clients) =
-        (AddNode { number: options.node, addresses }, peer_clients(options, dir).unwrap_or_default());
+        (json!(AddNode { number: options.node, addresses }), peer_clients(options, dir).unwrap_or_default());
     let deadline = Instant::now() + ADMISSION_TIMEOUT;
     while Instant::now() < deadline
-        && clients.iter().all(|(_, client)| client.send::<_, Done>("POST", "/v1/nodes", Some(&body)).is_err())
+        && clients.iter().all(|(_, client)| client.send::<Done>("POST", "/v1/nodes", Some(&body)).is_err())
     {
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -11,18 +11,16 @@ mod write_back;
 
 use std::io::{self, IsTerminal};
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use quorate_recovery::replay::{Position, Replay};
 use quorate_recovery::undo::{Plan, Scope};
 
 use self::report::Report;
-use crate::credentials::CredentialArgs;
+use crate::endpoint::AdminArgs;
 use crate::exit::{Code, Failure};
 use crate::progress::Progress;
 use crate::replay::{self, ArchiveArgs, ClusterSource, Flush, JoinedSource, Moment, Source, Stop};
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
 use crate::{output, usage};
 
 const OTHER_HISTORY: &str =
@@ -63,25 +61,19 @@ pub(crate) struct UndoArgs {
     #[command(flatten)]
     store: ArchiveArgs,
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
     /// Print the result as JSON. Requires --dry-run or --yes.
     #[arg(long)]
     json: bool,
 }
 
-fn position(text: &str) -> Result<Position, String> {
+fn position(text: &str) -> anyhow::Result<Position> {
     let parse = |(index, request): (&str, &str)| {
         Some(Position { index: index.parse().ok()?, request: request.parse().ok()? })
     };
-    if text.contains('@') {
-        return Err(OTHER_HISTORY.to_owned());
-    }
+    ensure!(!text.contains('@'), OTHER_HISTORY);
     let expected = "expected ENTRY.REQUEST, such as 812.3; `quorate history KEY` lists the positions";
-    text.split_once('.').and_then(parse).ok_or_else(|| expected.to_owned())
+    text.split_once('.').and_then(parse).context(expected)
 }
 
 /// Previews an undo, and runs it once it is confirmed.
@@ -92,7 +84,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
     if matches!(args.at, Some(Moment::In(..))) {
         return Err(usage(OTHER_HISTORY));
     }
-    let cluster = ClusterSource::open(&args.url, &args.credentials, &args.tls)?;
+    let cluster = ClusterSource::open(&args.admin)?;
     let mut progress = Progress::new();
     let (mut replay, mut plan, flushes) = match &args.archive {
         Some(location) => {

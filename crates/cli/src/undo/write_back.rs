@@ -106,6 +106,6 @@ fn send_batch(
 
 fn set_guard(cluster: &ClusterSource, until: i64) -> Result<(), Failure> {
     let change = json!({ "undo-until": until });
-    cluster.retry(|client| client.send::<_, Done>("PATCH", "/v1/settings", Some(&change)))?;
+    cluster.retry(|client| client.send::<Done>("PATCH", "/v1/settings", Some(&change)))?;
     Ok(())
 }

@@ -1,25 +1,10 @@
 //! Error messages of the binary: one line that says what failed, on what and why, with each cause once.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 
-use quorate_testkit::{Authority, Valid};
+use quorate_testkit::{Authority, Valid, fixed_server};
 
-use crate::{Fake, run_quorate, serve_with, with_token};
-
-/// Starts a server that responds to any request with `bytes`.
-fn fixed_server(bytes: &'static [u8]) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound");
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.expect("a client");
-            // The client may have disconnected already.
-            let _heard = stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(bytes));
-        }
-    });
-    address
-}
+use crate::{Fake, run_quorate, serve_with};
 
 /// Runs a command that must fail, and returns its single error line.
 fn error_line(line: &str, code: i32) -> String {
@@ -37,7 +22,7 @@ fn check_once(line: &str, error: &str) {
     for (i, part) in parts.iter().enumerate() {
         let again = parts[i + 1..].iter().any(|later| later.contains(part));
         // Short parts, such as names of settings, may recur in the advice.
-        assert!(!again || part.len() < 12, "{line}: {part:?} is said twice: {error}");
+        assert!(!again || part.len() < 12, "{line}: {part:?} is repeated: {error}");
     }
 }
 
@@ -57,22 +42,26 @@ fn a_wrong_port_or_scheme_is_named() {
     let at = |name: &str| dir.path().join(name).display().to_string();
     let ca = Authority::new("ours").write(dir.path(), "ca").display().to_string();
     std::fs::write(at("dump.rdb"), b"REDIS0003\xff").expect("writes");
-    let redis = fixed_server(b"-NOAUTH Authentication required.\r\n");
-    let tls = fixed_server(b"\x15\x03\x03\x00\x02\x02\x32");
-    let web = fixed_server(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-    let silent = fixed_server(b"");
+    let (redis, _) = fixed_server(b"-NOAUTH Authentication required.\r\n");
+    let (tls, _) = fixed_server(b"\x15\x03\x03\x00\x02\x02\x32");
+    let (web, _) = fixed_server(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+    let (silent, _) = fixed_server(b"");
     let closed = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
     let mut cases = Vec::new();
     for command in ["cluster status", "cluster drain 1", "health", &format!("backup {}", at("backup"))] {
-        let ask = |url: String| format!("{command} --cacert {ca} --url {url}");
+        let with_url = |url: String| format!("{command} --cacert {ca} --url {url}");
         cases.extend::<[(String, i32, &[&str]); 7]>([
-            (ask(redis.to_string()), 4, &["is a Redis client port", "8379"]),
-            (ask(format!("https://{redis}")), 4, &["is a Redis client port"]),
-            (ask(tls.to_string()), 4, &["requires TLS: use https://"]),
-            (ask(format!("https://{web}")), 4, &["does not use TLS: use http://"]),
-            (ask(web.to_string()), 5, &["status 404", "does not look like a Quorate admin API"]),
-            (ask(silent.to_string()), 5, &["closed the connection without a response; the admin API"]),
-            (ask(closed.to_string()), 4, &["cannot reach http://127.0.0.1:", "connection refused", "--url"]),
+            (with_url(redis.to_string()), 4, &["is a Redis client port", "8379"]),
+            (with_url(format!("https://{redis}")), 4, &["is a Redis client port"]),
+            (with_url(tls.to_string()), 4, &["requires TLS: use https://"]),
+            (with_url(format!("https://{web}")), 4, &["does not use TLS: use http://"]),
+            (with_url(web.to_string()), 5, &["status 404", "does not look like a Quorate admin API"]),
+            (with_url(silent.to_string()), 5, &["closed the connection without a response; the admin API"]),
+            (
+                with_url(closed.to_string()),
+                4,
+                &["cannot reach http://127.0.0.1:", "connection refused", "--url"],
+            ),
         ]);
     }
     let import = format!("import {} --to", at("dump.rdb"));
@@ -107,9 +96,9 @@ fn a_wrong_port_or_scheme_is_named() {
 #[test]
 fn url_with_a_path_gets_a_hint() {
     let served = serve_with(Fake::default(), None);
-    let (_dir, cluster) = with_token(&served);
     let url = format!("--url http://{}", served.address);
-    let error = error_line(&format!("{} status", cluster.replace(&url, &format!("{url}/v1/cluster"))), 3);
+    let error =
+        error_line(&format!("{} status", served.cluster.replace(&url, &format!("{url}/v1/cluster"))), 3);
     assert!(error.ends_with(&url), "{error}");
 }
 
@@ -133,7 +122,7 @@ fn untrusted_certificate_gets_a_hint() {
 fn a_wrong_path_or_file_is_named() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let at = |name: &str| dir.path().join(name).display().to_string();
-    let (folder, missing, rdb) = (dir.path().display().to_string(), at("missing"), at("dump.rdb"));
+    let (directory, missing, rdb) = (dir.path().display().to_string(), at("missing"), at("dump.rdb"));
     std::fs::write(&rdb, b"REDIS0011\xfa\x09redis-ver").expect("writes");
     std::fs::write(at("toml"), "threads = 1\nnode = = 2\n").expect("writes");
     std::fs::write(at("empty"), "").expect("writes");
@@ -142,7 +131,7 @@ fn a_wrong_path_or_file_is_named() {
     let below = at("dump.rdb/below");
     // A socket stands in for a device: it must not be replaced.
     let socket = at("socket");
-    let _listening = std::os::unix::net::UnixListener::bind(&socket).expect("a free name");
+    let _listener = std::os::unix::net::UnixListener::bind(&socket).expect("a free name");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let taken = taken.local_addr().expect("bound");
     let node = "--node 1 --peers 1=127.0.0.1:1 --peer-bind 127.0.0.1:0 --admin-bind 127.0.0.1:0";
@@ -150,9 +139,10 @@ fn a_wrong_path_or_file_is_named() {
     let restore =
         |file: &str| format!("restore {file} --node 1 --peers 1=127.0.0.1:1 --data-dir {}", at("new"));
     let gone: &[&str] = &["missing", "No such file or directory"];
+    let in_use = "Address already in use";
     check(&[
         (format!("verify {missing}"), 1, gone),
-        (format!("verify {folder}"), 1, &["holds no backup"]),
+        (format!("verify {directory}"), 1, &["holds no backup"]),
         (
             format!("verify {rdb}"),
             1,
@@ -174,26 +164,14 @@ fn a_wrong_path_or_file_is_named() {
         (format!("bench --password-file {missing}"), 2, gone),
         (format!("health --tls --cacert {missing}"), 2, gone),
         (node(&format!("--config {missing}")), 2, gone),
-        (node(&format!("--config {folder}")), 2, &["Is a directory"]),
+        (node(&format!("--config {directory}")), 2, &["Is a directory"]),
         (node(&format!("--config {}", at("toml"))), 2, &["line 2"]),
         (node(&format!("--secret-file {missing}")), 2, gone),
         (node(&format!("--admin-tls --tls-cert-file {missing} --tls-key-file {missing}")), 2, gone),
         (node(&format!("--data-dir {below}")), 1, &["dump.rdb/below", "Not a directory"]),
-        (
-            node(&format!("--resp-bind {taken}")),
-            1,
-            &["resp-bind", "Address already in use", "stop the process"],
-        ),
-        (
-            node(&format!("--admin-bind {taken}")),
-            1,
-            &["admin-bind", "Address already in use", "stop the process"],
-        ),
-        (
-            node(&format!("--peer-bind {taken}")),
-            1,
-            &["peer-bind", "Address already in use", "stop the process"],
-        ),
+        (node(&format!("--resp-bind {taken}")), 1, &["resp-bind", in_use, "stop the process"]),
+        (node(&format!("--admin-bind {taken}")), 1, &["admin-bind", in_use, "stop the process"]),
+        (node(&format!("--peer-bind {taken}")), 1, &["peer-bind", in_use, "stop the process"]),
         (format!("dev --dir {below}"), 1, &["dump.rdb/below", "Not a directory"]),
     ]);
 }
@@ -214,10 +192,5 @@ fn a_node_without_a_cluster_says_how_it_gets_one() {
 
 #[test]
 fn misplaced_subcommand_gets_a_hint() {
-    let outcome = run_quorate("status");
-    assert!(
-        outcome.code == 2 && outcome.err.contains("tip: use 'quorate cluster status'"),
-        "{}",
-        outcome.err
-    );
+    run_quorate("status").expect_error(2, "tip: use 'quorate cluster status'");
 }

@@ -3,13 +3,12 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 
 use quorate_testkit::process::free_ports;
-use quorate_testkit::{Authority, Valid, wait_until};
+use quorate_testkit::{Authority, Outcome, Running, Valid, wait_until};
 use tempfile::TempDir;
 
-use crate::setup::Running;
 use crate::{TOKEN, quorate};
 
 const OTHER_TOKEN: &str = "fedcba9876543210";
@@ -44,22 +43,21 @@ impl Host {
     fn start(&self, more: &str) -> Running {
         self.configure(more);
         let mut serve = quorate("serve --config quorate.toml");
-        let node = Running(serve.current_dir(&self.dir).stderr(Stdio::null()).spawn().unwrap());
+        let node = Running::start(serve.current_dir(&self.dir).stderr(Stdio::null()));
         // Until the node listens, a command would look for it on the default address.
         wait_until("the node listens", || std::net::TcpStream::connect(self.ports[2]).is_ok());
-        wait_until("the node is ready", || self.run("health").status.success());
+        wait_until("the node is ready", || self.run("health").code == 0);
         node
     }
 
-    fn run(&self, line: &str) -> Output {
-        quorate(line).current_dir(&self.dir).env("QUORATE_CONFIG", "quorate.toml").output().unwrap()
+    fn run(&self, line: &str) -> Outcome {
+        Outcome::of(quorate(line).current_dir(&self.dir).env("QUORATE_CONFIG", "quorate.toml"))
     }
 
     /// Cron sends mail if a job writes to standard error.
     #[track_caller]
     fn succeeds_quietly(&self, line: &str) {
-        let output = self.run(line);
-        assert!(output.status.success() && output.stderr.is_empty(), "{line}: {output:?}");
+        assert_eq!(self.run(line).success().err, "", "{line}");
     }
 }
 
@@ -75,7 +73,7 @@ fn a_token_in_the_configuration_takes_no_right_away() {
             host.succeeds_quietly(line);
         }
     }
-    assert_eq!(host.run("cluster snapshot --token-file token").status.code(), Some(3), "a flag is obeyed");
+    assert_eq!(host.run("cluster snapshot --token-file token").code, 3, "a flag is obeyed");
 }
 
 #[test]
@@ -88,7 +86,7 @@ fn the_read_only_token_is_used_if_the_admin_token_is_unreadable_or_rejected() {
         for line in ["cluster status", "cluster slow", "health --metrics", "bug-report -"] {
             host.succeeds_quietly(line);
         }
-        assert_eq!(host.run("cluster snapshot").status.code(), Some(3));
+        assert_eq!(host.run("cluster snapshot").code, 3);
     }
 }
 
@@ -110,9 +108,8 @@ fn export_and_import_give_advice_only_on_a_terminal() {
     let host = Host::new();
     let _node = host.start("");
     for line in ["export dump.rdb".to_owned(), format!("import dump.rdb --to {}", host.ports[0])] {
-        let output = host.run(&line);
-        assert!(output.status.success(), "{line}: {output:?}");
+        let output = host.run(&line).success();
         // A slow run reports its progress.
-        assert!(!String::from_utf8_lossy(&output.stderr).contains("note:"), "{line}: {output:?}");
+        assert!(!output.err.contains("note:"), "{line}: {output:?}");
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use quorate_testkit::process::free_ports;
-use quorate_testkit::{Authority, Valid, wait_until};
+use quorate_testkit::{Authority, Outcome, Running, Valid, wait_until};
 use serde_json::Value;
 
 use crate::{quorate, run_quorate};
@@ -26,22 +26,13 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[track_caller]
 pub(crate) fn succeeds(line: &str) -> String {
-    let ran = run_quorate(line);
-    assert_eq!(ran.code, 0, "{line}: {}{}", ran.out, ran.err);
-    ran.out
+    run_quorate(line).success().out
 }
 
 #[track_caller]
 pub(crate) fn changes_nothing(dir: &Path, line: &str, code: i32, message: &str) {
     let before = files(dir);
-    let ran = run_quorate(line);
-    assert!(
-        ran.code == code && (ran.out.clone() + &ran.err).contains(message),
-        "{line}: {}: {}{}",
-        ran.code,
-        ran.out,
-        ran.err
-    );
+    run_quorate(line).expect(code, message);
     assert!(files(dir) == before, "{line} has changed a file");
 }
 
@@ -85,11 +76,11 @@ fn a_mistake_or_a_repetition_changes_nothing() {
 fn later_changes_keep_the_secrets_and_the_other_hosts_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, init) = (dir.path(), format!("init --dir {}", dir.path().display()));
-    let said = succeeds(&format!("{init} {HOSTS}"));
+    let printed = succeeds(&format!("{init} {HOSTS}"));
     let first = bundle(dir, "192.0.2.201");
     let ca_key = fs::read_to_string(dir.join("ca.key")).unwrap();
     assert!(!first.to_string().contains(ca_key.lines().nth(1).unwrap()));
-    assert!(!said.contains(first["password"].as_str().unwrap().trim()), "{said}");
+    assert!(!printed.contains(first["password"].as_str().unwrap().trim()), "{printed}");
 
     succeeds(&format!("{init} --replace 192.0.2.202=192.0.2.209"));
     let (kept, new) = (bundle(dir, "192.0.2.201"), bundle(dir, "192.0.2.209"));
@@ -143,14 +134,6 @@ fn existing_certificates_are_checked_and_used() {
     );
 }
 
-pub(crate) struct Running(pub(crate) Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ended = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 #[test]
 fn an_installed_node_serves_admin_commands_without_flags() {
     let dir = tempfile::tempdir().unwrap();
@@ -178,23 +161,23 @@ fn an_installed_node_serves_admin_commands_without_flags() {
     changes_nothing(dir, &install(&other), 3, "pass --replace");
 
     let config = at("etc/quorate.toml");
-    let node = Running(quorate(&format!("serve --config {config}")).stderr(Stdio::null()).spawn().unwrap());
-    let admin = |line: &str| quorate(line).env("QUORATE_CONFIG", &config).output().unwrap();
-    wait_until("the node is ready", || admin("health").status.success());
+    let node = Running::start(quorate(&format!("serve --config {config}")).stderr(Stdio::null()));
+    let admin = |line: &str| Outcome::of(quorate(line).env("QUORATE_CONFIG", &config));
+    wait_until("the node is ready", || admin("health").code == 0);
     for line in ["cluster status", &format!("backup {}", at("backup")), &format!("export {}", at("dump.rdb"))]
     {
-        assert!(admin(line).status.success(), "{line}: {:?}", admin(line));
+        admin(line).success();
     }
     let with_other_token = admin(&format!("cluster status --token-file {}", at("other/admin-token")));
-    assert_eq!(with_other_token.status.code(), Some(3), "a flag takes precedence");
+    assert_eq!(with_other_token.code, 3, "a flag takes precedence");
     fs::write(at("etc/password"), "an-outdated-password").unwrap();
-    let said = String::from_utf8(admin(&format!("export {}", at("dump.rdb"))).stderr).unwrap();
-    assert!(said.contains(&format!("{} is outdated", at("etc/password"))), "{said}");
-    assert!(admin(&format!("cluster promote {host}")).status.success());
-    assert_eq!(admin("cluster remove b.example").status.code(), Some(3));
+    let printed = admin(&format!("export {}", at("dump.rdb"))).err;
+    assert!(printed.contains(&format!("{} is outdated", at("etc/password"))), "{printed}");
+    admin(&format!("cluster promote {host}")).success();
+    assert_eq!(admin("cluster remove b.example").code, 3);
     succeeds(&format!("init --set hold-max=20s --dir {}", at("site")));
-    let said = succeeds(&(install(&own) + " --replace"));
-    assert!(said.contains("still has its old settings"), "{said}");
+    let printed = succeeds(&(install(&own) + " --replace"));
+    assert!(printed.contains("still has its old settings"), "{printed}");
     drop(node);
 
     changes_nothing(dir, &(install(&other) + " --replace"), 3, "a cluster with another secret");

@@ -89,6 +89,11 @@ impl Site {
         changes_nothing(self.root.path(), &self.install_line(&self.own_bundle(), more), 3, message);
     }
 
+    #[track_caller]
+    fn rejects_init(&self, more: &str, message: &str) {
+        changes_nothing(self.root.path(), &self.init_line(more), 2, message);
+    }
+
     fn update_directory(&self) -> String {
         self.write(
             "printed",
@@ -109,8 +114,8 @@ fn a_bundle_keeps_what_only_the_host_has_changed() {
         site.write("etc/secret", TOKEN);
         site.configure("# Slow disks.\nelection = \"2s\"\n");
         site.init("--set read-mode=lease --set tls-auth-clients= --renew");
-        let said = site.install("--replace");
-        assert!(said.contains("own values of: admin-token, election, secret."), "{said}");
+        let printed = site.install("--replace");
+        assert!(printed.contains("own values of: admin-token, election, secret."), "{printed}");
         let config = site.read("etc/quorate.toml");
         assert!(config.contains("# Slow disks.\nelection = \"2s\"\nread-mode = \"lease\"\n"), "{config}");
         assert!(!config.contains("tls-auth-clients"), "{config}");
@@ -176,8 +181,8 @@ fn a_renewal_that_0_4_0_has_begun_is_installed() {
     for (name, text) in &first {
         site.write(name, text);
     }
-    let said = site.install("--certificates");
-    assert!(said.contains("--overwrite") && !said.contains("already installed"), "{said}");
+    let printed = site.install("--certificates");
+    assert!(printed.contains("--overwrite") && !printed.contains("already installed"), "{printed}");
     assert_eq!(site.read("etc/node.crt"), first[0].1);
 }
 
@@ -187,8 +192,7 @@ fn a_directory_takes_no_credentials_from_another_cluster_on_the_same_hosts() {
         site.update_directory();
         fs::remove_dir_all(site.path("site")).unwrap();
         site.init(&format!("{} 127.0.0.202 127.0.0.203", site.host));
-        let from = site.init_line(&format!("--from {}", site.path("printed").display()));
-        changes_nothing(site.root.path(), &from, 2, "shares no credential");
+        site.rejects_init(&format!("--from {}", site.path("printed").display()), "shares no credential");
     }
 }
 
@@ -221,21 +225,11 @@ fn rotated_credentials_do_not_return_with_an_old_bundle() {
         let names = ["secret", "admin-token", "ca.crt"];
         let first = names.map(|name| site.read(&format!("etc/{name}")));
         fs::copy(site.own_bundle(), site.path("old.bundle")).unwrap();
-        changes_nothing(
-            site.root.path(),
-            &site.init_line("--retire secret"),
-            2,
-            "no rotation of secret has begun",
-        );
+        site.rejects_init("--retire secret", "no rotation of secret has begun");
         let rotate = site.init_line("--rotate secret admin-token ca");
         succeeds(&rotate);
         changes_nothing(site.root.path(), &rotate, 0, "--retire secret");
-        changes_nothing(
-            site.root.path(),
-            &site.init_line("--retire ca"),
-            2,
-            "no certificate from the new CA",
-        );
+        site.rejects_init("--retire ca", "no certificate from the new CA");
         for step in ["--renew", "--retire secret admin-token ca"] {
             site.install("--replace");
             assert!(
@@ -263,7 +257,7 @@ fn a_lost_directory_is_rebuilt_from_a_host() {
         let after = site.bundle("127.0.0.203");
         assert_eq!((&after["settings"], &after["secret"]), (&before["settings"], &before["secret"]));
         assert_eq!((&after["admin_token"], &after["certificate"]), (&TOKEN.into(), &"".into()));
-        changes_nothing(site.root.path(), &site.init_line("--renew"), 2, "--rotate ca");
+        site.rejects_init("--renew", "--rotate ca");
         for step in ["--rotate ca", "--renew", "--retire ca"] {
             site.init(step);
             site.install("--certificates");

@@ -25,8 +25,8 @@ fn fake_node() {
     let file = PathBuf::from(file);
     let listen = |port: &str| TcpListener::bind(format!("127.0.0.1:{port}")).expect("a free port");
     let (resp, admin) = (listen(resp), listen(admin));
-    std::thread::spawn(move || accept_loop(&admin, answer_http));
-    std::thread::spawn(move || accept_loop(&resp, move |stream| answer_resp(stream, &file)));
+    std::thread::spawn(move || accept_loop(&admin, serve_http));
+    std::thread::spawn(move || accept_loop(&resp, move |stream| serve_resp(stream, &file)));
     // Exit when the parent does.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
 }
@@ -38,7 +38,7 @@ fn accept_loop(listener: &TcpListener, serve: impl Fn(TcpStream) + Clone + Send 
     }
 }
 
-fn answer_http(mut stream: TcpStream) {
+fn serve_http(mut stream: TcpStream) {
     let mut buffer = [0; 4096];
     let count = stream.read(&mut buffer).unwrap_or(0);
     let body =
@@ -47,7 +47,7 @@ fn answer_http(mut stream: TcpStream) {
     let _ = stream.write_all((head + &body).as_bytes());
 }
 
-fn answer_resp(mut stream: TcpStream, file: &Path) {
+fn serve_resp(mut stream: TcpStream, file: &Path) {
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = stream.read(&mut buffer) {
         let text = String::from_utf8_lossy(&buffer[..count]).into_owned();
