@@ -1,4 +1,4 @@
-//! `quorate backup` and `quorate verify`.
+//! `quorate backup`.
 //!
 //! [`quorate_recovery::backup`] defines the format. This module downloads a backup over the admin API and
 //! reports the results.
@@ -6,7 +6,7 @@
 //! Invariant: a file gets the requested name only once it is complete, verified and fsynced.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,12 +17,10 @@ use quorate_engine::admin::Backup;
 use quorate_recovery::backup::{self, BackupError, Contents};
 use serde_json::{Value, json};
 
-use crate::credentials::CredentialArgs;
-use crate::endpoint::{Endpoint, Fallback};
+use crate::endpoint::{AdminArgs, Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
-use crate::tls::TlsArgs;
-use crate::url::UrlArgs;
+use crate::progress::Progress;
 use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
@@ -37,11 +35,7 @@ pub(crate) struct BackupArgs {
     /// The backup file to write. It must not exist yet.
     file: PathBuf,
     #[command(flatten)]
-    url: UrlArgs,
-    #[command(flatten)]
-    credentials: CredentialArgs,
-    #[command(flatten)]
-    tls: TlsArgs,
+    admin: AdminArgs,
     /// Replace the file if it exists.
     #[arg(long)]
     force: bool,
@@ -50,30 +44,11 @@ pub(crate) struct BackupArgs {
     json: bool,
 }
 
-/// Arguments of `quorate verify`.
-#[derive(Debug, Args)]
-pub(crate) struct VerifyArgs {
-    /// The backup file, a node's snapshot file, or an archive: a directory or an s3:// URL.
-    file: PathBuf,
-    /// Verify an archive only from its last snapshot before this moment, such as "1 day ago". It fails if the archive
-    /// ends before that time. This also resumes an interrupted run.
-    #[arg(long, value_name = "MOMENT")]
-    since: Option<crate::replay::Moment>,
-    #[command(flatten)]
-    store: crate::replay::ArchiveArgs,
-    /// Check only the checksums, without decoding values. This avoids loading the dataset into memory.
-    #[arg(long)]
-    checksums_only: bool,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
-}
-
 /// Creates, downloads and verifies a backup.
-pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
     check_target(&args.file, args.force)?;
     let part = with_suffix(&args.file, ".part");
-    let endpoint = Endpoint::find(&args.url, Some(&args.credentials), &args.tls, Fallback::DevCluster)?;
+    let endpoint = args.admin.endpoint(Fallback::DevCluster)?;
     let client =
         |url: &String, time_max| Endpoint { urls: vec![url.clone()], ..endpoint.clone() }.client(time_max);
     let fetched = fetch(&endpoint.urls, client, &part);
@@ -103,25 +78,6 @@ pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
             file.display()
         )));
     }
-    Ok(())
-}
-
-/// Verifies a backup.
-pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    if let Some(location) = args.file.to_str().filter(|location| crate::replay::is_archive(location)) {
-        let (since, checksums_only, json) = (args.since.as_ref(), args.checksums_only, args.json);
-        let options = crate::verify::Options { since, checksums_only, json };
-        return crate::verify::archive(&args.store.open(location)?, &options);
-    }
-    if args.since.is_some() {
-        return Err(usage(format!(
-            "--since applies only to an archive, and {} is not a directory",
-            args.file.display()
-        )));
-    }
-    let contents =
-        backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
-    print_contents(args.json, &args.file, &contents, Value::Null);
     Ok(())
 }
 
@@ -191,10 +147,12 @@ fn fetch(
     let mut last_failure = Failure::new(Code::Usage, anyhow!("no node URL given; use --url HOST:PORT"));
     let mut unavailable = Vec::new();
     for url in urls {
-        let made: Result<Backup, CallError> =
-            client(url, SNAPSHOT_TIMEOUT).send::<(), _>("POST", "/v1/backups", None);
+        let made: Result<Backup, CallError> = client(url, SNAPSHOT_TIMEOUT).send("POST", "/v1/backups", None);
         match made {
-            Ok(made) => return download(&client(url, SNAPSHOT_TIMEOUT), &made, part),
+            Ok(made) => {
+                let mut download = Download::start(&client(url, SNAPSHOT_TIMEOUT), &made.id, made.bytes)?;
+                return save(part, made.bytes, |buffer| download.next(buffer));
+            }
             Err(error @ CallError::Unreachable(_)) => last_failure = error.into(),
             Err(error) if error.is_busy() => {
                 unavailable.push(url);
@@ -214,66 +172,39 @@ fn fetch(
     Err(last_failure)
 }
 
-/// Creates the file for a download. Only its owner may read it: a backup holds all data and password hashes.
-fn create_private(part: &Path) -> io::Result<File> {
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(part)
-}
-
 /// Saves a backup of unknown length.
 fn save_stream(mut body: impl Read, part: &Path) -> Result<(), Failure> {
-    let cannot_write = || format!("cannot write {}", part.display());
-    let mut file = create_private(part).with_context(cannot_write)?;
-    let mut buffer = vec![0; READ_BUFFER_BYTES];
-    loop {
-        match body.read(&mut buffer) {
-            Ok(0) => return Ok(file.sync_all().with_context(cannot_write)?),
-            Ok(read) => file.write_all(&buffer[..read]).with_context(cannot_write)?,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => {
-                let reason =
-                    anyhow!(error).context("the streamed backup was interrupted; run the command again");
-                return Err(Failure::new(Code::Unavailable, reason));
+    save(part, 0, |buffer| {
+        loop {
+            match body.read(buffer) {
+                Ok(read) => return Ok(read),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => {
+                    let reason =
+                        anyhow!(error).context("the streamed backup was interrupted; run the command again");
+                    return Err(Failure::new(Code::Unavailable, reason));
+                }
             }
         }
-    }
+    })
 }
 
-/// Downloads a backup.
-fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Failure> {
+/// Writes the bytes from `read` to a file. Only its owner may read it: a backup holds all data and password hashes.
+fn save(
+    part: &Path,
+    total: u64,
+    mut read: impl FnMut(&mut [u8]) -> Result<usize, Failure>,
+) -> Result<(), Failure> {
     let cannot_write = || format!("cannot write {}", part.display());
-    let mut file = create_private(part).with_context(cannot_write)?;
-    let mut download = Download::start(client, &backup.id, backup.bytes)?;
-    let mut progress = Progress { shown: io::stderr().is_terminal(), percent: None };
-    let (mut buffer, mut offset) = (vec![0; READ_BUFFER_BYTES], 0);
-    while offset < backup.bytes {
-        let read = download.next(&mut buffer)?;
-        file.write_all(&buffer[..read]).with_context(cannot_write)?;
-        offset += read as u64;
-        progress.update(offset, backup.bytes);
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(part);
+    let (mut file, mut buffer) = (file.with_context(cannot_write)?, vec![0; READ_BUFFER_BYTES]);
+    let mut progress = Progress::terminal_only(false);
+    progress.phase("downloading", total, "bytes");
+    while let count @ 1.. = read(&mut buffer)? {
+        file.write_all(&buffer[..count]).with_context(cannot_write)?;
+        progress.add(count as u64);
     }
-    progress.end();
     Ok(file.sync_all().with_context(cannot_write)?)
-}
-
-/// A progress line on a terminal.
-struct Progress {
-    shown: bool,
-    percent: Option<u64>,
-}
-
-impl Progress {
-    fn update(&mut self, done: u64, total: u64) {
-        let percent = done.saturating_mul(100) / total.max(1);
-        if self.shown && self.percent.replace(percent) != Some(percent) {
-            output::note(&format!("\r{percent:3} % of {total} bytes "));
-        }
-    }
-
-    fn end(&self) {
-        if self.shown {
-            output::note("\n");
-        }
-    }
 }
 
 /// Renames a complete file and fsyncs its directory.

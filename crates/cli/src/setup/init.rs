@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use data_encoding::HEXLOWER;
 use quorate_server::Secret;
 use quorate_settings::HostPort;
 use quorate_tls::{Authority, Files, Identity};
@@ -97,8 +98,8 @@ pub(crate) struct InitArgs {
     no_resolve: bool,
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected two parts, separated by =")?;
+fn pair(text: &str) -> anyhow::Result<(String, String)> {
+    let (name, value) = text.split_once('=').context("expected two parts, separated by =")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
@@ -141,12 +142,8 @@ fn read_site(dir: &Path) -> Result<Option<Site>, Failure> {
     let invalid = |why: &str| usage(format!("{}: {why}", path.display()));
     let Some(text) = read_optional(&path)? else { return Ok(None) };
     let mut site: Site = toml::from_str(&text).map_err(|error| invalid(error.message()))?;
-    site.hosts = site
-        .hosts
-        .iter()
-        .map(|host| hosts::parse(host))
-        .collect::<Result<_, _>>()
-        .map_err(|why| invalid(&why))?;
+    let hosts: anyhow::Result<_> = site.hosts.iter().map(|host| hosts::parse(host)).collect();
+    site.hosts = hosts.map_err(|why| invalid(&why.to_string()))?;
     if !site.numbers.is_empty() && site.hosts.iter().any(|host| !site.numbers.contains_key(host)) {
         return Err(invalid("expected an entry in numbers for each host"));
     }
@@ -255,10 +252,10 @@ pub(super) fn bundle_name(host: &str) -> String {
     format!("{host}.bundle")
 }
 
-pub(super) fn random_secret() -> Result<String, Failure> {
+pub(crate) fn random_secret() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| anyhow!("the system provides no random numbers: {error}"))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).chain(["\n".to_owned()]).collect())
+    Ok(HEXLOWER.encode(&bytes) + "\n")
 }
 
 fn write_bundles(

@@ -118,7 +118,8 @@ impl DeliveryAcks {
     /// Queues the ack of a delivery, as received or as lost.
     pub(crate) fn ack(&self, ticket: Ticket, is_received: bool) {
         let mut inner = self.inner.lock();
-        let is_received = (is_received && !Mutation::ServedTwice.is_on()) || Mutation::HandOverKept.is_on();
+        let is_received =
+            (is_received && !Mutation::ServedTwice.is_on()) || Mutation::LostDeliveryKept.is_on();
         if inner.pending.remove(&ticket).is_some() {
             inner.queue(ticket, is_received);
             self.ack_queued.notify_one();
@@ -184,7 +185,7 @@ mod tests {
     use quorate_commands::{
         Args, BlockContext, EventClasses, Events, State, WriteContext, resolve, write_or_block,
     };
-    use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+    use quorate_keyspace::{Millis, Rng, Seed, Version};
     use quorate_raft::NodeId;
     use quorate_resp::{Protocol, Reply};
 
@@ -198,16 +199,8 @@ mod tests {
         let mut state = State::new(Seed([3; 16]));
         for (version, line) in tickets.flat_map(|ticket| [(ticket, "RPUSH k x"), (ticket, "BLPOP k 1")]) {
             let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let context = WriteContext {
-                db: DbIndex::ZERO,
-                now: Millis(5),
-                version: Version(version),
-                rng: &mut Rng::from_u64(1),
-                bytes_max: usize::MAX,
-                events: &mut Events::new(EventClasses::default()),
-                node: None,
-                user: None,
-            };
+            let (rng, events) = (&mut Rng::from_u64(1), &mut Events::new(EventClasses::default()));
+            let context = WriteContext::new(Millis(5), Version(version), rng, events);
             let wait = BlockContext { node: 3, incarnation: 2, deadline: None };
             let command = resolve(Args::new(&args)).expect("a command that there is");
             let reply = &mut Reply::new(Protocol::Resp2);
@@ -220,7 +213,7 @@ mod tests {
     async fn each_delivery_is_acked_once() {
         let (acks, state) = (DeliveryAcks::new(ORIGIN), given(1..5));
         acks.on_batch_applied(Instant::now());
-        state.hand_overs.iter().for_each(|one| acks.add_pending(one));
+        state.deliveries.iter().for_each(|one| acks.add_pending(one));
         assert_eq!(acks.take(), None, "nothing is known yet");
         acks.ack(Ticket(1), true);
         acks.ack(Ticket(1), false);
@@ -237,7 +230,7 @@ mod tests {
         assert!(!acks.is_empty(), "two deliveries are pending");
         // Tickets 3 and 4 in the snapshot are known; 5 and 6 were served in skipped entries.
         acks.ack(Ticket(3), true);
-        acks.on_snapshot_installed(given(3..7).hand_overs.iter());
+        acks.on_snapshot_installed(given(3..7).deliveries.iter());
         let batch = [(Ticket(3), true), (Ticket(5), false), (Ticket(6), false)];
         assert_eq!(acks.take(), Some(ack_deliveries(&batch)));
         acks.ack(Ticket(4), true);
@@ -248,7 +241,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_provably_fresh_deliveries_are_written() {
         let (acks, state) = (DeliveryAcks::new(ORIGIN), given(1..4));
-        let give = |ticket| acks.add_pending(state.hand_overs.get(Ticket(ticket)).expect("it is open"));
+        let give = |ticket| acks.add_pending(state.deliveries.get(Ticket(ticket)).expect("it is open"));
         give(1);
         assert!(!acks.is_fresh(Ticket(1)), "no batch of this node was applied");
         acks.on_batch_applied(Instant::now());
