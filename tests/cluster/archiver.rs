@@ -5,11 +5,15 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use quorate_archive::{Archive, Options, Segment, Timeline};
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Cluster, wait_until};
 use serde_json::{Value, json};
+use tokio::runtime::{Builder, Runtime};
 
 use crate::load::{Load, increments};
-use crate::{call_ok, prepare_cluster};
+use crate::{
+    call_ok, finding_in, make_leader, other_nodes, path_text, prepare_cluster, reported, run_at, sample,
+    wait_exit, wait_for,
+};
 
 /// Without a hold, a snapshot purges the whole log.
 const NO_LOG_KEPT: [&str; 2] = ["--log-kept-bytes-max", "0"];
@@ -18,7 +22,7 @@ pub(crate) fn archive_dir(cluster: &Cluster) -> PathBuf {
     cluster.dir().join("archive")
 }
 
-fn prepare_archiving(nodes: u32, interval: &'static str, more: &[&'static str]) -> Cluster {
+fn prepare_archiving(nodes: u32, interval: &str, more: &[&str]) -> Cluster {
     let mut cluster =
         prepare_cluster(nodes, &[&NO_LOG_KEPT[..], &["--archive-interval", interval], more].concat());
     let dir = archive_dir(&cluster).display().to_string();
@@ -26,7 +30,7 @@ fn prepare_archiving(nodes: u32, interval: &'static str, more: &[&'static str]) 
     cluster
 }
 
-pub(crate) fn start_archiving(nodes: u32, more: &[&'static str]) -> Cluster {
+pub(crate) fn start_archiving(nodes: u32, more: &[&str]) -> Cluster {
     let mut cluster = prepare_archiving(nodes, "50ms", more);
     cluster.start_all();
     wait_archived(&cluster, 0);
@@ -39,17 +43,13 @@ fn set_store_reachable(cluster: &Cluster, is_reachable: bool) {
     renamed.expect("the directory can be renamed");
 }
 
-fn report(cluster: &Cluster, node: usize, field: &str) -> u64 {
-    cluster.nodes[node].get("/v1/node").expect("a report")[field].as_u64().expect("a number")
-}
-
 fn wait_status(cluster: &Cluster, node: usize, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
-    until(what, STARTUP_TIMEOUT, || cluster.nodes[node].get("/v1/archive").ok().filter(&condition))
+    wait_for(what, || cluster.nodes[node].get("/v1/archive").ok().filter(&condition))
 }
 
 /// Waits until every entry that a node has applied is restorable, and the archive has a snapshot.
 pub(crate) fn wait_archived(cluster: &Cluster, node: usize) -> Value {
-    let applied = report(cluster, node, "applied");
+    let applied = reported(cluster, node, "applied");
     wait_status(cluster, node, "the archive has caught up", |status| {
         let newest = status["restorable"].as_array().and_then(|ranges| ranges.last());
         let is_current = newest.is_some_and(|range| range["last"]["index"].as_u64() >= Some(applied));
@@ -64,22 +64,21 @@ fn write_and_snapshot(cluster: &Cluster, node: usize, bytes: usize) {
 }
 
 pub(crate) fn finding(cluster: &Cluster, node: usize, id: &str) -> Value {
-    until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
-        let report = cluster.nodes[node].get("/v1/doctor").ok()?;
-        report["findings"].as_array()?.iter().find(|finding| finding["id"] == id).cloned()
+    wait_for(&format!("the doctor finds {id}"), || {
+        finding_in(&cluster.nodes[node].get("/v1/doctor").ok()?, id)
     })
 }
 
-pub(crate) fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
-    let metrics = cluster.nodes[node].get("/metrics").ok()?;
-    metrics.as_str()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+/// Opens the cluster's archive, with a runtime for its calls.
+pub(crate) fn open_archive(cluster: &Cluster) -> (Archive, Runtime) {
+    let location = path_text(&archive_dir(cluster)).parse().expect("a directory");
+    let archive = Archive::open(&location, &Options::default()).expect("it needs no credentials");
+    (archive, Builder::new_current_thread().enable_all().build().expect("a runtime"))
 }
 
 /// Reads the only cluster in the archive, and the log of its newest restorable range.
 fn read_archive(cluster: &Cluster) -> (Timeline, Vec<Segment>) {
-    let location = archive_dir(cluster).display().to_string().parse().expect("a directory");
-    let archive = Archive::open(&location, &Options::default()).expect("it needs no credentials");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (archive, runtime) = open_archive(cluster);
     runtime.block_on(async {
         let catalog = archive.catalog().await.expect("a listing");
         let [timeline] = catalog.timelines() else { panic!("not exactly one cluster") };
@@ -109,7 +108,7 @@ fn the_archive_has_no_gap_after_leaders_are_killed_under_load() {
     let mut cluster = start_archiving(3, &["--archive-snapshot-interval", "1s"]);
     for _ in 0..2 {
         let leader = cluster.leader();
-        let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
+        let others = other_nodes(leader);
         let load = Load::start(increments(&cluster, &others, "counter"));
         load.wait(20);
         write_and_snapshot(&cluster, others[0], 1);
@@ -123,12 +122,10 @@ fn the_archive_has_no_gap_after_leaders_are_killed_under_load() {
     let status = wait_archived(&cluster, follower);
     assert_eq!((&status["gaps"], &status["restorable"][0]["first"]["index"]), (&json!([]), &json!(0)));
     wait_until("a follower exports the age of the newest entry", || {
-        metric(&cluster, follower, "quorate_archive_newest_entry_age_seconds").is_some()
+        sample(&cluster, follower, "quorate_archive_newest_entry_age_seconds").is_some()
     });
-    let url = cluster.nodes[follower].admin.to_string();
     wait_until("the doctor shows the range", || {
-        let output = cluster.binary_command().args(["doctor", "--url", &url]).output().expect("it runs");
-        String::from_utf8_lossy(&output.stdout).contains("Restorable: 2")
+        run_at(&cluster, follower, &["doctor"]).out.contains("Restorable: 2")
     });
 
     (0..3).for_each(|node| cluster.stop(node));
@@ -142,18 +139,18 @@ fn the_archive_has_no_gap_after_leaders_are_killed_under_load() {
 fn the_log_outlasts_an_outage_of_the_store_and_a_restart() {
     let mut cluster = start_archiving(1, &[]);
     set_store_reachable(&cluster, false);
-    let before = report(&cluster, 0, "applied");
+    let before = reported(&cluster, 0, "applied");
     (0..3).for_each(|_| write_and_snapshot(&cluster, 0, 1000));
     finding(&cluster, 0, "archive-failing");
-    wait_until("the lag grows", || metric(&cluster, 0, "quorate_archive_lag_seconds") > Some(1.5));
-    assert!(report(&cluster, 0, "first_log") <= before + 1);
+    wait_until("the lag grows", || sample(&cluster, 0, "quorate_archive_lag_seconds") > Some(1.5));
+    assert!(reported(&cluster, 0, "first_log") <= before + 1);
     assert!(!archive_dir(&cluster).exists(), "a lost mount is not replaced by a new directory");
 
     cluster.kill(0);
     set_store_reachable(&cluster, true);
     cluster.start_node(0);
     assert_eq!(wait_archived(&cluster, 0)["gaps"], json!([]));
-    wait_until("the archived log is purged", || report(&cluster, 0, "first_log") > before + 1);
+    wait_until("the archived log is purged", || reported(&cluster, 0, "first_log") > before + 1);
 }
 
 #[test]
@@ -206,16 +203,16 @@ fn a_mount_that_hides_the_directory_in_use_gets_the_entries_that_it_lacks() {
 fn entries_that_were_purged_during_an_outage_become_a_recorded_gap() {
     let cluster = start_archiving(1, &["--log-hold-bytes-max", "16kb"]);
     set_store_reachable(&cluster, false);
-    let before = report(&cluster, 0, "applied");
+    let before = reported(&cluster, 0, "applied");
     (0..5).for_each(|_| write_and_snapshot(&cluster, 0, 20_000));
-    wait_until("the hold has given way", || report(&cluster, 0, "first_log") > before + 3);
+    wait_until("the hold has given way", || reported(&cluster, 0, "first_log") > before + 3);
     call_ok(&mut cluster.client(0), &["SET", "key", "after the gap"]);
 
     set_store_reachable(&cluster, true);
     let status = wait_archived(&cluster, 0);
     assert_eq!(status["gaps"][0]["last"], status["restorable"][1]["first"]["index"], "{status}");
     assert_eq!(finding(&cluster, 0, "archive-gap")["severity"], "warning");
-    assert_eq!(metric(&cluster, 0, "quorate_archive_gaps"), Some(1.0));
+    assert_eq!(sample(&cluster, 0, "quorate_archive_gaps"), Some(1.0));
     let (timeline, _) = read_archive(&cluster);
     assert_eq!((timeline.gaps().len(), timeline.ranges().len()), (1, 2));
 }
@@ -227,18 +224,15 @@ fn a_follower_uploads_the_entries_that_a_new_leader_lacks() {
     cluster.start_all();
     wait_archived(&cluster, 0);
     wait_until("all nodes know the archive", || {
-        (0..3).all(|node| metric(&cluster, node, "quorate_archive_index").is_some())
+        (0..3).all(|node| sample(&cluster, node, "quorate_archive_index").is_some())
     });
 
     set_store_reachable(&cluster, false);
     call_ok(&mut cluster.client(2), &["SET", "key", "during the outage"]);
-    let written = report(&cluster, 2, "applied");
+    let written = reported(&cluster, 2, "applied");
     write_and_snapshot(&cluster, 2, 1);
-    wait_until("node 3 has purged the write", || report(&cluster, 2, "first_log") > written);
-    wait_until("node 3 leads", || {
-        let _busy = cluster.nodes[2].request("POST", "/v1/leader/transfer", Some(json!({"to": 3})));
-        cluster.leader() == 2
-    });
+    wait_until("node 3 has purged the write", || reported(&cluster, 2, "first_log") > written);
+    make_leader(&cluster, 2);
     set_store_reachable(&cluster, true);
     let status = wait_archived(&cluster, 2);
     assert_eq!(status["gaps"], json!([]), "{status}");
@@ -268,8 +262,8 @@ fn a_corrupt_snapshot_is_replaced_instead_of_archived() {
 #[test]
 fn retention_moves_the_start_of_the_range() {
     let cluster = start_archiving(1, &["--archive-snapshot-interval", "1s", "--archive-retention", "1s"]);
-    let (mut client, first) = (cluster.client(0), report(&cluster, 0, "applied"));
-    let status = until("the first entries have expired", STARTUP_TIMEOUT, || {
+    let (mut client, first) = (cluster.client(0), reported(&cluster, 0, "applied"));
+    let status = wait_for("the first entries have expired", || {
         call_ok(&mut client, &["SET", "key", "value"]);
         let status = cluster.nodes[0].get("/v1/archive").ok()?;
         (status["restorable"][0]["first"]["index"].as_u64() > Some(first)).then_some(status)
@@ -300,7 +294,7 @@ fn a_leader_that_sees_another_archive_reports_it_and_keeps_the_log_for_the_right
     let new = cluster.leader_among(&[(old + 1) % 3, (old + 2) % 3]);
     assert!(finding(&cluster, new, "archive-failing").to_string().contains("this node's archive lacks it"));
     call_ok(&mut cluster.client(new), &["SET", "key", "without the share"]);
-    let written = report(&cluster, new, "applied");
+    let written = reported(&cluster, new, "applied");
     write_and_snapshot(&cluster, new, 1);
     let status = wait_status(&cluster, new, "uploads continue", |status| {
         status["archived"]["index"].as_u64() > Some(written)
@@ -320,8 +314,7 @@ fn a_bucket_without_credentials_is_rejected_at_startup() {
     let missing = cluster.dir().join("missing").display().to_string();
     cluster.add_args(0, &["--archive-endpoint", &closed, "--archive-credentials-file", &missing]);
     cluster.spawn(0);
-    let status = until("the node exits", STARTUP_TIMEOUT, || cluster.exit_status(0));
-    assert_eq!(status.code(), Some(2));
+    assert_eq!(wait_exit(&mut cluster, 0), Some(2));
     assert!(cluster.has_logged(0, "archive: cannot load the S3 credentials"), "{}", cluster.log_tail(1));
 }
 
@@ -330,14 +323,16 @@ fn the_state_before_a_flush_is_kept_across_restarts_until_the_hold_ends() {
     let mut cluster = prepare_cluster(1, &NO_LOG_KEPT);
     cluster.start_all();
     let wait_purged = |cluster: &Cluster| {
-        wait_until("the log is purged", || report(cluster, 0, "first_log") > report(cluster, 0, "snapshot"));
+        wait_until("the log is purged", || {
+            reported(cluster, 0, "first_log") > reported(cluster, 0, "snapshot")
+        });
     };
     // A flush that removes no key holds nothing.
     call_ok(&mut cluster.client(0), &["FLUSHALL"]);
     write_and_snapshot(&cluster, 0, 1);
-    wait_until("the first snapshot is reported", || report(&cluster, 0, "snapshot") > 0);
+    wait_until("the first snapshot is reported", || reported(&cluster, 0, "snapshot") > 0);
     wait_purged(&cluster);
-    let (base, first) = (snapshot_files(&cluster).remove(0), report(&cluster, 0, "first_log"));
+    let (base, first) = (snapshot_files(&cluster).remove(0), reported(&cluster, 0, "first_log"));
 
     call_ok(&mut cluster.client(0), &["EVAL", "return redis.call('FLUSHDB')", "0"]);
     for _ in 0..2 {
@@ -346,7 +341,7 @@ fn the_state_before_a_flush_is_kept_across_restarts_until_the_hold_ends() {
         cluster.start_node(0);
     }
     assert!(base.exists(), "{:?}", snapshot_files(&cluster));
-    assert_eq!(report(&cluster, 0, "first_log"), first);
+    assert_eq!(reported(&cluster, 0, "first_log"), first);
 
     cluster.kill(0);
     cluster.add_args(0, &["--flush-hold", "1ms"]);

@@ -4,41 +4,23 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, Outcome};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::{prepare_cluster, start_cluster};
+use crate::{
+    config_get, path_text, prepare_cluster, run, run_restore, start_cluster, wait_for, wait_until_info,
+};
 
 const PASSWORD: &str = "a-password-of-the-backup";
 /// The stride of the bytes that are corrupted in turn.
 const CORRUPTION_STRIDE: usize = 397;
 
-fn run(cluster: &Cluster, args: &[&str]) -> Output {
-    cluster.binary_command().args(args).output().expect("the program runs")
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-fn json(output: &Output) -> Json {
-    assert!(output.status.success(), "{}", stderr(output));
-    serde_json::from_slice(&output.stdout).expect("JSON")
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("a path of the test is text")
-}
-
 /// Restores a node's data directory from a backup.
-fn restore(cluster: &Cluster, i: usize, file: &Path, more: &[&str]) -> Output {
-    let mut command = cluster.binary_command();
-    command.args(["restore", text(file), "--json"]).args(more).args(cluster.flags(i));
-    command.output().expect("the program runs")
+fn restore(cluster: &Cluster, i: usize, file: &Path, more: &[&str]) -> Outcome {
+    run_restore(cluster, i, &[&[path_text(file), "--json"], more].concat())
 }
 
 /// The commands that fill the old cluster.
@@ -108,23 +90,18 @@ fn backed_up(dir: &Path) -> PathBuf {
     let mut old = start_cluster(3, &[]);
     fill(&mut old.client(0));
     // A blocked client belongs to the old cluster, so the new one must not serve it.
-    let mut waiter = logged_in(&old, 1);
-    waiter.send(&[&["BLPOP", "for the waiter", "0"]]).expect("sent");
-    until("the waiter waits", STARTUP_TIMEOUT, || {
-        let info = logged_in(&old, 1).text(&["INFO", "clients"])?;
-        info.contains("blocked_clients:1").then_some(())
-    });
+    let mut blocked = logged_in(&old, 1);
+    blocked.send(&[&["BLPOP", "queue", "0"]]).expect("sent");
+    wait_until_info(&mut logged_in(&old, 1), "blocked_clients:1");
     let file = dir.join("backup");
     let follower = old.follower();
     let url = format!("http://{}", old.nodes[follower].admin);
-    let made = run(&old, &["backup", text(&file), "--url", &url, "--json"]);
-    let report = json(&made);
+    let report = run(&old, &["backup", path_text(&file), "--url", &url, "--json"]).success().json();
     let meta = std::fs::metadata(&file).expect("the backup");
     assert_eq!(report["bytes"].as_u64(), Some(meta.len()));
     assert_eq!(meta.permissions().mode() & 0o777, 0o600, "it holds hashes of passwords");
-    let again = run(&old, &["backup", text(&file), "--url", &url]);
-    assert_eq!(again.status.code(), Some(2), "{}", stderr(&again));
-    let verified = json(&run(&old, &["verify", text(&file), "--json"]));
+    run(&old, &["backup", path_text(&file), "--url", &url]).expect_error(2, "already exists");
+    let verified = run(&old, &["verify", path_text(&file), "--json"]).success().json();
     assert_eq!((&verified["index"], &verified["users"]), (&report["index"], &Json::from(2)));
     assert!(verified["keys"].as_u64() >= Some(509), "{verified}");
     old.kill_all();
@@ -137,16 +114,13 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     let file = backed_up(dir.path());
 
     let mut new = prepare_cluster(3, &[]);
-    let first = json(&restore(&new, 0, &file, &[]));
+    let first = restore(&new, 0, &file, &[]).success().json();
     let id = first["cluster"].as_str().expect("the new cluster's id").to_owned();
     // Restoring twice, or with different options than the other nodes, is rejected.
-    let again = restore(&new, 0, &file, &["--cluster", &id]);
-    assert_eq!(again.status.code(), Some(3), "{}", stderr(&again));
-    assert!(stderr(&again).contains("is not empty"), "{}", stderr(&again));
-    let other = restore(&new, 1, &file, &["--cluster", &id, "--without-users"]);
-    assert_eq!(other.status.code(), Some(3), "{}", stderr(&other));
+    restore(&new, 0, &file, &["--cluster", &id]).expect_error(3, "is not empty");
+    restore(&new, 1, &file, &["--cluster", &id, "--without-users"]).expect_error(3, "");
     // The third node starts empty and catches up from the others.
-    json(&restore(&new, 1, &file, &["--cluster", &id]));
+    restore(&new, 1, &file, &["--cluster", &id]).success().json();
     new.start_all();
     for i in 0..3 {
         check(&mut logged_in(&new, i));
@@ -157,16 +131,11 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
         assert_eq!(client.text(&["SET", &format!("ann:{i}"), "x"]).as_deref(), Some("OK"));
     }
     let mut client = logged_in(&new, 2);
-    assert_eq!(client.integer(&["LPUSH", "for the waiter", "x"]), 1);
-    assert_eq!(
-        client.text(&["LPOP", "for the waiter"]).as_deref(),
-        Some("x"),
-        "nobody waits for it any more"
-    );
-    let Ok(Value::Array(setting)) = client.call(&["CONFIG", "GET", "maxmemory"]) else { panic!("a setting") };
-    assert_eq!(setting.last().and_then(Value::as_str), Some("524288000"));
+    assert_eq!(client.integer(&["LPUSH", "queue", "x"]), 1);
+    assert_eq!(client.text(&["LPOP", "queue"]).as_deref(), Some("x"), "no client is blocked");
+    assert_eq!(config_get(&mut client, "maxmemory"), "524288000");
 
-    let status = until("three voters, with their addresses", STARTUP_TIMEOUT, || {
+    let status = wait_for("three voters, with their addresses", || {
         let status = new.nodes[0].get("/v1/cluster").ok()?;
         let nodes = status["nodes"].as_object()?;
         let voters = nodes.values().filter(|node| node["voter"] == true).count();
@@ -182,13 +151,9 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     new.kill_all();
     new.start_all();
     assert_eq!(logged_in(&new, 1).integer(&["EXISTS", "ann:0", "ann:1", "ann:2"]), 3);
-    check_after_writes(&mut logged_in(&new, 0));
-}
-
-/// Checks the backup's data, after deleting the three keys that were written since.
-fn check_after_writes(client: &mut Client) {
+    let mut client = logged_in(&new, 0);
     assert_eq!(client.integer(&["DEL", "ann:0", "ann:1", "ann:2"]), 3);
-    check(client);
+    check(&mut client);
 }
 
 #[test]
@@ -204,25 +169,20 @@ fn corrupt_backups_are_rejected_and_users_and_settings_can_be_omitted() {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x10;
         std::fs::write(&bad, bytes).expect("written");
-        let verified = run(&new, &["verify", text(&bad), "--checksums-only"]);
-        assert_eq!(verified.status.code(), Some(1), "byte {at}");
-        assert!(stderr(&verified).contains("at byte "), "byte {at}: {}", stderr(&verified));
+        run(&new, &["verify", path_text(&bad), "--checksums-only"]).expect_error(1, "at byte ");
     }
     for length in [0, 20, whole.len() / 2, whole.len() - 1] {
         std::fs::write(&bad, &whole[..length]).expect("written");
-        let restored = restore(&new, 0, &bad, &[]);
-        assert_eq!(restored.status.code(), Some(1), "{length} bytes: {}", stderr(&restored));
         let why = if length == 0 { "is not a Quorate backup" } else { "at byte " };
-        assert!(stderr(&restored).contains(why), "{length} bytes: {}", stderr(&restored));
+        restore(&new, 0, &bad, &[]).expect_error(1, why);
     }
     assert!(!new.nodes[0].data.join("identity").exists(), "what cannot be restored leaves no node");
 
-    json(&restore(&new, 0, &file, &["--without-users", "--without-settings"]));
+    restore(&new, 0, &file, &["--without-users", "--without-settings"]).success().json();
     new.start_node(0);
     let mut client = new.client(0);
     check(&mut client);
-    let Ok(Value::Array(setting)) = client.call(&["CONFIG", "GET", "maxmemory"]) else { panic!("a setting") };
-    assert_eq!(setting.last().and_then(Value::as_str), Some("0"));
+    assert_eq!(config_get(&mut client, "maxmemory"), "0");
     assert!(
         matches!(client.call(&["AUTH", "ann", "ann's"]), Ok(Value::Error(_))),
         "a user of the old cluster"

@@ -1,17 +1,17 @@
 //! `quorate bench` counts every outcome, and `--verify` detects lost, duplicated and rejected-but-applied writes.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 
 use bytes::BytesMut;
 use quorate_resp::{Decoder, Limits, Protocol, Reply, Request, Value};
-use quorate_testkit::{Client, until};
+use quorate_testkit::{Client, Outcome, wait_until};
 use serde_json::Value as Json;
 
+use crate::network::listen;
 use crate::{QUORATE, count, start_cluster};
 
 /// Starts `quorate bench`.
@@ -29,11 +29,8 @@ fn bench(addresses: &[SocketAddr], line: &str) -> std::process::Child {
 
 /// Waits for it to exit, and returns its exit code and report.
 fn wait_for_report(child: std::process::Child) -> (i32, Json) {
-    let output = child.wait_with_output().expect("the program ends");
-    let report = serde_json::from_slice(&output.stdout);
-    let report =
-        report.unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
-    (output.status.code().expect("it was not killed"), report)
+    let outcome = Outcome::from(child.wait_with_output().expect("the binary exits"));
+    (outcome.code, outcome.json())
 }
 
 fn number(report: &Json, path: &str) -> u64 {
@@ -85,9 +82,7 @@ fn verification_passes_when_the_leader_dies() {
     let leader = cluster.leader();
     let mut client = cluster.client((leader + 1) % 3);
     // Wait until the workload is running.
-    until("events", std::time::Duration::from_secs(60), || {
-        (client.integer(&["ZCARD", "m:ev:idx:zset"]) > 20).then_some(())
-    });
+    wait_until("events are written", || client.integer(&["ZCARD", "m:ev:idx:zset"]) > 20);
     cluster.kill(leader);
     cluster.spawn(leader);
     let (code, report) = wait_for_report(running);
@@ -134,65 +129,55 @@ enum Lie {
 }
 
 /// Starts a proxy that mishandles every tenth matching request. Returns its address and a count of those requests.
-fn liar(
+fn faulty_proxy(
     server: SocketAddr,
     command: &'static str,
     key: &'static str,
     lie: Lie,
 ) -> (SocketAddr, Arc<AtomicU64>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("its address");
-    let (matched, lies) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let (matched, lies) = (AtomicU64::new(0), Arc::new(AtomicU64::new(0)));
     let lie_count = Arc::clone(&lies);
-    thread::spawn(move || {
-        for stream in listener.incoming() {
-            let Ok(stream) = stream else { return };
-            let (matched, lies) = (Arc::clone(&matched), Arc::clone(&lies));
-            thread::spawn(move || {
-                let is_due = |request: &Request| {
-                    let word = |number: usize| request.get(number).unwrap_or_default();
-                    word(0).eq_ignore_ascii_case(command.as_bytes())
-                        && String::from_utf8_lossy(word(1)).contains(key)
-                        && matched.fetch_add(1, Ordering::Relaxed) % 10 == 7
-                };
-                forward_requests(stream, server, |request| {
-                    let due = is_due(request);
-                    lies.fetch_add(u64::from(due), Ordering::Relaxed);
-                    due.then_some(lie)
-                });
-            });
-        }
+    let address = listen(move |stream| {
+        forward_requests(stream, server, |request| {
+            let word = |number: usize| request.get(number).unwrap_or_default();
+            let is_due = word(0).eq_ignore_ascii_case(command.as_bytes())
+                && String::from_utf8_lossy(word(1)).contains(key)
+                && matched.fetch_add(1, Ordering::Relaxed) % 10 == 7;
+            lies.fetch_add(u64::from(is_due), Ordering::Relaxed);
+            is_due.then_some(lie)
+        })
     });
     (address, lie_count)
 }
 
 /// Forwards one connection's requests, one at a time.
-fn forward_requests(mut stream: TcpStream, server: SocketAddr, lie: impl Fn(&Request) -> Option<Lie>) {
-    let Ok(mut behind) = Client::connect(server) else { return };
+fn forward_requests(
+    mut stream: TcpStream,
+    server: SocketAddr,
+    lie: impl Fn(&Request) -> Option<Lie>,
+) -> io::Result<()> {
+    let mut backend = Client::connect(server)?;
     let (mut decoder, mut received, mut buffer) =
         (Decoder::new(Limits::default()), BytesMut::new(), [0; 65536]);
     loop {
-        let mut answers = BytesMut::new();
+        let mut replies = BytesMut::new();
         while let Ok(Some(request)) = decoder.decode(&mut received) {
             let args: Vec<&[u8]> = request.args().collect();
-            let mut forward = || behind.call_bytes(&args);
-            let answer = match lie(&request) {
+            let mut forward = || backend.call_bytes(&args);
+            let value = match lie(&request) {
                 None => forward(),
                 Some(Lie::Lose) => Ok(Value::Integer(1)),
                 Some(Lie::Repeat) => forward().and_then(|_| forward()),
                 Some(Lie::Deny) => forward().map(|_| Value::Error("ERR a lie".into())),
             };
-            let Ok(answer) = answer else { return };
             let mut reply = Reply::new(Protocol::Resp2);
-            answer.write(&mut reply);
-            answers.extend_from_slice(reply.as_bytes());
+            value?.write(&mut reply);
+            replies.extend_from_slice(reply.as_bytes());
         }
-        if stream.write_all(&answers).is_err() {
-            return;
-        }
-        match stream.read(&mut buffer) {
-            Ok(count) if count > 0 => received.extend_from_slice(&buffer[..count]),
-            _ => return,
+        stream.write_all(&replies)?;
+        match stream.read(&mut buffer)? {
+            0 => return Ok(()),
+            count => received.extend_from_slice(&buffer[..count]),
         }
     }
 }
@@ -214,7 +199,7 @@ fn verification_detects_a_faulty_server() {
     let line = "--profile P3 --scale 0 -c 4 -n 50 --verify --timeout 60s";
     for &(command, key, lie, path) in cases {
         cluster.client(0).call(&["FLUSHALL"]).expect("an empty server");
-        let (address, lies) = liar(server, command, key, lie);
+        let (address, lies) = faulty_proxy(server, command, key, lie);
         let (code, report) = wait_for_report(bench(&[address], line));
         assert!(lies.load(Ordering::Relaxed) > 0, "{command} {key} came by often enough");
         assert!(number(&report, path) > 0, "{lie:?} {command} {key}: {report}");
@@ -222,7 +207,7 @@ fn verification_detects_a_faulty_server() {
     }
     // The same without lies.
     cluster.client(0).call(&["FLUSHALL"]).expect("an empty server");
-    let (address, lies) = liar(server, "NOTHING", "", Lie::Lose);
+    let (address, lies) = faulty_proxy(server, "NOTHING", "", Lie::Lose);
     let (code, report) = wait_for_report(bench(&[address], line));
     assert_eq!((code, lies.load(Ordering::Relaxed)), (0, 0), "{report}");
 }

@@ -10,7 +10,7 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, wait_until};
 
 use crate::load::{Reconnecting, Stop};
-use crate::{count, start_cluster, wait_until_blocked, wait_until_info};
+use crate::{count, other_nodes, start_cluster, wait_until_blocked, wait_until_info};
 
 /// First come, first served across the cluster, whichever node receives the push.
 #[test]
@@ -83,10 +83,10 @@ fn blocked_clients_do_not_delay_a_graceful_shutdown() {
     cluster.stop(stopped);
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     assert!(!cluster.has_logged(stopped, "disconnecting clients with unfinished requests"));
-    assert!(waiting.iter_mut().all(|client| client.receive().is_err()), "they are closed without an answer");
+    assert!(waiting.iter_mut().all(|client| client.receive().is_err()), "they are closed without a reply");
     let mut producer = cluster.client((stopped + 1) % 3);
     assert_eq!(producer.integer(&["RPUSH", "queue", "x"]), 1);
-    assert_eq!(producer.integer(&["LLEN", "queue"]), 1, "nobody waits for it any more");
+    assert_eq!(producer.integer(&["LLEN", "queue"]), 1, "no client is blocked");
 }
 
 #[test]
@@ -146,14 +146,14 @@ fn disconnected_and_unblocked_clients_take_nothing() {
 #[test]
 fn a_node_that_timed_out_and_returns_still_serves_its_blocked_clients() {
     let cluster = start_cluster(3, &[]);
-    let (leader, silent) = (cluster.leader(), cluster.follower());
-    let mut waiting = cluster.client(silent);
+    let (leader, paused) = (cluster.leader(), cluster.follower());
+    let mut waiting = cluster.client(paused);
     waiting.send(&[&["BLPOP", "patient", "0"]]).expect("an open connection");
-    wait_until_blocked(&cluster, silent, 1);
-    cluster.pause(silent, true);
+    wait_until_blocked(&cluster, paused, 1);
+    cluster.pause(paused, true);
     let mut producer = cluster.client(leader);
     wait_until_waiters(&mut producer, 0);
-    cluster.pause(silent, false);
+    cluster.pause(paused, false);
     wait_until_waiters(&mut producer, 1);
     producer.integer(&["RPUSH", "patient", "x"]);
     assert_eq!(popped(waiting.receive()), Some(("patient".into(), "x".into())));
@@ -218,7 +218,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
     let (mut sent, mut got) = (Sent::new(), Vec::new());
     for round in 0..kills {
         let leader = cluster.leader();
-        let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
+        let others = other_nodes(leader);
         let stop = Stop::default();
         let consumers: Vec<_> = (0..30).map(|i| consume(&cluster, others[i % 2], &stop)).collect();
         let pushed = Arc::new(AtomicU64::new(0));
@@ -230,7 +230,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
         for producer in producers {
             let (name, outcome) = producer.join().expect("no error on a living node");
             assert!(
-                outcome.unknown.is_empty() && outcome.refused == 0,
+                outcome.unknown.is_empty() && outcome.rejected == 0,
                 "{name} on a living node: {outcome:?}"
             );
             sent.insert(name, outcome);
@@ -239,7 +239,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
         stop.set();
         for consumer in consumers {
             let taken = consumer.join().expect("no error on a living node");
-            assert_eq!(taken.broken + taken.refused, 0, "on a living node");
+            assert_eq!(taken.broken + taken.rejected, 0, "on a living node");
             got.push(taken.elements);
         }
         cluster.start_node(leader);
@@ -265,7 +265,7 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
     for _ in 0..kills {
         let begun = Instant::now();
         let more = |than: u64| {
-            wait_until("producers go on", || pushed.load(Ordering::Relaxed) >= than);
+            wait_until("producers continue", || pushed.load(Ordering::Relaxed) >= than);
         };
         more(pushed.load(Ordering::Relaxed) + 100);
         let leader = cluster.leader();
@@ -329,10 +329,10 @@ type Sent = BTreeMap<String, Outcome>;
 #[derive(Debug, Default)]
 struct Outcome {
     count: u64,
-    /// Unanswered pushes, which may or may not have taken effect.
+    /// Pushes without a reply, which may or may not have taken effect.
     unknown: BTreeSet<u64>,
     /// Rejected pushes, which had no effect and were repeated.
-    refused: usize,
+    rejected: usize,
 }
 
 /// The elements that a consumer received.
@@ -345,7 +345,7 @@ struct Taken {
     /// The last element before each broken call. Its node may have died before it acknowledged the delivery.
     last: Vec<(String, u64)>,
     /// Error replies.
-    refused: usize,
+    rejected: usize,
 }
 
 /// Asserts that no element is duplicated, out of order or invented. Returns the number of missing elements.
@@ -383,7 +383,7 @@ fn consume(cluster: &Cluster, node: usize, stop: &Stop) -> JoinHandle<Taken> {
         while !stop.load(Ordering::Relaxed) {
             match line.call(&["BLPOP", "jobs", "0.5"]) {
                 Ok(Value::Null) => {}
-                reply if is_refused(&reply) => taken.refused += usize::from(reply.is_ok()),
+                reply if is_rejected(&reply) => taken.rejected += usize::from(reply.is_ok()),
                 Err(_) => {
                     taken.broken += 1;
                     taken.last.extend(taken.elements.last().cloned());
@@ -416,8 +416,8 @@ fn produce(
                 Ok(Value::Integer(_)) => {
                     pushed.fetch_add(1, Ordering::Relaxed);
                 }
-                reply if is_refused(&reply) => {
-                    outcome.refused += usize::from(reply.is_ok());
+                reply if is_rejected(&reply) => {
+                    outcome.rejected += usize::from(reply.is_ok());
                     continue;
                 }
                 Err(_) => {
@@ -433,16 +433,16 @@ fn produce(
 
 /// Returns whether the request certainly had no effect, because the node was down, starting or partitioned. If it did
 /// have one, an element would arrive twice. Backs off briefly in that case.
-fn is_refused(reply: &std::io::Result<Value>) -> bool {
-    let refused = match reply {
+fn is_rejected(reply: &std::io::Result<Value>) -> bool {
+    let rejected = match reply {
         Err(error) => error.kind() == std::io::ErrorKind::ConnectionRefused,
         Ok(Value::Error(text)) => text.starts_with(b"LOADING ") || text.starts_with(b"CLUSTERDOWN "),
         Ok(_) => false,
     };
-    if refused {
+    if rejected {
         std::thread::park_timeout(Duration::from_millis(10));
     }
-    refused
+    rejected
 }
 
 /// Returns the key and the element of a reply to `BLPOP`.

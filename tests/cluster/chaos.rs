@@ -1,12 +1,12 @@
 //! `quorate chaos` at the level `memory`. `tests/chaos/run` has the longer runs.
 
 use std::net::TcpListener;
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
 
-use serde_json::Value as Json;
+use quorate_testkit::Outcome;
 use tempfile::TempDir;
 
-use crate::support::{QUORATE, calm};
+use crate::{QUORATE, calm};
 
 /// Returns a base port whose client, admin and peer ports are free. The range is above that of the other tests.
 fn free_base_port() -> u16 {
@@ -19,10 +19,8 @@ fn free_base_port() -> u16 {
     bases.find(is_free).expect("free ports of loopback")
 }
 
-fn chaos(dir: &TempDir, line: &str) -> Output {
-    let mut command = Command::new(QUORATE);
-    command.arg("chaos").args(line.split_whitespace()).current_dir(dir.path()).stdin(Stdio::null());
-    command.output().expect("the binary runs")
+fn chaos(dir: &TempDir, line: &str) -> Outcome {
+    Outcome::of(Command::new(QUORATE).arg("chaos").args(line.split_whitespace()).current_dir(dir.path()))
 }
 
 #[test]
@@ -34,14 +32,13 @@ fn a_power_cut_is_injected_and_checked() {
         free_base_port(),
         calm(&["--segment-bytes", "4mb"]).join(" ")
     );
-    let run = chaos(&dir, &line);
-    assert!(run.status.success(), "{run:?}");
-    let verdict: Json = serde_json::from_slice(&run.stdout).expect("a JSON result");
+    let run = chaos(&dir, &line).success();
+    let verdict = run.json();
     assert!(verdict["power_cuts"]["cuts"].as_u64() >= Some(1), "{verdict}");
     assert!(verdict["power_cuts"]["lost_writes"].is_u64(), "{verdict}");
 
     let again = chaos(&dir, "--judge quorate-chaos.history --json");
-    assert_eq!(again.stdout, run.stdout, "the history file holds all the evidence");
+    assert_eq!(again.out, run.out, "the history file holds all the evidence");
 }
 
 #[test]
@@ -52,8 +49,6 @@ fn faults_that_do_not_suit_the_level_or_the_workload_are_rejected() {
         ("--start 3 --faults power-cut", "requires --acknowledge memory"),
         ("--start 3 --acknowledge memory --faults power-cut --load keys", "remove --load"),
     ] {
-        let run = chaos(&dir, line);
-        assert_eq!(run.status.code(), Some(2), "{line}: {run:?}");
-        assert!(String::from_utf8_lossy(&run.stderr).contains(advice), "{line}: {run:?}");
+        chaos(&dir, line).expect_error(2, advice);
     }
 }

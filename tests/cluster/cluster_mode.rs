@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 
 use quorate_resp::Value;
-use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Authority, Client, Cluster, wait_until};
 
-use crate::{start_cluster, tls};
+use crate::{start_cluster, tls, wait_for};
 
 /// The addresses in `CLUSTER SLOTS`, the master first.
 fn slots(client: &mut Client) -> Option<Vec<SocketAddr>> {
@@ -66,6 +66,6 @@ fn tls_clients_are_given_the_tls_port_of_each_node() {
         let reply = String::from_utf8_lossy(&reply);
         ports.iter().all(|port| reply.contains(&format!(" 127.0.0.1:{port}@0 ")))
     });
-    let plain = until("a slot map", STARTUP_TIMEOUT, || slots(&mut cluster.client(0)));
+    let plain = wait_for("a slot map", || slots(&mut cluster.client(0)));
     assert!(plain.iter().all(|address| cluster.nodes.iter().any(|node| node.resp == *address)), "{plain:?}");
 }

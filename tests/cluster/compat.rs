@@ -7,14 +7,11 @@ mod output;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
 
 use quorate_testkit::compat::{keep, keep_all};
-use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until};
-use quorate_tls::ClientOptions;
+use quorate_testkit::{Authority, Client, Cluster, Valid};
 
-use crate::{QUORATE, calm};
+use crate::{prepare_cluster, tls, wait_for};
 
 /// TLS on every port, and followers that report themselves as replicas.
 const FLAGS: [&str; 12] = [
@@ -33,28 +30,24 @@ const FLAGS: [&str; 12] = [
 ];
 
 /// `GET path` of a node's admin API: the body of a success.
-fn get(cluster: &Cluster, i: usize, path: &str) -> Option<String> {
-    let stream = TcpStream::connect(cluster.nodes[i].admin).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
-    let ca = Some(cluster.dir().join("ca.crt"));
-    let client = quorate_tls::Client::load(&ClientOptions { ca, certificate: None }).expect("a good file");
-    let mut stream = client.connect_blocking("127.0.0.1", stream).ok()?;
+fn http_get(cluster: &Cluster, i: usize, path: &str) -> Option<String> {
+    let mut stream = tls::connect(cluster, cluster.nodes[i].admin, "127.0.0.1").ok()?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").and_then(|()| stream.flush()).ok()?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // Once the response has arrived, it does not matter how the connection ends.
-    let _ended = stream.read_to_end(&mut answer);
-    let answer = String::from_utf8(answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let _ended = stream.read_to_end(&mut response);
+    let response = String::from_utf8(response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
     head.lines().next()?.contains(" 200 ").then(|| body.to_owned())
 }
 
 #[test]
 fn what_a_running_node_shows_is_what_was_released() {
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&FLAGS));
-    let folder = cluster.dir().to_owned();
+    let mut cluster = prepare_cluster(3, &FLAGS);
+    let dir = cluster.dir().to_owned();
     let ca = Authority::new("ours");
-    let [nodes, clients] = [ca.write(&folder, "ca"), Authority::new("clients").write(&folder, "clients")];
-    let (cert, key) = ca.issue(&folder, "node", &["127.0.0.1"], Valid::Now);
+    let [nodes, clients] = [ca.write(&dir, "ca"), Authority::new("clients").write(&dir, "clients")];
+    let (cert, key) = ca.issue(&dir, "node", &["127.0.0.1"], Valid::Now);
     let files = [
         ("--tls-cert-file", cert),
         ("--tls-key-file", key),
@@ -68,17 +61,17 @@ fn what_a_running_node_shows_is_what_was_released() {
         cluster.spawn(i);
     }
     for i in 0..3 {
-        until("a node serves", STARTUP_TIMEOUT, || get(&cluster, i, "/readyz"));
+        wait_for("a node serves", || http_get(&cluster, i, "/readyz"));
     }
 
-    let document = get(&cluster, 0, "/openapi.json").expect("the document");
+    let document = http_get(&cluster, 0, "/openapi.json").expect("the document");
     keep_all("http.txt", "a program", &http::facts(&serde_json::from_str(&document).expect("JSON")));
     let has_all_clocks = |text: &String| text.matches("quorate_clock_ahead_seconds{").count() == 3;
     let has_limits = |text: &String| {
         ["disk_free", "memory_ceiling"].iter().all(|name| text.contains(&format!("quorate_{name}_bytes ")))
     };
-    let shown = until("a node knows all clocks", STARTUP_TIMEOUT, || {
-        get(&cluster, 0, "/metrics").filter(has_all_clocks).filter(has_limits)
+    let shown = wait_for("a node knows all clocks", || {
+        http_get(&cluster, 0, "/metrics").filter(has_all_clocks).filter(has_limits)
     });
     keep_all("metrics.txt", "a dashboard", &metrics(&shown));
     let fields: BTreeSet<_> = (0..3).flat_map(|i| info(&mut cluster.client(i))).collect();

@@ -25,7 +25,6 @@
 //! `QUORATE_BLESS=1` as well, its replies are written into the scripts.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -62,9 +61,9 @@ fn connections_on_all_nodes_see_of_each_other_what_they_see_on_one() {
             let is_spread = turn < 3;
             let addresses: Vec<_> =
                 (0..if is_spread { 3 } else { 1 }).map(|node| nodes[(first + node) % 3]).collect();
-            let answered = replay(&script, &addresses, &defaults[first], Duration::ZERO)
+            let actual = replay(&script, &addresses, &defaults[first], Duration::ZERO)
                 .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-            let found = difference(&script, &answered);
+            let found = difference(&script, &actual);
             differences.extend(found.map(|text| format!("{}, on {addresses:?}: {text}", path.display())));
         }
     }
@@ -76,21 +75,21 @@ fn against_redis(address: SocketAddr) {
     let mut differences = Vec::new();
     for path in scripts() {
         let script = fs::read_to_string(&path).expect("a readable script");
-        let answered = replay(&script, &[address], &defaults, SETTLE_DELAY)
+        let actual = replay(&script, &[address], &defaults, SETTLE_DELAY)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if std::env::var_os("QUORATE_BLESS").is_some() {
-            fs::write(&path, answered).expect("a writable script");
+            fs::write(&path, actual).expect("a writable script");
         } else {
             differences
-                .extend(difference(&script, &answered).map(|text| format!("{}: {text}", path.display())));
+                .extend(difference(&script, &actual).map(|text| format!("{}: {text}", path.display())));
         }
     }
-    assert!(differences.is_empty(), "Redis answers otherwise:\n{}", differences.join("\n"));
+    assert!(differences.is_empty(), "Redis replies differently:\n{}", differences.join("\n"));
 }
 
 fn scripts() -> Vec<PathBuf> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cluster/conversations");
-    let files = fs::read_dir(dir).expect("the folder of scripts");
+    let files = fs::read_dir(dir).expect("the directory of scripts");
     let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
     paths.sort();
     assert!(!paths.is_empty());
@@ -98,11 +97,11 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 /// Describes the first line that differs, with its request.
-fn difference(script: &str, answered: &str) -> Option<String> {
+fn difference(script: &str, actual: &str) -> Option<String> {
     let mut request = "";
-    let mut answers = answered.lines();
+    let mut actual_lines = actual.lines();
     for (i, expected) in script.lines().enumerate() {
-        let got = answers.next().unwrap_or("(nothing)");
+        let got = actual_lines.next().unwrap_or("(nothing)");
         if got != expected {
             return Some(format!("line {}: {request}\n  script: {expected}\n  got:    {got}", i + 1));
         }
@@ -110,7 +109,7 @@ fn difference(script: &str, answered: &str) -> Option<String> {
             request = expected;
         }
     }
-    answers.next().map(|more| format!("{request}\n  more:   {more}"))
+    actual_lines.next().map(|more| format!("{request}\n  more:   {more}"))
 }
 
 /// Parses a request line into connection name, marks and request.
@@ -143,7 +142,7 @@ fn replay(
     let mut lines = script.lines().enumerate().peekable();
     while let Some((i, line)) = lines.next() {
         let fail = |what: &str| format!("line {}: {what}: {line}", i + 1);
-        writeln!(out, "{line}").expect("a string takes everything");
+        out.push_str(&format!("{line}\n"));
         let Some((name, marks, request)) = request_of(line) else {
             conversation.apply_directive(line).ok_or_else(|| fail("neither request nor directive"))?;
             continue;
@@ -156,7 +155,7 @@ fn replay(
             effects.push(line);
         }
         if marks.contains('?') && !settles.is_zero() {
-            effects.iter().for_each(|effect| writeln!(out, "{effect}").expect("a string takes everything"));
+            effects.iter().for_each(|effect| out.push_str(&format!("{effect}\n")));
             continue;
         }
         let args = split(&conversation.with_ids(request)).ok_or_else(|| fail("unbalanced quotes"))?;
@@ -169,9 +168,9 @@ fn replay(
             conversation.send(name, &args, marks.contains('&'), own.len(), &mut out)
                 && others.all(|(name, _)| conversation.receive_other(name, &mut out))
         } else {
-            let answered = conversation.send(name, &args, marks.contains('&'), 0, &mut out);
+            let has_reply = conversation.send(name, &args, marks.contains('&'), 0, &mut out);
             conversation.receive_all(name, settles, &mut out);
-            answered
+            has_reply
         };
         if !all_came {
             out.push_str("(nothing)\n");
@@ -326,7 +325,7 @@ impl<'a> Conversation<'a> {
                 "(closed)".to_owned()
             }
         };
-        writeln!(out, "{prefix}{text}").expect("a string takes everything");
+        out.push_str(&format!("{prefix}{text}\n"));
         true
     }
 
@@ -334,15 +333,16 @@ impl<'a> Conversation<'a> {
     fn shown(&self, value: &Value) -> String {
         let text = render(value, false);
         if let Some(id) = text.strip_prefix("(push) [\"tracking-redir-broken\", (integer) ") {
-            let named = self.connections.iter().find(|(_, speaker)| format!("{}]", speaker.id) == id);
+            let named = self.connections.iter().find(|(_, connection)| format!("{}]", connection.id) == id);
             return format!("(push) [\"tracking-redir-broken\", {{{}}}]", named.map_or(id, |(name, _)| name));
         }
         let monitor_line = text.split_once(" [").filter(|(time, _)| time.parse::<f64>().is_ok());
         let Some((db, after)) = monitor_line.and_then(|(_, rest)| rest.split_once(' ')) else { return text };
         let Some((address, request)) = after.split_once("] ") else { return text };
-        let is_it =
-            |speaker: &Connection| speaker.client.local_addr().is_ok_and(|own| own.to_string() == address);
-        let name = self.connections.iter().find(|(_, speaker)| is_it(speaker)).map(|(name, _)| name);
+        let is_it = |connection: &Connection| {
+            connection.client.local_addr().is_ok_and(|own| own.to_string() == address)
+        };
+        let name = self.connections.iter().find(|(_, connection)| is_it(connection)).map(|(name, _)| name);
         format!("(monitor) [{db} {}] {request}", name.map_or(address, String::as_str))
     }
 
@@ -356,17 +356,16 @@ impl<'a> Conversation<'a> {
         for name in names {
             let connection = self.connection(&name);
             if connection.is_blocked {
-                writeln!(out, "{name} still waits").expect("a string takes everything");
+                out.push_str(&format!("{name} still waits\n"));
             } else if !connection.is_closed {
                 let _sent = connection.client.send(&[&["RESET"]]);
                 let mut last = String::new();
                 while self.receive(&name, RECEIVE_TIMEOUT, "", &mut last) && last != "RESET\n" {
-                    write!(out, "at the end, {name}: {last}").expect("a string takes everything");
+                    out.push_str(&format!("at the end, {name}: {last}"));
                     last.clear();
                 }
                 if last != "RESET\n" {
-                    writeln!(out, "at the end, {name}: no answer to RESET")
-                        .expect("a string takes everything");
+                    out.push_str(&format!("at the end, {name}: no reply to RESET\n"));
                 }
             }
         }

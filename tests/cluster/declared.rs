@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, wait_until};
 
-use crate::{call_ok, prepare_cluster, start_cluster};
+use crate::{call_ok, config_get, prepare_cluster, sample, start_cluster, wait_exit, wait_for};
 
 const PASSWORD: &str = "default-password-file";
 const USERS: &str = "users-file";
@@ -34,18 +34,9 @@ fn login(cluster: &Cluster, node: usize, user: &str, password: &str) -> Option<C
     matches!(client.call(&["AUTH", user, password]), Ok(Value::Simple(_))).then_some(client)
 }
 
-fn setting(client: &mut Client, name: &str) -> String {
-    let Ok(Value::Array(pair)) = client.call(&["CONFIG", "GET", name]) else { panic!("no value of {name}") };
-    pair[1].as_str().expect("a text").to_owned()
-}
-
 fn wait_in_sync(cluster: &Cluster, node: usize, setting: &str, is_in_sync: bool) {
-    let line = format!("quorate_declared_file_in_sync{{setting=\"{setting}\"}} {}", u8::from(is_in_sync));
-    wait_until(&line, || {
-        cluster.nodes[node]
-            .get("/metrics")
-            .is_ok_and(|text| text.as_str().is_some_and(|text| text.contains(&line)))
-    });
+    let series = format!("quorate_declared_file_in_sync{{setting=\"{setting}\"}}");
+    wait_until(&series, || sample(cluster, node, &series) == Some(f64::from(u8::from(is_in_sync))));
 }
 
 fn log(cluster: &Cluster, node: usize) -> String {
@@ -69,14 +60,14 @@ fn a_new_cluster_is_never_open_and_follows_its_files() {
         });
     }
     cluster.wait_ready();
-    let mut admin = until("a login", STARTUP_TIMEOUT, || login(&cluster, 0, "default", "first-secret"));
+    let mut admin = wait_for("a login", || login(&cluster, 0, "default", "first-secret"));
     wait_in_sync(&cluster, 0, SETTINGS, true);
     wait_in_sync(&cluster, 0, USERS, true);
-    assert_eq!(setting(&mut admin, "maxmemory"), (100 << 20).to_string());
+    assert_eq!(config_get(&mut admin, "maxmemory"), (100 << 20).to_string());
     assert!(login(&cluster, 0, "app", "app-secret").is_some());
 
     call_ok(&mut admin, &["CONFIG", "SET", "timeout", "700", "slowlog-max-len", "7"]);
-    wait_until("a declared setting is restored", || setting(&mut admin, "timeout") == "600");
+    wait_until("a declared setting is restored", || config_get(&mut admin, "timeout") == "600");
 
     for node in 0..3 {
         write(&cluster, node, PASSWORD, "second-secret\nfirst-secret\n");
@@ -89,8 +80,8 @@ fn a_new_cluster_is_never_open_and_follows_its_files() {
         assert!(login(&cluster, node, "default", "first-secret").is_some());
         assert!(login(&cluster, node, "app", "app-secret").is_none());
     }
-    wait_until("a removed setting is reset", || setting(&mut admin, "maxmemory") == "0");
-    assert_eq!(setting(&mut admin, "slowlog-max-len"), "7", "an undeclared setting is left alone");
+    wait_until("a removed setting is reset", || config_get(&mut admin, "maxmemory") == "0");
+    assert_eq!(config_get(&mut admin, "slowlog-max-len"), "7", "an undeclared setting is left alone");
     assert!((0..3).all(|node| !log(&cluster, node).contains("-secret")));
 }
 
@@ -113,7 +104,7 @@ fn files_that_change_at_different_moments_take_effect_once() {
     // A node checks all its files in each round, so this proves that the leader has checked its new password.
     (0..3).for_each(|node| write(&cluster, node, SETTINGS, "timeout 601"));
     let mut admin = login(&cluster, leader, "default", "old").expect("the old password still works");
-    wait_until("the settings are applied", || setting(&mut admin, "timeout") == "601");
+    wait_until("the settings are applied", || config_get(&mut admin, "timeout") == "601");
     assert_eq!(accepts(&cluster, leader), [true, false], "one file is not a majority, even on the leader");
 
     write(&cluster, second, PASSWORD, "new");
@@ -139,7 +130,7 @@ fn settings_and_users_are_applied_before_a_new_cluster_serves() {
     declare(&mut cluster, 0, SETTINGS, "timeout 600");
     cluster.start_all();
     let mut client = login(&cluster, 0, "app", "app-secret").expect("the user exists");
-    assert_eq!(setting(&mut client, "timeout"), "600");
+    assert_eq!(config_get(&mut client, "timeout"), "600");
 }
 
 #[test]
@@ -169,8 +160,8 @@ fn a_node_with_data_starts_despite_invalid_files() {
         write(&cluster, 0, setting, invalid);
     }
     cluster.start_all();
-    let mut admin = until("a login", STARTUP_TIMEOUT, || login(&cluster, 0, "default", "old"));
-    assert_eq!(setting(&mut admin, "timeout"), "600");
+    let mut admin = wait_for("a login", || login(&cluster, 0, "default", "old"));
+    assert_eq!(config_get(&mut admin, "timeout"), "600");
     assert!(login(&cluster, 0, "app", "a").is_some());
     for (setting, valid, _) in files {
         wait_in_sync(&cluster, 0, setting, false);
@@ -198,7 +189,7 @@ fn an_invalid_file_prevents_the_start() {
     let mut cluster = prepare_cluster(1, &[]);
     declare(&mut cluster, 0, USERS, "user app on\nuser other on forgotten-prefix\n");
     cluster.spawn(0);
-    assert_eq!(until("the node exits", STARTUP_TIMEOUT, || cluster.exit_status(0)).code(), Some(2));
+    assert_eq!(wait_exit(&mut cluster, 0), Some(2));
     let log = log(&cluster, 0);
     assert!(log.contains("users-file-0: line 2: invalid rule 2") && !log.contains("forgotten"), "{log}");
 }

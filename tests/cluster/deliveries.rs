@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, wait_until};
 
 use crate::health::proxy::{Fault, Proxy};
-use crate::{call_ok, count, prepare_cluster, start_cluster, wait_until_blocked, wait_until_info};
+use crate::{
+    call_ok, count, info_number, other_nodes, prepare_cluster, start_cluster, wait_for, wait_until_blocked,
+    wait_until_info,
+};
 
 /// The jobs are pushed after the node has died, while its clients are still in the wait queues.
 #[test]
@@ -18,7 +21,7 @@ fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
     for round in 0..count(2, 20) {
         // Leaders and followers die in turn.
         let victim = if round % 2 == 0 { cluster.follower() } else { cluster.leader() };
-        let living: Vec<usize> = (0..3).filter(|node| *node != victim).collect();
+        let living = other_nodes(victim);
         let takes: [&[&str]; 5] = [
             &["BLPOP", "jobs", "0"],
             &["BLMOVE", "jobs", "taken", "LEFT", "RIGHT", "0"],
@@ -50,8 +53,8 @@ fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
             list == all && set == all && is_read
         });
         assert_eq!(producer.integer(&["EXISTS", "taken"]), 0, "what was moved is back as well");
-        let mut heir = cluster.client(living[1]);
-        let read = heir.call(takes[4]).expect("a reply");
+        let mut successor = cluster.client(living[1]);
+        let read = successor.call(takes[4]).expect("a reply");
         assert!(format!("{read:?}").contains("1-1"), "the group gives them out again: {read:?}");
         producer.call(&["FLUSHALL"]).expect("a reply");
         cluster.start_node(victim);
@@ -63,7 +66,7 @@ fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
 fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
     let mut cluster = start_cluster(3, &[]);
     let victim = cluster.follower();
-    let living: Vec<usize> = (0..3).filter(|node| *node != victim).collect();
+    let living = other_nodes(victim);
     let workers = |node: usize, cluster: &Cluster| -> Vec<Client> {
         let mut workers: Vec<Client> = (0..20).map(|_| cluster.client(node)).collect();
         for (i, worker) in workers.iter_mut().enumerate() {
@@ -73,21 +76,16 @@ fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
         }
         workers
     };
-    let _dead = workers(victim, &cluster);
+    let _clients = workers(victim, &cluster);
     cluster.kill(victim);
     let workers = workers(living[0], &cluster);
     let mut producer = cluster.client(living[1]);
     for job in 0..20 {
         producer.integer(&["RPUSH", "jobs", &job.to_string()]);
     }
-    let got = workers.into_iter().enumerate().map(|(i, mut worker)| {
-        assert_eq!(
-            strings(worker.receive()),
-            ["jobs".to_owned(), i.to_string()],
-            "in the order in which they came"
-        );
-    });
-    assert_eq!(got.count(), 20);
+    for (i, mut worker) in workers.into_iter().enumerate() {
+        assert_eq!(strings(worker.receive()), ["jobs".to_owned(), i.to_string()], "in arrival order");
+    }
 }
 
 /// A client that closes its connection while jobs are pushed takes none with it.
@@ -149,7 +147,7 @@ fn copies_left_after_a_partition(mode: &str) -> i64 {
     let (node, leader) = (cluster.follower(), cluster.leader());
     let (mut worker, mut producer) = (cluster.client(node), cluster.client(leader));
     call_ok(&mut producer, &["CONFIG", "SET", "blocking-pop-delivery", mode]);
-    let reply = until("an element is delivered while no confirmation can leave", STARTUP_TIMEOUT, || {
+    let reply = wait_for("an element is delivered while no confirmation can leave", || {
         worker.send(&[&["BLPOP", "semaphore", "0"]]).expect("an open connection");
         wait_until_info(&mut producer, "quorate_waiters:1");
         set_fault(Fault::BlockForwardedWrites);
@@ -191,11 +189,7 @@ fn at_most_once_never_requeues_a_delivered_element_after_a_partition() {
 fn delivery_acks_piggyback_on_other_entries() {
     let cluster = start_cluster(3, &[]);
     let (mut producer, jobs) = (cluster.client(0), 500);
-    let applied = |client: &mut Client| -> i64 {
-        let info = client.text(&["INFO", "quorate"]).expect("a text");
-        let line = info.lines().find_map(|line| line.strip_prefix("quorate_applied:")).expect("it is there");
-        line.parse().expect("a number")
-    };
+    let applied = |client: &mut Client| info_number(client, "quorate_applied");
     let mut worker = cluster.client(1);
     let (started, before) = (Instant::now(), applied(&mut producer));
     for job in 0..jobs {

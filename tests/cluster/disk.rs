@@ -9,8 +9,8 @@ use quorate_resp::Value;
 use quorate_testkit::{Cluster, wait_until};
 use tempfile::TempDir;
 
-use crate::load::{Load, check_counter, increments, ok};
-use crate::{QUORATE, calm};
+use crate::load::{Load, increments};
+use crate::{ok, other_nodes, prepare_cluster, snapshot_all, wait_writable};
 
 /// Reports that this test cannot run here, in the form that `.ci/steps` collects. The test harness would capture
 /// `eprintln!`.
@@ -28,7 +28,7 @@ pub(crate) struct SmallDisks {
 impl SmallDisks {
     /// Returns `None` if the test is not allowed to mount, and reports the test as not run.
     pub(crate) fn mount(count: usize, bytes: u64) -> Option<SmallDisks> {
-        let dir = TempDir::with_prefix("quorate-small-disks").expect("a folder for the test");
+        let dir = TempDir::with_prefix("quorate-small-disks").expect("a directory for the test");
         let mut disks = SmallDisks { dir, mounted: Vec::new() };
         for i in 0..count {
             let path = disks.dir.path().join(i.to_string());
@@ -57,7 +57,7 @@ impl SmallDisks {
 
     /// Starts a cluster with a node on each disk. The disks must outlive it.
     pub(crate) fn cluster(&self, settings: &[&str]) -> Cluster {
-        let mut cluster = Cluster::prepare(QUORATE, 3, settings);
+        let mut cluster = prepare_cluster(3, settings);
         for (node, disk) in cluster.nodes.iter().zip(&self.mounted) {
             link(&disk.join("data"), &node.data);
         }
@@ -81,11 +81,11 @@ impl Drop for SmallDisks {
 /// Starts a cluster on small disks, which must outlive it.
 fn cluster_on(disks: &SmallDisks) -> Cluster {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
-    disks.cluster(&calm(&small))
+    disks.cluster(&small)
 }
 
 fn link(target: &Path, link: &Path) {
-    fs::create_dir(target).expect("a folder on the small disk");
+    fs::create_dir(target).expect("a directory on the small disk");
     std::os::unix::fs::symlink(target, link).expect("a link to the small disk");
 }
 
@@ -126,16 +126,11 @@ fn full_disks_reject_writes_serve_reads_and_recover() {
         disks.free_space(i);
     }
     for node in 0..3 {
-        wait_until(&format!("node {node} takes writes again"), || {
-            let reply = cluster.client(node).call(&["SET", &format!("healed:{node}"), "1"]);
-            reply.is_ok_and(|reply| reply == ok())
-        });
+        wait_writable(&cluster, node);
     }
     let load = Load::start(increments(&cluster, &[0, 1, 2], "counter"));
     load.wait(60);
-    let tally = load.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2], "counter", &tally);
+    load.stop_and_check(&cluster, &[0, 1, 2], "counter");
 }
 
 #[test]
@@ -143,7 +138,7 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
     let Some(disks) = SmallDisks::mount(3, 24 << 20) else { return };
     let cluster = cluster_on(&disks);
     let full = cluster.leader();
-    let others: Vec<_> = (0..3).filter(|i| *i != full).collect();
+    let others = other_nodes(full);
     let load = Load::start(increments(&cluster, &others, "counter"));
     load.wait(20);
     disks.fill(full);
@@ -167,13 +162,8 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
         other => panic!("GET gave {other:?}"),
     }
     disks.free_space(full);
-    wait_until("the node takes writes again", || {
-        let reply = cluster.client(full).call(&["SET", "healed", "1"]);
-        reply.is_ok_and(|reply| reply == ok())
-    });
-    let tally = load.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2], "counter", &tally);
+    wait_writable(&cluster, full);
+    load.stop_and_check(&cluster, &[0, 1, 2], "counter");
 }
 
 /// The ledger has nothing left to write, so it meets the error only when it closes.
@@ -195,13 +185,13 @@ fn a_disk_that_turns_read_only_ends_the_node_without_a_panic() {
     let Some(mut trigger) = trigger else {
         return report_not_run("only root can mount ext4 and give it an error");
     };
-    let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
+    let mut cluster = prepare_cluster(1, &[]);
     link(&volume.join("data"), &cluster.nodes[0].data);
     cluster.start_all();
     // A snapshot makes the ledger record the position at once.
     let written = || fs::read(volume.join("data/ledger/db")).expect("the ledger");
     let before = written();
-    cluster.nodes[0].request("POST", "/v1/snapshots", Some(serde_json::json!({}))).expect("a snapshot");
+    snapshot_all(&cluster, 0);
     wait_until("the ledger is written", || written() != before);
     let mut client = cluster.client(0);
     trigger.write_all(b"a test").expect("the file system takes the error");

@@ -1,15 +1,14 @@
 //! `quorate doctor` against real nodes. The unit tests of its rules cover each finding and its thresholds.
 
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::Cluster;
 use serde_json::Value;
 
-use crate::{call_line, call_ok, prepare_cluster};
+use crate::{call_line, call_ok, finding_in, prepare_cluster, run, start_cluster, wait_for};
 
 /// Runs the command, and returns its exit status and its report.
-pub(crate) fn doctor(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
-    let output =
-        cluster.binary_command().args(["doctor", "--json"]).args(arguments).output().expect("it runs");
-    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_default())
+pub(crate) fn doctor(cluster: &Cluster, arguments: &[&str]) -> (i32, Value) {
+    let outcome = run(cluster, &[&["doctor", "--json"], arguments].concat());
+    (outcome.code, serde_json::from_str(&outcome.out).unwrap_or_default())
 }
 
 /// Waits for a finding, and returns it with the exit status. A busy machine may cause further findings.
@@ -18,8 +17,8 @@ pub(crate) fn wait_finding(
     arguments: &[&str],
     id: &str,
     node: Option<u64>,
-) -> (Option<i32>, Value) {
-    until(&format!("the doctor finds {id}"), STARTUP_TIMEOUT, || {
+) -> (i32, Value) {
+    wait_for(&format!("the doctor finds {id}"), || {
         let (status, report) = doctor(cluster, arguments);
         let is_wanted = |finding: &&Value| finding["id"] == id && finding["node"].as_u64() == node;
         Some((status, report["findings"].as_array()?.iter().find(is_wanted)?.clone()))
@@ -48,20 +47,19 @@ fn the_doctor_sees_the_facts_of_other_nodes_and_works_without_a_quorum() {
 
     cluster.kill(2);
     let (status, _) = wait_finding(&cluster, &url, "node-unreachable", Some(3));
-    assert!(matches!(status, Some(1 | 2)), "{status:?}");
+    assert!(matches!(status, 1 | 2), "{status:?}");
     cluster.kill(1);
-    assert_eq!(wait_finding(&cluster, &url, "no-quorum", None).0, Some(2));
+    assert_eq!(wait_finding(&cluster, &url, "no-quorum", None).0, 2);
 
     cluster.kill(0);
     let (status, report) = doctor(&cluster, &url);
-    assert_eq!((status, report["status"].as_str()), (Some(3), Some("unknown")));
-    assert_eq!(doctor(&cluster, &["--no-such-flag"]).0, Some(3));
+    assert_eq!((status, report["status"].as_str()), (3, Some("unknown")));
+    assert_eq!(doctor(&cluster, &["--no-such-flag"]).0, 3);
 }
 
 #[test]
 fn the_doctor_reports_what_clients_get_and_names_them() {
-    let mut cluster = prepare_cluster(1, &[]);
-    cluster.start_all();
+    let cluster = start_cluster(1, &[]);
     let url = cluster.nodes[0].admin.to_string();
     let mut client = cluster.client(0);
     for line in [
@@ -71,19 +69,18 @@ fn the_doctor_reports_what_clients_get_and_names_them() {
     ] {
         call_line(&mut client, line);
     }
-    let findings = until("the doctor finds the failed writes and logins", STARTUP_TIMEOUT, || {
+    let findings = wait_for("the doctor finds the failed writes and logins", || {
         for line in ["SET key value", "AUTH app wrong"] {
             call_line(&mut client, line);
         }
         let (_, report) = doctor(&cluster, &["--url", &url]);
-        let find = |id| report["findings"].as_array()?.iter().find(|finding| finding["id"] == id).cloned();
-        Some([find("requests-failing")?, find("failed-logins")?])
+        Some([finding_in(&report, "requests-failing")?, finding_in(&report, "failed-logins")?])
     });
     assert!(findings[0]["evidence"].as_str().is_some_and(|text| text.contains("OOM")), "{findings:?}");
     let source = findings[1]["sources"][0].as_str();
     assert!(source.is_some_and(|source| source.starts_with("127.0.0.1 (billing): ")), "{findings:?}");
 
-    until("an application's own errors alongside successes are no finding", STARTUP_TIMEOUT, || {
+    wait_for("an application's own errors alongside successes are no finding", || {
         call_line(&mut client, "EVALSHA 0000000000000000000000000000000000000000 0");
         call_line(&mut client, "GET key");
         let (_, report) = doctor(&cluster, &["--url", &url]);
@@ -111,5 +108,5 @@ fn the_check_of_a_host_recognizes_a_running_node_and_leaves_it_alone() {
     call_ok(&mut cluster.client(0), &["SET", "key", "value"]);
 
     std::fs::write(config[1], "nodes = 1").expect("a writable directory");
-    assert_eq!(wait_finding(&cluster, &config, "config-invalid", None).0, Some(2));
+    assert_eq!(wait_finding(&cluster, &config, "config-invalid", None).0, 2);
 }

@@ -1,15 +1,13 @@
 //! `acknowledge = memory`. Appends bypass the page cache, so `kill -9` loses what a power cut would lose.
 
 use std::collections::BTreeSet;
-use std::process::Output;
 
 use quorate_resp::Value;
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Cluster, wait_until};
 use serde_json::Value as Json;
 
-use crate::load::{Load, Written, check_written, ok, recorded_writes};
-use crate::metrics::sample;
-use crate::{call_line, call_ok, start_cluster, wait_until_info};
+use crate::load::{Load, Written, check_written, recorded_writes};
+use crate::{call_line, call_ok, ok, run_at, sample, start_cluster, start_nodes, wait_for, wait_until_info};
 
 const LOSS_LINE: &str = "acknowledged writes may be missing";
 
@@ -26,7 +24,7 @@ fn start_memory_cluster() -> Cluster {
 }
 
 fn durability(cluster: &Cluster, node: usize) -> Json {
-    until("the status", STARTUP_TIMEOUT, || cluster.nodes[node].get("/v1/cluster").ok())["durability"].clone()
+    wait_for("the status", || cluster.nodes[node].get("/v1/cluster").ok())["durability"].clone()
 }
 
 fn markers(cluster: &Cluster) -> usize {
@@ -40,9 +38,7 @@ fn write_to_memory(cluster: &Cluster, name: &str, written: &Written) -> Load {
     let before = commits();
     let load =
         Load::start((0..3).map(|node| recorded_writes(cluster, node, &format!("{name}.{node}"), written)));
-    until("writes commit from memory", STARTUP_TIMEOUT, || {
-        (commits() > before && markers(cluster) == 3).then_some(())
-    });
+    wait_until("writes commit from memory", || commits() > before && markers(cluster) == 3);
     load
 }
 
@@ -67,9 +63,7 @@ fn crash_all(cluster: &mut Cluster) {
 }
 
 fn wait_until_sure(cluster: &Cluster, node: usize) {
-    until("the doubt ends", STARTUP_TIMEOUT, || {
-        (durability(cluster, node)["in_doubt"] == false).then_some(())
-    });
+    wait_until("the doubt ends", || durability(cluster, node)["in_doubt"] == false);
 }
 
 /// Asserts that all nodes have the same keys and the same loss report.
@@ -90,14 +84,8 @@ fn check_reported(cluster: &Cluster) {
     assert_eq!(cluster.client(0).text(&["GET", "fsynced"]).as_deref(), Some("yes"));
 }
 
-/// Runs the binary against the admin API of the first node.
-fn run(cluster: &Cluster, arguments: &[&str]) -> Output {
-    let url = cluster.nodes[0].admin.to_string();
-    cluster.binary_command().args(arguments).args(["--url", url.as_str()]).output().expect("it runs")
-}
-
 fn prints(cluster: &Cluster, arguments: &[&str], text: &str) -> bool {
-    String::from_utf8_lossy(&run(cluster, arguments).stdout).contains(text)
+    run_at(cluster, 0, arguments).out.contains(text)
 }
 
 #[test]
@@ -119,8 +107,7 @@ fn the_crash_of_one_node_and_a_graceful_restart_of_all_lose_nothing() {
     (0..3).for_each(|node| cluster.stop(node));
     assert_eq!(markers(&cluster), 0);
     // No node is in doubt, so a majority is enough.
-    (0..2).for_each(|node| cluster.spawn(node));
-    cluster.wait_ready();
+    start_nodes(&mut cluster, &[0, 1]);
     check_written(&cluster, 0, &written);
     assert_eq!(durability(&cluster, 0)["loss"], Json::Null);
     assert!(!cluster.has_logged(0, LOSS_LINE));

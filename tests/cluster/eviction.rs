@@ -1,18 +1,16 @@
 //! Eviction in a cluster: all nodes evict the same keys, and a read through any node counts as an access.
 
 use quorate_resp::Value;
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Cluster, wait_until};
 
-use crate::{call_ok, start_cluster};
+use crate::{call_ok, error_text, info_number, start_cluster, wait_for};
 
 /// The memory usage of an empty state.
 const BASE_BYTES: i64 = 1 << 20;
 const LIMIT_BYTES: i64 = BASE_BYTES + 100_000;
 
 fn info(cluster: &Cluster, node: usize, name: &str) -> i64 {
-    let text = cluster.client(node).text(&["INFO"]).unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    line.and_then(|value| value.trim().parse().ok()).unwrap_or_else(|| panic!("INFO tells {name}"))
+    info_number(&mut cluster.client(node), name)
 }
 
 #[test]
@@ -38,7 +36,7 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
         // Access times have a resolution of one second.
         let newest = format!("cold:{}", n - 1);
         let mut idle = || writer.call(&["OBJECT", "IDLETIME", &newest]).ok();
-        until("a second has passed", STARTUP_TIMEOUT, || {
+        wait_for("a second has passed", || {
             idle().filter(|idle| matches!(idle, Value::Integer(1..))).map(drop)
         });
     }
@@ -56,10 +54,7 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
 }
 
 fn idle_seconds(cluster: &Cluster, key: &str) -> i64 {
-    match cluster.client(0).call(&["OBJECT", "IDLETIME", key]) {
-        Ok(Value::Integer(idle)) => idle,
-        other => panic!("{key}: {other:?}"),
-    }
+    cluster.client(0).integer(&["OBJECT", "IDLETIME", key])
 }
 
 /// Creates a set that has been idle for this long.
@@ -69,10 +64,7 @@ fn restore_set(cluster: &Cluster, keys: impl Iterator<Item = String>, idle_secon
         return redis.call('DEL', 'model')";
     let args: Vec<String> =
         ["EVAL", script, "0", &idle_seconds.to_string()].map(str::to_owned).into_iter().chain(keys).collect();
-    assert_eq!(
-        cluster.client(0).call(&Vec::from_iter(args.iter().map(String::as_str))).ok(),
-        Some(Value::Integer(1))
-    );
+    assert_eq!(cluster.client(0).call_bytes(&args).ok(), Some(Value::Integer(1)));
 }
 
 #[test]
@@ -100,7 +92,7 @@ fn every_lookup_is_an_access_unless_it_only_inspects_the_key() {
         assert!(client.call(request).is_ok_and(|reply| reply.as_error().is_none()), "{request:?}");
     }
     for key in used {
-        until(key, STARTUP_TIMEOUT, || (idle_seconds(&cluster, key) < 1000).then_some(()));
+        wait_until(key, || idle_seconds(&cluster, key) < 1000);
     }
     assert!(inspected.iter().all(|key| idle_seconds(&cluster, key) >= 1000));
 }
@@ -122,12 +114,9 @@ fn a_policy_that_is_set_later_knows_the_earlier_reads() {
         &mut client,
         &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", &limit.to_string()],
     );
-    until("eviction", STARTUP_TIMEOUT, || (info(&cluster, 0, "used_memory") <= limit).then_some(()));
+    wait_until("eviction", || info(&cluster, 0, "used_memory") <= limit);
     let exists: Vec<String> = ["EXISTS".to_owned()].into_iter().chain(hot()).collect();
-    assert_eq!(
-        client.call(&Vec::from_iter(exists.iter().map(String::as_str))).ok(),
-        Some(Value::Integer(50))
-    );
+    assert_eq!(client.call_bytes(&exists).ok(), Some(Value::Integer(50)));
 }
 
 #[test]
@@ -138,25 +127,21 @@ fn writes_are_rejected_on_every_node_without_an_eviction_policy() {
     call_ok(&mut writer, &["CONFIG", "SET", "maxmemory", &limit]);
     let value = "x".repeat(1000);
     let mut n = 0;
-    let refusal = until("the limit is reached", STARTUP_TIMEOUT, || {
+    let rejection = wait_for("the limit is reached", || {
         n += 1;
-        match writer.call(&["SET", &format!("key:{n}"), &value]) {
-            Ok(Value::Error(text)) => Some(String::from_utf8_lossy(&text).into_owned()),
-            _ => None,
-        }
+        error_text(&writer.call(&["SET", &format!("key:{n}"), &value]).ok()?)
     });
-    assert_eq!(refusal, "OOM command not allowed when used memory > 'maxmemory'.");
+    assert_eq!(rejection, "OOM command not allowed when used memory > 'maxmemory'.");
     assert!((15..25).contains(&n), "{n} values of 1000 B came to 20000 B");
     for node in 0..3 {
-        let refused = || match cluster.client(node).call(&["SADD", "set", "member"]) {
-            Ok(Value::Error(text)) => text.starts_with(b"OOM ").then_some(()),
-            _ => None,
-        };
-        until("every node refuses", STARTUP_TIMEOUT, refused);
-        assert_eq!(cluster.client(node).text(&["GET", "key:1"]).as_deref(), Some(&*value), "reads go on");
+        wait_for("every node rejects writes", || {
+            error_text(&cluster.client(node).call(&["SADD", "set", "member"]).ok()?)
+                .filter(|text| text.starts_with("OOM "))
+        });
+        assert_eq!(cluster.client(node).text(&["GET", "key:1"]).as_deref(), Some(&*value), "reads continue");
     }
     // With an eviction policy, writes succeed again.
     call_ok(&mut writer, &["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]);
     let taken = || writer.text(&["SET", "one more", &value]).filter(|reply| reply == "OK");
-    until("there is room", STARTUP_TIMEOUT, taken);
+    wait_for("a write succeeds", taken);
 }

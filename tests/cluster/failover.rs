@@ -2,8 +2,8 @@
 
 use quorate_resp::Value;
 
-use crate::load::{Load, check_counter, check_written, create_and_read, increments, recorded_writes};
-use crate::{count, start_cluster};
+use crate::load::{Load, check_written, create_and_read, increments, recorded_writes};
+use crate::{count, other_nodes, start_cluster, start_nodes};
 
 /// Commands are linearizable over all nodes, and executed exactly once, while leaders die.
 #[test]
@@ -14,7 +14,7 @@ fn writes_are_visible_on_other_nodes_at_once_while_leaders_are_killed() {
     let (mut read, mut counted) = (0, 0);
     for round in 0..kills {
         let leader = cluster.leader();
-        let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
+        let others = other_nodes(leader);
         let (a, b) = (others[0], others[1]);
         let name = |worker: u64| format!("{round}.{worker}");
         let both_ways = |worker: u64| if worker.is_multiple_of(2) { (a, b) } else { (b, a) };
@@ -57,10 +57,7 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
         cluster.kill_all();
         let tally = writers.stop();
         assert!(tally.unknown > 0, "the nodes died under load");
-        for node in order {
-            cluster.spawn(node);
-        }
-        cluster.wait_ready();
+        start_nodes(&mut cluster, &order);
         for node in 0..3 {
             check_written(&cluster, node, &written);
         }
@@ -72,7 +69,7 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
 fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
     let cluster = start_cluster(3, &[]);
     let leader = cluster.leader();
-    let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
+    let others = other_nodes(leader);
     // Connect before the pause, so that the node finds the requests in its sockets when it resumes.
     let (mut reader, mut writer) = (cluster.client(leader), cluster.client(leader));
     reader.integer(&["INCR", "before"]);
@@ -82,7 +79,7 @@ fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
     counter.wait(20);
     for round in 0..count(2, 10) {
         let leader = if round == 0 { leader } else { cluster.leader() };
-        let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
+        let others = other_nodes(leader);
         cluster.pause(leader, true);
         cluster.leader_among(&others);
         // Only the paused node's own clients may have to wait for it.
@@ -101,11 +98,9 @@ fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
                 let seen: u64 = String::from_utf8_lossy(&seen).parse().expect("a counter");
                 assert!(seen >= known, "a stale read: {seen}, when {known} were acknowledged");
             }
-            other => panic!("the node that went on holds reads until it knows the leader: {other:?}"),
+            other => panic!("the node that resumed holds reads until it knows the leader: {other:?}"),
         }
         assert_eq!(writer.receive().expect("a reply"), Value::Integer(2));
     }
-    let tally = counter.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2], "counter", &tally);
+    counter.stop_and_check(&cluster, &[0, 1, 2], "counter");
 }

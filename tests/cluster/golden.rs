@@ -40,9 +40,9 @@ fn every_node_answers_the_golden_scripts_to_the_letter() {
             let attempt = || {
                 let mut target = NodeTarget::connect(&cluster, node, defaults);
                 let began = Instant::now();
-                let answered = replay(&script, &mut target);
-                let answered = answered.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-                difference(&script, &answered, began.elapsed() - target.scripted)
+                let actual = replay(&script, &mut target);
+                let actual = actual.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+                difference(&script, &actual, began.elapsed() - target.scripted)
             };
             let mut difference = attempt();
             for _ in 1..TRIES_MAX {
@@ -62,8 +62,8 @@ fn every_node_answers_the_golden_scripts_to_the_letter() {
 fn scripts() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../commands/tests/golden");
     let mut paths: Vec<PathBuf> = fs::read_dir(root)
-        .expect("the folder of scripts")
-        .flat_map(|group| fs::read_dir(group.expect("a group").path()).expect("a group's folder"))
+        .expect("the directory of scripts")
+        .flat_map(|group| fs::read_dir(group.expect("a group").path()).expect("a group's directory"))
         .map(|script| script.expect("a script").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "golden"))
         .collect();
@@ -90,14 +90,14 @@ fn depends_on_time(script: &str) -> bool {
     markers.iter().any(|word| script.contains(word))
 }
 
-/// Describes the first line that differs, ignoring events. `passed` is the elapsed time that the script did not ask
-/// for.
-fn difference(script: &str, answered: &str, passed: Duration) -> Option<String> {
+/// Describes the first line that differs, ignoring events. `passed` is the elapsed time that the script did not
+/// request.
+fn difference(script: &str, actual: &str, passed: Duration) -> Option<String> {
     fn visible(text: &str) -> impl Iterator<Item = &str> {
         text.lines().filter(|line| !line.starts_with("  event "))
     }
     let mut request = "";
-    for (expected, got) in visible(script).zip(visible(answered)) {
+    for (expected, got) in visible(script).zip(visible(actual)) {
         if expected != got && !differs_by_time(request, expected, got, passed) {
             return Some(format!("{request}\n  script: {expected}\n  got:    {got}"));
         }
@@ -105,7 +105,7 @@ fn difference(script: &str, answered: &str, passed: Duration) -> Option<String> 
             request = expected;
         }
     }
-    (visible(script).count() != visible(answered).count()).then(|| "one has more lines".to_owned())
+    (visible(script).count() != visible(actual).count()).then(|| "one has more lines".to_owned())
 }
 
 /// Returns whether a reply in seconds differs from the script's by no more than `passed` explains.
@@ -165,7 +165,7 @@ pub(crate) type Settings = BTreeMap<String, String>;
 /// Reads all settings over a RESP2 connection.
 pub(crate) fn settings(client: &mut Client) -> Settings {
     let Ok(Value::Array(all)) = client.call(&["CONFIG", "GET", "*"]) else {
-        panic!("an undisturbed node tells its settings")
+        panic!("an undisturbed node reports its settings")
     };
     let text = |value: &Value| value.as_str().expect("settings are text").to_owned();
     all.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
@@ -175,7 +175,7 @@ impl Target for NodeTarget {
     fn request(&mut self, args: &[Vec<u8>]) -> (Value, Vec<String>) {
         let reply = self.client.call_bytes(args).unwrap_or_else(|error| {
             let args: Vec<_> = args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();
-            panic!("an undisturbed node did not answer {args:?}: {error}")
+            panic!("an undisturbed node did not reply to {args:?}: {error}")
         });
         (reply, Vec::new())
     }

@@ -6,10 +6,13 @@ use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
 use self::proxy::{Fault, Proxy};
-use crate::{call_ok, prepare_cluster, start_cluster};
+use crate::{
+    call_ok, cluster_status, make_leader, prepare_cluster, run_at, start_cluster, start_nodes, wait_for,
+    wait_until_info,
+};
 
 const WITH_SENTINEL: [&str; 4] = ["--sentinel-bind", "127.0.0.1:0", "--roles", "any"];
 
@@ -23,12 +26,10 @@ fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
     for node in [follower, leader] {
         wait_not_ready(&cluster, node, "a majority of the voters must run");
     }
-    let url = cluster.nodes[follower].admin.to_string();
-    let health = cluster.binary_command().args(["health", "--url", &url]).output().expect("it runs");
-    assert_eq!(health.status.code(), Some(4));
+    assert_eq!(run_at(&cluster, follower, &["health"]).code, 4);
     wait_until("the Sentinel port names no master", || master_port(&mut sentinel).is_none());
 
-    assert_eq!(status(&cluster, follower)["failures_tolerated"], 0);
+    assert_eq!(cluster_status(&cluster, follower)["failures_tolerated"], 0);
 
     for (i, tolerated) in dying.into_iter().zip(0..) {
         cluster.start_node(i);
@@ -50,7 +51,7 @@ fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
     wait_not_ready(&cluster, 2, "too far behind the leader");
     let reply = format!("{:?}", cluster.client(2).call(&["GET", "key"]));
     assert!(reply.contains("CLUSTERDOWN") && reply.contains("too far behind the leader"), "{reply}");
-    until("the Sentinel port names another node", STARTUP_TIMEOUT, || {
+    wait_for("the Sentinel port names another node", || {
         (master_port(&mut sentinel)? != cluster.nodes[2].resp.port().to_string()).then_some(())
     });
     wait_connected_slaves(&cluster, 0, 1);
@@ -74,7 +75,7 @@ fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| {
             for _ in 0..3 {
-                until("the lagging node serves a read", STARTUP_TIMEOUT, || {
+                wait_for("the lagging node serves a read", || {
                     let reply = Client::connect(reader).ok()?.call(&["GET", "counter"]).ok()?;
                     matches!(reply, Value::Bulk(_)).then_some(())
                 });
@@ -125,8 +126,8 @@ fn disks_can_be_replaced_one_after_another_as_soon_as_each_node_is_ready() {
         cluster.kill(i);
         cluster.lose_disk(i);
         cluster.spawn(i);
-        until("the node is ready", STARTUP_TIMEOUT, || cluster.nodes[i].get("/readyz").ok());
-        let status = status(&cluster, i);
+        wait_for("the node is ready", || cluster.nodes[i].get("/readyz").ok());
+        let status = cluster_status(&cluster, i);
         assert_eq!(status["nodes"][(1001 + i).to_string()]["voter"], true, "{status}");
     }
     assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
@@ -144,7 +145,7 @@ fn a_dead_node_is_not_a_connected_replica() {
     let Ok(Value::Array(role)) = client.call(&["ROLE"]) else { panic!("a role") };
     assert!(matches!(&role[2], Value::Array(replicas) if replicas.len() == 1), "{role:?}");
     let mut sentinel = sentinel(&cluster, 0);
-    until("the Sentinel port counts one replica", STARTUP_TIMEOUT, || {
+    wait_for("the Sentinel port counts one replica", || {
         sentinel.text(&["INFO", "sentinel"])?.contains(",slaves=1,").then_some(())
     });
     cluster.spawn(2);
@@ -191,12 +192,7 @@ fn nodes_added_to_peers_are_named_until_they_are_promoted() {
     assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
 
     cluster.wait_logged(1, "quorate cluster promote 1 3");
-    let url = cluster.nodes[1].admin.to_string();
-    let run = |words: &[&str]| {
-        let output =
-            cluster.binary_command().args(["cluster", "--url", &url]).args(words).output().expect("it runs");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
+    let run = |words: &[&str]| run_at(&cluster, 1, &[&["cluster"], words].concat()).out;
     let table = run(&["status"]);
     assert!(table.contains("failures tolerated: 0\n") && table.contains("cluster promote 1 3\n"), "{table}");
     run(&["promote", "1", "3", "--wait", "60s"]);
@@ -210,11 +206,11 @@ fn nodes_added_to_peers_are_named_until_they_are_promoted() {
 #[test]
 fn the_first_node_of_a_cluster_that_grew_by_joins_rejoins_it_with_an_empty_disk() {
     let mut cluster = grown(1, 2);
-    let id = status(&cluster, 0)["cluster"].clone();
+    let id = cluster_status(&cluster, 0)["cluster"].clone();
     cluster.kill(0);
     cluster.lose_disk(0);
     cluster.start_node(0);
-    assert_eq!(status(&cluster, 0)["cluster"], id);
+    assert_eq!(cluster_status(&cluster, 0)["cluster"], id);
     assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
 }
 
@@ -228,12 +224,11 @@ fn all_of_peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
     (0..2).for_each(|i| cluster.spawn(i));
     for i in 0..2 {
         wait_not_ready(&cluster, i, "members of its former cluster are contacting it: 3");
-        assert_eq!(status(&cluster, i)["cluster"], "");
+        assert_eq!(cluster_status(&cluster, i)["cluster"], "");
     }
     // Apply the remedy that the message names.
     cluster.kill_all();
-    (0..2).for_each(|i| cluster.spawn(i));
-    cluster.wait_ready();
+    start_nodes(&mut cluster, &[0, 1]);
     assert_eq!(cluster.client(0).text(&["GET", "key"]), None);
 }
 
@@ -243,10 +238,12 @@ fn grown(formed: u32, joined: usize) -> Cluster {
     call_ok(&mut cluster.client(0), &["SET", "key", "value"]);
     let nodes: Vec<_> = (0..joined).map(|_| cluster.join() + 1).collect();
     cluster.wait_ready();
-    until("they are promoted", STARTUP_TIMEOUT, || {
+    wait_for("they are promoted", || {
         cluster.nodes[0].request("POST", "/v1/voters", Some(json!({ "nodes": nodes }))).ok()
     });
-    wait_until("all know it", || (0..cluster.nodes.len()).all(|i| status(&cluster, i)["joint"] == false));
+    wait_until("all know it", || {
+        (0..cluster.nodes.len()).all(|i| cluster_status(&cluster, i)["joint"] == false)
+    });
     cluster
 }
 
@@ -255,20 +252,9 @@ fn peers(cluster: &Cluster, listed: &[usize]) -> String {
     entries.join(",")
 }
 
-fn status(cluster: &Cluster, i: usize) -> Json {
-    cluster.nodes[i].get("/v1/cluster").expect("a status")
-}
-
-fn make_leader(cluster: &Cluster, i: usize) {
-    until("the node leads", STARTUP_TIMEOUT, || {
-        cluster.nodes[i].request("POST", "/v1/leader/transfer", Some(json!({ "to": i + 1 }))).ok()?;
-        (cluster.leader() == i).then_some(())
-    });
-}
-
 /// Waits until `/readyz` and the log both name this cause.
 fn wait_not_ready(cluster: &Cluster, i: usize, cause: &str) {
-    until(&format!("node {i} is not ready: {cause}"), STARTUP_TIMEOUT, || {
+    wait_for(&format!("node {i} is not ready: {cause}"), || {
         cluster.nodes[i].get("/readyz").err().filter(|why| why.contains(cause))
     });
     cluster.wait_logged(i, cause);
@@ -276,18 +262,17 @@ fn wait_not_ready(cluster: &Cluster, i: usize, cause: &str) {
 
 fn wait_tolerated(cluster: &Cluster, i: usize, failures: u64) {
     wait_until(&format!("the cluster survives {failures} more failures"), || {
-        status(cluster, i)["failures_tolerated"] == failures
+        cluster_status(cluster, i)["failures_tolerated"] == failures
     });
 }
 
 fn wait_connected_slaves(cluster: &Cluster, i: usize, count: usize) {
-    let (mut client, line) = (cluster.client(i), format!("connected_slaves:{count}\r\n"));
-    until(&line, STARTUP_TIMEOUT, || client.text(&["INFO", "replication"])?.contains(&line).then_some(()));
+    wait_until_info(&mut cluster.client(i), &format!("connected_slaves:{count}"));
 }
 
 fn sentinel(cluster: &Cluster, i: usize) -> Client {
-    until("the node announces its Sentinel port", STARTUP_TIMEOUT, || {
-        let status = status(cluster, i);
+    wait_for("the node announces its Sentinel port", || {
+        let status = cluster_status(cluster, i);
         Client::connect(status["nodes"][(i + 1).to_string()]["addresses"]["sentinel"].as_str()?.parse().ok()?)
             .ok()
     })

@@ -2,15 +2,16 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
-use serde_json::{Value, json};
+use quorate_testkit::{Cluster, wait_until};
+use serde_json::Value;
 
 use crate::doctor::{doctor, wait_finding};
-use crate::metrics::sample;
-use crate::recovery::{printed, recover, restored};
-use crate::{QUORATE, call_ok, start_cluster};
+use crate::recovery::{recover, restored};
+use crate::{
+    QUORATE, call_ok, copy_dir, finding_in, path_text, run_at, sample, snapshot_all, start_cluster,
+    start_nodes, wait_exit,
+};
 
 const FILES_MISSING: &str = "files in data-dir were deleted or moved";
 
@@ -28,14 +29,8 @@ fn finding(cluster: &Cluster, via: usize, id: &str, node: usize) -> Value {
 fn wait_cleared(cluster: &Cluster, via: usize, id: &str) {
     wait_until(&format!("{id} is cleared"), || {
         let (_, report) = doctor(cluster, &["--url", &cluster.nodes[via].admin.to_string()]);
-        report["findings"]
-            .as_array()
-            .is_some_and(|findings| findings.iter().all(|finding| finding["id"] != id))
+        report["findings"].is_array() && finding_in(&report, id).is_none()
     });
-}
-
-fn snapshot(cluster: &Cluster, node: usize) {
-    cluster.nodes[node].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
 }
 
 /// Writes several segments and snapshots, so that the older ones are recycled and deleted.
@@ -43,16 +38,14 @@ fn churn(cluster: &Cluster, node: usize) {
     let (mut client, page) = (cluster.client(node), "x".repeat(1 << 20));
     for _ in 0..3 {
         (0..5).for_each(|_| call_ok(&mut client, &["SET", "page", &page]));
-        snapshot(cluster, node);
+        snapshot_all(cluster, node);
     }
 }
 
 /// Saves a node's data with `quorate backup`, and returns a key's value in the restored cluster.
 fn saved_value(cluster: &Cluster, node: usize, key: &str) -> Option<String> {
     let file = cluster.dir().join(format!("saved-{key}"));
-    let mut backup = cluster.binary_command();
-    backup.arg("backup").arg(&file).args(["--json", "--url", &cluster.nodes[node].admin.to_string()]);
-    printed(&backup.output().expect("it runs"));
+    run_at(cluster, node, &["backup", path_text(&file), "--json"]).success().json();
     restored(&file).client(0).text(&["GET", key])
 }
 
@@ -69,9 +62,7 @@ fn deleted_files_are_reported_and_the_data_is_saved_even_without_a_quorum() {
     let found = finding(&cluster, 0, "data-files-missing", 2);
     assert!(found["remedy"].as_str().is_some_and(|remedy| remedy.starts_with("Do not stop")), "{found}");
     assert_eq!(sample(&cluster, 1, "quorate_data_files_missing"), Some(1.0));
-    let mut status = cluster.binary_command();
-    status.args(["cluster", "status", "--url", &cluster.nodes[0].admin.to_string()]);
-    let status = String::from_utf8_lossy(&status.output().expect("it runs").stdout).into_owned();
+    let status = run_at(&cluster, 0, &["cluster", "status"]).out;
     assert_eq!(status.matches(FILES_MISSING).count(), 3, "{status}");
     churn(&cluster, 0);
     call_ok(&mut cluster.client(1), &["SET", "after", "2"]);
@@ -119,8 +110,7 @@ fn a_witness_of_lost_writes_names_recover_and_the_cluster_reports_it() {
     let witness = cluster.leader();
     let (rolled_back, lagging, image) = ((witness + 1) % 3, (witness + 2) % 3, cluster.dir().join("image"));
     cluster.pause(rolled_back, true);
-    let copied = Command::new("cp").arg("-a").args([&cluster.nodes[rolled_back].data, &image]).status();
-    assert!(copied.expect("it runs").success());
+    copy_dir(&cluster.nodes[rolled_back].data, &image);
     cluster.pause(rolled_back, false);
     cluster.kill(lagging);
     let mut client = cluster.client(witness);
@@ -128,13 +118,11 @@ fn a_witness_of_lost_writes_names_recover_and_the_cluster_reports_it() {
     cluster.kill_all();
     cluster.lose_disk(rolled_back);
     fs::rename(&image, &cluster.nodes[rolled_back].data).expect("the image is restored");
-    [rolled_back, lagging].into_iter().for_each(|node| cluster.spawn(node));
-    cluster.wait_ready();
+    start_nodes(&mut cluster, &[rolled_back, lagging]);
     assert_eq!(cluster.client(lagging).text(&["GET", "orders"]), None);
 
     cluster.spawn(witness);
-    let status = until("the witness exits", STARTUP_TIMEOUT, || cluster.exit_status(witness));
-    assert_eq!(status.code(), Some(1));
+    assert_eq!(wait_exit(&mut cluster, witness), Some(1));
     assert!(cluster.has_logged(witness, "quorate recover"));
     cluster.kill(witness);
     for node in [rolled_back, lagging] {
@@ -151,7 +139,7 @@ fn a_witness_of_lost_writes_names_recover_and_the_cluster_reports_it() {
     assert_eq!(finding(&cluster, lagging, "lost-writes-found", witness)["severity"], "critical");
 
     let file = cluster.dir().join("recovered");
-    printed(&recover(&cluster, witness, &file, &["--json"]));
+    recover(&cluster, witness, &file, &["--json"]).success().json();
     assert_eq!(restored(&file).client(0).text(&["GET", "orders"]).as_deref(), Some("100"));
     cluster.lose_disk(witness);
     cluster.start_node(witness);

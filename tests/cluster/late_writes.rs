@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_testkit::wait_until;
 
-use crate::metrics::sample;
-use crate::{call_ok, start_cluster, wait_until_info};
+use crate::{call_ok, sample, start_cluster, wait_until_info};
 
 #[test]
 fn a_node_that_was_frozen_drops_the_writes_of_departed_clients() {

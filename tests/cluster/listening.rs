@@ -1,12 +1,11 @@
 //! Blocked, tracking and subscribed clients across failovers, pauses and snapshot installs.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, wait_until};
 
-use crate::{count, start_cluster, wait_until_info};
+use crate::{count, reported, start_cluster, wait_for, wait_until_info};
 
 fn bulk(text: &str) -> Value {
     Value::Bulk(text.to_owned().into())
@@ -95,21 +94,20 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
     let (leader, late) = (cluster.leader(), cluster.follower());
     let third = (0..3).find(|node| *node != leader && *node != late).expect("three nodes");
     let (mut waiting, mut listening) = (cluster.client(third), cluster.client(third));
-    let (mut lost, mut deaf) = (cluster.client(late), cluster.client(late));
+    let (mut lost, mut lagging) = (cluster.client(late), cluster.client(late));
     lost.send(&[&["BLPOP", "late", "0"]]).expect("an open connection");
-    for listener in [&mut listening, &mut deaf] {
-        listener.call(&["SUBSCRIBE", "news"]).expect("an answer");
+    for listener in [&mut listening, &mut lagging] {
+        listener.call(&["SUBSCRIBE", "news"]).expect("a reply");
     }
     let mut client = cluster.client(leader);
     wait_until_info(&mut client, "quorate_waiters:1");
-    let missed_from =
-        cluster.nodes[late].get("/v1/node").expect("a report")["last_log"].as_u64().expect("an index");
+    let missed_from = reported(&cluster, late, "last_log");
     cluster.pause(late, true);
     wait_until_info(&mut client, "quorate_waiters:0");
     waiting.send(&[&["BLPOP", "queue", "0"]]).expect("an open connection");
     wait_until_info(&mut client, "quorate_waiters:1");
     let large = "x".repeat(100_000);
-    until("the others' logs begin after what the late node has", STARTUP_TIMEOUT, || {
+    wait_for("the others' logs begin after what the late node has", || {
         assert_eq!(client.text(&["SET", "large", &large]).as_deref(), Some("OK"));
         let begins = |i: usize| cluster.nodes[i].get("/v1/node").ok()?["first_log"].as_u64();
         [leader, third].iter().all(|i| begins(*i).is_some_and(|first| first > missed_from + 1)).then_some(())
@@ -120,7 +118,10 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
 
     let mut producer = cluster.client(late);
     wait_until("the late node has caught up", || producer.text(&["GET", "last"]).as_deref() == Some("1"));
-    assert!(deaf.receive().is_err(), "a subscriber of the late node has missed messages, and learns of it");
+    assert!(
+        lagging.receive().is_err(),
+        "a subscriber of the late node has missed messages, and learns of it"
+    );
     assert_eq!(producer.integer(&["RPUSH", "queue", "a", "b"]), 2);
     assert_eq!(waiting.receive().expect("an element"), popped("queue", "a"));
     assert_eq!(client.integer(&["LLEN", "queue"]), 1);
@@ -133,8 +134,8 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
         }
         Err(_) => assert_eq!(client.integer(&["LLEN", "late"]), 1),
     }
-    until("the one listener that is left is counted", Duration::from_secs(60), || {
-        let numbers = producer.call(&["PUBSUB", "NUMSUB", "news"]).expect("an answer");
+    wait_for("the one listener that is left is counted", || {
+        let numbers = producer.call(&["PUBSUB", "NUMSUB", "news"]).expect("a reply");
         (numbers == Value::Array(vec![bulk("news"), Value::Integer(1)])).then_some(())
     });
     assert_eq!(producer.integer(&["PUBLISH", "news", "late"]), 1);

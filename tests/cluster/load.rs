@@ -13,6 +13,8 @@ use std::time::Duration;
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, until};
 
+use crate::ok;
+
 /// A test fails if its workload makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -77,7 +79,7 @@ impl Load {
             .into_iter()
             .map(|worker| {
                 let (stop, throttled, acknowledged) = (stop.flag(), throttled.clone(), acknowledged.clone());
-                std::thread::spawn(move || run(worker, &stop, &throttled, &acknowledged))
+                std::thread::spawn(move || work(worker, &stop, &throttled, &acknowledged))
             })
             .collect();
         Load { stop, throttled, acknowledged, threads }
@@ -97,7 +99,7 @@ impl Load {
     pub(crate) fn wait(&self, steps: u64) {
         while self.acknowledged() < steps {
             let before = self.acknowledged();
-            until("the load goes on", STALL_TIMEOUT, || {
+            until("the workload makes progress", STALL_TIMEOUT, || {
                 let ended = self.threads.iter().any(JoinHandle::is_finished);
                 (ended || self.acknowledged() > before).then_some(())
             });
@@ -115,12 +117,19 @@ impl Load {
         self.stop.set();
         let mut sum = Tally::default();
         for thread in self.threads {
-            let tally = thread.join().expect("a worker saw what must not be");
+            let tally = thread.join().expect("no worker has panicked");
             sum.acknowledged += tally.acknowledged;
             sum.unknown += tally.unknown;
             sum.errors.extend(tally.errors);
         }
         sum
+    }
+
+    /// Stops [`increments`], asserts that none has failed, and checks the counter on these nodes.
+    pub(crate) fn stop_and_check(self, cluster: &Cluster, nodes: &[usize], key: &str) {
+        let tally = self.stop();
+        tally.assert_no_errors();
+        check_counter(cluster, nodes, key, &tally);
     }
 }
 
@@ -131,7 +140,7 @@ impl Tally {
     }
 }
 
-fn run(mut worker: Worker, stop: &AtomicBool, throttled: &AtomicBool, acknowledged: &AtomicU64) -> Tally {
+fn work(mut worker: Worker, stop: &AtomicBool, throttled: &AtomicBool, acknowledged: &AtomicU64) -> Tally {
     let mut tally = Tally::default();
     while !stop.load(Ordering::SeqCst) {
         if throttled.load(Ordering::SeqCst) {
@@ -143,7 +152,7 @@ fn run(mut worker: Worker, stop: &AtomicBool, throttled: &AtomicBool, acknowledg
                 acknowledged.fetch_add(1, Ordering::SeqCst);
                 continue;
             }
-            Step::Rejected(text) => format!("refused: {text}"),
+            Step::Rejected(text) => format!("rejected: {text}"),
             Step::Unknown(text) => {
                 tally.unknown += 1;
                 format!("closed: {text}")
@@ -256,7 +265,9 @@ pub(crate) fn check_written(cluster: &Cluster, node: usize, written: &Written) {
     let mut client = cluster.client(node);
     for some in written.chunks(500) {
         let args: Vec<_> = std::iter::once("MGET").chain(some.iter().map(|(key, _)| key.as_str())).collect();
-        let Ok(Value::Array(values)) = client.call(&args) else { panic!("node {node} does not answer MGET") };
+        let Ok(Value::Array(values)) = client.call(&args) else {
+            panic!("node {node} does not reply to MGET")
+        };
         assert_eq!(values.len(), some.len());
         for ((key, value), found) in some.iter().zip(values) {
             assert_eq!(found, Value::Bulk((*value).clone().into()), "{key}, acknowledged, on node {node}");
@@ -272,8 +283,4 @@ pub(crate) fn check_counter(cluster: &Cluster, nodes: &[usize], key: &str, tally
         let right = tally.acknowledged..=tally.acknowledged + tally.unknown;
         assert!(right.contains(&value), "node {node} shows {value} instead of {right:?}");
     }
-}
-
-pub(crate) fn ok() -> Value {
-    Value::Simple("OK".into())
 }

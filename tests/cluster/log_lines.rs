@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::pipe;
 use std::os::fd::OwnedFd;
 
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Cluster, wait_until};
 
-use crate::{call_ok, prepare_cluster};
+use crate::{call_ok, other_nodes, prepare_cluster, sample};
 
 /// Starts a cluster with this log output and kills the leader, which makes the others log. They must still serve.
 fn check(log: impl Fn() -> OwnedFd) -> Cluster {
@@ -17,7 +17,7 @@ fn check(log: impl Fn() -> OwnedFd) -> Cluster {
     cluster.wait_ready();
     let leader = cluster.leader();
     cluster.kill(leader);
-    for other in (0..3).filter(|i| *i != leader) {
+    for other in other_nodes(leader) {
         call_ok(&mut cluster.client(other), &["SET", "key", "value"]);
     }
     cluster
@@ -32,13 +32,9 @@ fn stop(mut cluster: Cluster) {
 fn a_log_on_a_full_disk_does_not_block_and_counts_dropped_lines() {
     let cluster = check(|| File::options().write(true).open("/dev/full").expect("Linux has one").into());
     let running = (0..3).find(|node| cluster.is_running(*node)).expect("two of them");
-    let dropped = until("lines are dropped", STARTUP_TIMEOUT, || {
-        let metrics = cluster.nodes[running].get("/metrics").ok()?;
-        let line =
-            metrics.as_str()?.lines().find(|line| line.starts_with("quorate_log_lines_dropped_total "))?;
-        line.rsplit_once(' ')?.1.parse::<u64>().ok().filter(|dropped| *dropped > 0)
+    wait_until("lines are dropped", || {
+        sample(&cluster, running, "quorate_log_lines_dropped_total") > Some(0.0)
     });
-    assert!(dropped > 0);
     stop(cluster);
 }
 

@@ -37,6 +37,7 @@ mod messages;
 mod metrics;
 mod minority;
 mod moving;
+mod network;
 mod priority;
 mod quiet;
 mod recovery;

@@ -2,27 +2,27 @@
 //!
 //! The nodes share one peer port and have a loopback address each, as pods do.
 
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::{fs, io, thread};
 
 use quorate_testkit::{Cluster, wait_until};
-use serde_json::json;
 
-use crate::load::{Load, check_counter, increments};
-use crate::{call_ok, count, prepare_cluster};
+use crate::load::{Load, increments};
+use crate::network::load_balancer;
+use crate::{call_ok, count, make_leader, members, prepare_cluster, start_nodes};
 
 #[test]
 fn voters_follow_the_file_and_removed_nodes_rejoin() {
     let mut cluster = managed(5, 3);
-    start(&mut cluster, &[0, 1, 2]);
+    start_nodes(&mut cluster, &[0, 1, 2]);
     let load = Load::start(increments(&cluster, &[0, 1, 2], "counter"));
     load.throttle();
 
     // The new nodes read 5 before the old ones do.
     want(&cluster, &[3, 4], 5);
-    start(&mut cluster, &[3, 4]);
+    start_nodes(&mut cluster, &[3, 4]);
     wait_members(&cluster, &[1, 2, 3], &[4, 5]);
     want(&cluster, &[0, 1, 2], 5);
     wait_members(&cluster, &[1, 2, 3, 4, 5], &[]);
@@ -35,24 +35,19 @@ fn voters_follow_the_file_and_removed_nodes_rejoin() {
     wait_members(&cluster, &[1, 2, 3], &[]);
 
     want(&cluster, &[0, 1, 2], 5);
-    start(&mut cluster, &[3, 4]);
+    start_nodes(&mut cluster, &[3, 4]);
     wait_members(&cluster, &[1, 2, 3, 1004, 1005], &[]);
     assert!(!cluster.has_exited(3), "the node restarts within its process");
     assert!(cluster.nodes[3].data.join("aside-1/identity").exists(), "the old data is quarantined");
     cluster.wait_ready();
-    let tally = load.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2, 3, 4], "counter", &tally);
+    load.stop_and_check(&cluster, &[0, 1, 2, 3, 4], "counter");
 }
 
 #[test]
 fn a_leader_beyond_the_wanted_number_is_demoted_and_keeps_serving() {
     let mut cluster = managed(3, 3);
-    start(&mut cluster, &[0, 1, 2]);
-    wait_until("node 3 leads", || {
-        cluster.nodes[2].request("POST", "/v1/leader/transfer", Some(json!({ "to": 3 }))).is_ok()
-            && cluster.leader() == 2
-    });
+    start_nodes(&mut cluster, &[0, 1, 2]);
+    make_leader(&cluster, 2);
     want(&cluster, &[0, 1, 2], 1);
     wait_members(&cluster, &[1], &[2, 3]);
     call_ok(&mut cluster.client(2), &["SET", "key", "value"]);
@@ -61,7 +56,7 @@ fn a_leader_beyond_the_wanted_number_is_demoted_and_keeps_serving() {
 #[test]
 fn a_change_without_a_quorum_is_rejected_with_the_reason() {
     let mut cluster = managed(3, 3);
-    start(&mut cluster, &[0, 1, 2]);
+    start_nodes(&mut cluster, &[0, 1, 2]);
     want(&cluster, &[0], 2);
     cluster.wait_logged(0, "invalid number of voters 2");
     cluster.kill(1);
@@ -77,7 +72,7 @@ fn a_change_without_a_quorum_is_rejected_with_the_reason() {
     want(&cluster, &[1], 1);
     cluster.spawn(1);
     wait_until("the change is made with a quorum", || {
-        members(&cluster).is_some_and(|(voters, _)| voters == [1])
+        member_ids(&cluster).is_some_and(|(voters, _)| voters == [1])
     });
 }
 
@@ -133,8 +128,9 @@ fn old_disks_do_not_serve_beside_a_new_cluster() {
 #[test]
 fn nodes_find_each_other_through_the_seed_while_their_names_lead_nowhere() {
     let mut cluster = managed(3, 3);
-    let backends = Arc::default();
-    let seed = balancer(Arc::clone(&backends)).to_string();
+    let backends = Arc::new(Mutex::new(Vec::new()));
+    let current = Arc::clone(&backends);
+    let seed = load_balancer(move || current.lock().expect("not poisoned").clone()).to_string();
     for (subnet, expected) in [(2, None), (3, Some("value"))] {
         let moved = (0..3).map(|i| move_to(&mut cluster, i, subnet)).collect();
         *backends.lock().expect("not poisoned") = moved;
@@ -145,7 +141,7 @@ fn nodes_find_each_other_through_the_seed_while_their_names_lead_nowhere() {
     }
 }
 
-/// Prepares `nodes` nodes whose files ask for `voters`. The pattern leads to subnet 1.
+/// Prepares `nodes` nodes whose files request `voters`. The pattern leads to subnet 1.
 fn managed(nodes: u32, voters: u32) -> Cluster {
     let mut cluster = prepare_cluster(nodes, &[]);
     for i in 0..cluster.nodes.len() {
@@ -165,7 +161,7 @@ fn grown() -> Cluster {
     cluster.start_node(0);
     call_ok(&mut cluster.client(0), &["SET", "key", "old"]);
     want(&cluster, &[0, 1, 2], 3);
-    start(&mut cluster, &[1, 2]);
+    start_nodes(&mut cluster, &[1, 2]);
     for i in 0..3 {
         wait_until("every node has the new voters", || {
             cluster.nodes[i].get("/v1/cluster").is_ok_and(|status| {
@@ -174,11 +170,6 @@ fn grown() -> Cluster {
         });
     }
     cluster
-}
-
-fn start(cluster: &mut Cluster, nodes: &[usize]) {
-    nodes.iter().for_each(|i| cluster.spawn(*i));
-    cluster.wait_ready();
 }
 
 /// A loopback address that no other test uses: the port is this cluster's, and the network this process's.
@@ -208,10 +199,9 @@ fn want(cluster: &Cluster, nodes: &[usize], voters: u32) {
 }
 
 /// Returns the ids of the voters and of the learners, as the first node sees them outside a joint configuration.
-fn members(cluster: &Cluster) -> Option<(Vec<u64>, Vec<u64>)> {
+fn member_ids(cluster: &Cluster) -> Option<(Vec<u64>, Vec<u64>)> {
     let status = cluster.nodes[0].get("/v1/cluster").ok().filter(|status| status["joint"] == false)?;
-    let mut ids: Vec<u64> =
-        status["nodes"].as_object()?.values().filter_map(|node| node["id"].as_u64()).collect();
+    let mut ids: Vec<u64> = members(&status).filter_map(|node| node["id"].as_u64()).collect();
     ids.sort_unstable();
     Some(ids.into_iter().partition(|id| status["nodes"][id.to_string()]["voter"] == true))
 }
@@ -219,26 +209,6 @@ fn members(cluster: &Cluster) -> Option<(Vec<u64>, Vec<u64>)> {
 fn wait_members(cluster: &Cluster, voters: &[u64], learners: &[u64]) {
     let expected = Some((voters.to_vec(), learners.to_vec()));
     wait_until(&format!("the voters are {voters:?} and the learners {learners:?}"), || {
-        members(cluster) == expected
+        member_ids(cluster) == expected
     });
-}
-
-/// Starts a TCP load balancer that takes `backends` in turn.
-fn balancer(backends: Arc<Mutex<Vec<SocketAddr>>>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound");
-    thread::spawn(move || {
-        for (turn, client) in listener.incoming().flatten().enumerate() {
-            let backends = backends.lock().expect("not poisoned").clone();
-            let Ok(backend) = TcpStream::connect(backends[turn % backends.len()]) else { continue };
-            let (client, backend) = (Arc::new(client), Arc::new(backend));
-            for (from, to) in [(client.clone(), backend.clone()), (backend, client)] {
-                thread::spawn(move || {
-                    let _closed = io::copy(&mut &*from, &mut &*to);
-                    let _gone = to.shutdown(Shutdown::Both);
-                });
-            }
-        }
-    });
-    address
 }

@@ -1,11 +1,11 @@
 //! Membership changes under load.
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, Running, wait_until};
 use serde_json::{Value as Json, json};
 
-use crate::load::{Load, check_counter, increments};
-use crate::{count, start_cluster};
+use crate::load::{Load, increments};
+use crate::{cluster_status, count, members, start_cluster, wait_for};
 
 #[test]
 fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
@@ -16,7 +16,7 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     load.wait(steps);
     let (fourth, fifth) = (cluster.join(), cluster.join());
     let joined = [fourth as u64 + 1, fifth as u64 + 1];
-    until("both are learners that serve", STARTUP_TIMEOUT, || {
+    wait_for("both are learners that serve", || {
         let status = cluster.nodes[1].get("/v1/cluster").ok()?;
         joined.iter().all(|id| status["nodes"][id.to_string()]["role"] == "learner").then_some(())
     });
@@ -24,13 +24,11 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     assert_eq!(voters(&cluster, 0), [1, 2, 3]);
     // Promoting only one would give an even number of voters.
     let even = cluster.nodes[0].request("POST", &format!("/v1/nodes/{}/promote", joined[0]), None);
-    assert!(even.as_ref().is_err_and(|refusal| refusal.starts_with("409")), "{even:?}");
+    assert!(even.as_ref().is_err_and(|rejection| rejection.starts_with("409")), "{even:?}");
     retry_request(&cluster, fifth, "POST", "/v1/voters", Some(json!({ "nodes": joined })));
     assert_eq!(voters(&cluster, 0), [1, 2, 3, 4, 5]);
     load.wait_more(steps);
-    let tally = load.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2, 3, 4], "counter", &tally);
+    load.stop_and_check(&cluster, &[0, 1, 2, 3, 4], "counter");
 
     let leader = cluster.leader();
     let other = (0..3).find(|i| *i != leader).expect("three of them");
@@ -38,13 +36,11 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     let load = Load::start(increments(&cluster, &stay, "second"));
     load.wait(steps);
     let alone = cluster.nodes[stay[0]].request("DELETE", &format!("/v1/nodes/{}", leader + 1), None);
-    assert!(alone.as_ref().is_err_and(|refusal| refusal.starts_with("409")), "four voters: {alone:?}");
+    assert!(alone.as_ref().is_err_and(|rejection| rejection.starts_with("409")), "four voters: {alone:?}");
     let both = format!("/v1/nodes?nodes={},{}", leader + 1, other + 1);
     retry_request(&cluster, fourth, "DELETE", &both, None);
     load.wait_more(steps);
-    let tally = load.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &stay, "second", &tally);
+    load.stop_and_check(&cluster, &stay, "second");
     let expected: Vec<_> = stay.iter().map(|i| *i as u64 + 1).collect();
     assert_eq!(voters(&cluster, stay[0]), expected);
     assert!(stay.contains(&cluster.leader_among(&stay)), "the removed leader leads no more");
@@ -53,7 +49,7 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     for gone in [leader, other] {
         let stale =
             Client::connect(cluster.nodes[gone].resp).and_then(|mut client| client.call(&["GET", "second"]));
-        assert!(matches!(stale, Err(_) | Ok(Value::Error(_))), "a removed node answered {stale:?}");
+        assert!(matches!(stale, Err(_) | Ok(Value::Error(_))), "a removed node replied {stale:?}");
         check_removed(&cluster, gone);
     }
     // It also finds out after a restart.
@@ -72,15 +68,14 @@ fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
     // Without this node the new voters have no majority, so the first step does not commit.
     cluster.kill(away);
     let (url, id) = (cluster.nodes[leader].admin.to_string(), (demoted + 1).to_string());
-    let mut asking = cluster.binary_command();
-    asking.args(["cluster", "--url", &url, "demote", &id, "--force", "--wait", "60s"]);
-    let mut asking = asking.spawn().expect("it starts");
-    until("the change has begun", STARTUP_TIMEOUT, || is_joint(&cluster)?.then_some(()));
-    asking.kill().and_then(|()| asking.wait()).expect("it is a child");
+    let demote = ["cluster", "--url", &url, "demote", &id, "--force", "--wait", "60s"];
+    let command = Running::start(cluster.binary_command().args(demote));
+    wait_for("the change has begun", || is_joint(&cluster)?.then_some(()));
+    drop(command);
     cluster.kill(leader);
     cluster.spawn(leader);
     cluster.spawn(away);
-    until("the change is finished", STARTUP_TIMEOUT, || (!is_joint(&cluster)?).then_some(()));
+    wait_for("the change is finished", || (!is_joint(&cluster)?).then_some(()));
     retry_request(&cluster, away, "POST", &format!("/v1/nodes/{id}/promote"), None);
     wait_until("all vote again", || voters(&cluster, demoted).len() == 3);
 }
@@ -88,7 +83,7 @@ fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
 /// Checks that a removed node is alive but not ready, rejects clients with the reason, and has no peer connections.
 fn check_removed(cluster: &Cluster, gone: usize) {
     let node = &cluster.nodes[gone];
-    until("a removed node notices", STARTUP_TIMEOUT, || {
+    wait_for("a removed node notices", || {
         let unready = node.get("/readyz").err()?;
         unready.contains("has been removed from its cluster").then_some(())
     });
@@ -96,10 +91,10 @@ fn check_removed(cluster: &Cluster, gone: usize) {
     let status = node.get("/v1/cluster").expect("a status");
     let member = &status["nodes"][(gone + 1).to_string()];
     assert_eq!((&member["role"], &status["quorum"]), (&json!("outsider"), &json!(false)), "{status}");
-    let refused = node.request("POST", "/v1/leader/transfer", None);
-    assert!(refused.as_ref().is_err_and(|text| text.starts_with("503")), "{refused:?}");
-    let answer = Client::connect(node.resp).and_then(|mut client| client.call(&["SET", "second", "0"]));
-    let text = format!("{answer:?}");
+    let rejected = node.request("POST", "/v1/leader/transfer", None);
+    assert!(rejected.as_ref().is_err_and(|text| text.starts_with("503")), "{rejected:?}");
+    let reply = Client::connect(node.resp).and_then(|mut client| client.call(&["SET", "second", "0"]));
+    let text = format!("{reply:?}");
     assert!(text.contains("CLUSTERDOWN This node has been removed"), "{text}");
     let pid = node.get("/v1/node").expect("a report")["pid"].as_u64().expect("a process id");
     let peers: Vec<_> = cluster.nodes.iter().map(|node| node.peer.port()).collect();
@@ -130,15 +125,16 @@ fn connections(pid: u64) -> Vec<u16> {
 fn retry_request(cluster: &Cluster, node: usize, method: &str, path: &str, body: Option<Json>) -> Json {
     let request = || cluster.nodes[node].request(method, path, body.clone());
     let attempt = || request().inspect_err(|error| println!("{method} {path}: {error}")).ok();
-    until(&format!("{method} {path} succeeds"), STARTUP_TIMEOUT, attempt)
+    wait_for(&format!("{method} {path} succeeds"), attempt)
 }
 
 /// Returns the voters' ids, as node `i` reports them.
 fn voters(cluster: &Cluster, i: usize) -> Vec<u64> {
-    let status = cluster.nodes[i].get("/v1/cluster").expect("a status");
-    let nodes = status["nodes"].as_object().expect("members by id");
-    let mut ids: Vec<_> =
-        nodes.values().filter(|node| node["voter"] == true).filter_map(|node| node["id"].as_u64()).collect();
+    let status = cluster_status(cluster, i);
+    let mut ids: Vec<_> = members(&status)
+        .filter(|node| node["voter"] == true)
+        .filter_map(|node| node["id"].as_u64())
+        .collect();
     ids.sort_unstable();
     ids
 }

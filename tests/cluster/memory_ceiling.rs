@@ -5,9 +5,12 @@ mod extremes;
 mod pauses;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, wait_until};
 
-use crate::{call_line, prepare_cluster, start_cluster};
+use crate::{
+    call_line, path_text, prepare_cluster, reported, run_at, run_restore, start_cluster, wait_for,
+    wait_until_info,
+};
 
 const MIB: u64 = 1 << 20;
 /// The memory of a capped node. Its ceiling is 168 MiB, and 152 MiB for large allocations.
@@ -48,8 +51,7 @@ fn assert_within_cap(cluster: &Capped, after: &str) {
 }
 
 fn term(cluster: &Cluster) -> u64 {
-    let terms = cluster.nodes.iter().map(|node| node.get("/v1/node").expect("a report")["term"].as_u64());
-    terms.max().flatten().expect("a term")
+    (0..cluster.nodes.len()).map(|node| reported(cluster, node, "term")).max().expect("a node")
 }
 
 fn is_oom(reply: &Value) -> bool {
@@ -60,17 +62,14 @@ fn is_oom(reply: &Value) -> bool {
 /// memory reports pressure until its next measurement.
 fn after_pressure(mut request: impl FnMut() -> Value) -> Value {
     let is_pressure = |text: &[u8]| String::from_utf8_lossy(text).contains("nearly out of memory");
-    until("the end of the memory pressure", STARTUP_TIMEOUT, || {
+    wait_for("the end of the memory pressure", || {
         Some(request()).filter(|reply| !reply.as_error().is_some_and(is_pressure))
     })
 }
 
 /// Call it on an empty cluster. Once there is data, the code of a debug build may be enough to lower the ceiling.
 fn wait_for_full_ceiling(client: &mut Client) {
-    let ceiling = format!("quorate_memory_ceiling:{}", 168 * MIB);
-    wait_until("the ceiling", || {
-        call_line(client, "INFO quorate").as_str().is_some_and(|text| text.contains(&ceiling))
-    });
+    wait_until_info(client, &format!("quorate_memory_ceiling:{}", 168 * MIB));
 }
 
 /// Returns whether a node accepts a string of this size, which is deleted again.
@@ -234,7 +233,7 @@ fn memory_can_be_freed_at_the_ceiling() {
     assert_eq!(client.integer(&["EXPIRE", "k1", "100"]), 1);
     let script = "for i = 2, 99 do redis.call('DEL', 'k' .. i) end return 1";
     assert_eq!(client.integer(&["EVAL", script, "0"]), 1);
-    wait_until("room for data", || !is_oom(&call_line(&mut client, "SET small value")));
+    wait_until("memory is free", || !is_oom(&call_line(&mut client, "SET small value")));
 }
 
 #[test]
@@ -251,10 +250,7 @@ fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
         wait_until("a snapshot", || call_line(&mut client, "SAVE").as_error().is_none());
     }
     let file = cluster.dir().join("backup");
-    let mut backup = cluster.binary_command();
-    backup.arg("backup").arg(&file).args(["--url", &format!("http://{}", cluster.nodes[0].admin)]);
-    let output = backup.output().expect("the binary runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    run_at(&cluster, 0, &["backup", path_text(&file)]).success();
     cluster.kill_all();
     (0..2).for_each(|node| cluster.spawn(node));
     wait_until("two ready nodes", || {
@@ -268,9 +264,7 @@ fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
 
     // The limits in the backup are those of other hosts.
     let mut restored = prepare_cluster(1, &["--process-memory-max", CAP.0]);
-    let mut restore = restored.binary_command();
-    let output = restore.arg("restore").arg(&file).args(restored.flags(0)).output().expect("the binary runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    run_restore(&restored, 0, &[path_text(&file)]).success();
     restored.start_node(0);
     assert!(takes_string(&mut restored.client(0), 80) && !takes_string(&mut restored.client(0), 200));
 }

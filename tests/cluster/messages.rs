@@ -1,10 +1,9 @@
 //! Pub/Sub across nodes: receivers are counted cluster-wide, and messages keep log order, also across a failover.
 
 use std::thread;
-use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, until};
+use quorate_testkit::{Client, wait_until};
 
 use crate::{call_ok, count, start_cluster};
 
@@ -23,14 +22,14 @@ fn texts(value: Value) -> Vec<String> {
 
 /// Publishes until a message reaches exactly `receivers` subscribers.
 fn until_reached(publisher: &mut Client, channel: &str, text: &str, receivers: i64) {
-    until(&format!("{receivers} are reached"), Duration::from_secs(60), || {
-        (publisher.integer(&["PUBLISH", channel, text]) == receivers).then_some(())
+    wait_until(&format!("{receivers} are reached"), || {
+        publisher.integer(&["PUBLISH", channel, text]) == receivers
     });
 }
 
 fn subscribe(client: &mut Client, args: &[&str]) {
-    let answer = texts(client.call(args).expect("an answer"));
-    assert_eq!(answer[1], args[1], "{answer:?}");
+    let reply = texts(client.call(args).expect("a reply"));
+    assert_eq!(reply[1], args[1], "{reply:?}");
 }
 
 fn next(client: &mut Client) -> Vec<String> {

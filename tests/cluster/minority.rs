@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster};
 
-use crate::QUORATE;
+use crate::{QUORATE, other_nodes, start_nodes, wait_for};
 
 /// How long requests are held in these tests.
 const HOLD: Duration = Duration::from_secs(2);
@@ -14,16 +14,13 @@ const HOLD: Duration = Duration::from_secs(2);
 fn a_node_with_dead_peers_serves_nothing_until_they_restart() {
     let mut cluster = Cluster::start(QUORATE, 3, &["--hold-max", "2s"]);
     for left in [cluster.leader(), cluster.follower()] {
-        let others: Vec<_> = (0..3).filter(|i| *i != left).collect();
+        let others = other_nodes(left);
         let before = incremented(&cluster, left);
         for other in &others {
             cluster.kill(*other);
         }
         let unknown = assert_unavailable(&cluster, left);
-        for other in &others {
-            cluster.spawn(*other);
-        }
-        cluster.wait_ready();
+        start_nodes(&mut cluster, &others);
         assert_recovered(&cluster, left, before, unknown);
     }
 }
@@ -32,7 +29,7 @@ fn a_node_with_dead_peers_serves_nothing_until_they_restart() {
 fn a_node_with_paused_peers_serves_nothing_until_they_resume() {
     let cluster = Cluster::start(QUORATE, 3, &["--hold-max", "2s"]);
     for left in [cluster.leader(), cluster.follower()] {
-        let others: Vec<_> = (0..3).filter(|i| *i != left).collect();
+        let others = other_nodes(left);
         let before = incremented(&cluster, left);
         for other in &others {
             cluster.pause(*other, true);
@@ -53,16 +50,16 @@ fn local_reads_fail_beyond_the_staleness_limit() {
     let mut client = cluster.client(left);
     assert_eq!(client.call(&["CLIENT", "READMODE", "LOCAL"]).ok(), Some(Value::Simple("OK".into())));
     assert_eq!(client.call(&["GET", "counter"]).ok(), Some(Value::Bulk(before.to_string().into())));
-    for other in (0..3).filter(|i| *i != left) {
+    for other in other_nodes(left) {
         cluster.pause(other, true);
     }
     // Local reads may succeed for a while, and are correct, since no write can commit.
-    until("local reads are refused", STARTUP_TIMEOUT, || match client.call(&["GET", "counter"]) {
+    wait_for("local reads are rejected", || match client.call(&["GET", "counter"]) {
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => Some(()),
         Ok(Value::Bulk(text)) if text == before.to_string().as_bytes() => None,
         other => panic!("a local read gave {other:?}"),
     });
-    for other in (0..3).filter(|i| *i != left) {
+    for other in other_nodes(left) {
         cluster.pause(other, false);
     }
     assert_recovered(&cluster, left, before, 0);
@@ -101,7 +98,7 @@ fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
 /// Increments the counter and returns it. Retries rejections, which the short hold makes likely on a busy machine.
 fn incremented(cluster: &Cluster, node: usize) -> i64 {
     let mut client = cluster.client(node);
-    until("a node with a quorum takes a write", STARTUP_TIMEOUT, || match client.call(&["INCR", "counter"]) {
+    wait_for("a node with a quorum takes a write", || match client.call(&["INCR", "counter"]) {
         Ok(Value::Integer(now)) => Some(now),
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => None,
         other => panic!("INCR gave {other:?} with a quorum"),
@@ -111,7 +108,7 @@ fn incremented(cluster: &Cluster, node: usize) -> i64 {
 /// Reads the counter, retrying rejections.
 fn seen(cluster: &Cluster, node: usize) -> i64 {
     let mut client = cluster.client(node);
-    until("a node with a quorum reads", STARTUP_TIMEOUT, || match client.call(&["GET", "counter"]) {
+    wait_for("a node with a quorum reads", || match client.call(&["GET", "counter"]) {
         Ok(Value::Bulk(text)) => String::from_utf8_lossy(&text).parse().ok(),
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => None,
         other => panic!("GET gave {other:?} with a quorum"),

@@ -2,23 +2,22 @@
 
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
+use quorate_testkit::{Client, Cluster, Node, wait_until};
 
-use crate::{call_ok, prepare_cluster, start_cluster};
+use crate::{call_ok, members, prepare_cluster, start_cluster};
 
 /// Waits until every node reports the current peer address of all nodes.
 fn wait_until_known(cluster: &Cluster) {
-    until("each node knows where all are", STARTUP_TIMEOUT, || {
+    wait_until("each node has all addresses", || {
         let is_right = |reporter: usize| {
-            let status = cluster.nodes[reporter].get("/v1/cluster").ok()?;
-            let nodes = status["nodes"].as_object()?.values();
-            let found = |node: &serde_json::Value| {
-                let i = usize::try_from(node["number"].as_u64()?).ok()? - 1;
-                (node["addresses"]["peer"] == cluster.nodes[i].peer.to_string()).then_some(())
+            let status = cluster.nodes[reporter].get("/v1/cluster").unwrap_or_default();
+            let is_current = |member: &serde_json::Value| {
+                let has_address = |node: &Node| member["addresses"]["peer"] == node.peer.to_string();
+                cluster.nodes.iter().any(|node| member["number"] == node.number && has_address(node))
             };
-            nodes.map(found).collect::<Option<Vec<_>>>().filter(|found| found.len() == cluster.nodes.len())
+            members(&status).count() == cluster.nodes.len() && members(&status).all(is_current)
         };
-        (0..cluster.nodes.len()).all(|i| is_right(i).is_some()).then_some(())
+        (0..cluster.nodes.len()).all(is_right)
     });
 }
 

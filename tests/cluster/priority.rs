@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_testkit::{Cluster, until};
 use serde_json::json;
 
-use crate::support::{call_ok, prepare_cluster};
+use crate::{call_ok, prepare_cluster};
 
 /// Allows for the backoff after several unplanned elections on a busy machine.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(180);

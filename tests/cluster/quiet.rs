@@ -32,7 +32,11 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     let mut client = cluster.client(leader);
     for _ in 0..SECONDS {
         // Each call adds a log entry at its start and at its end.
-        assert_eq!(client.call(&["BLPOP", "nothing", "1"]).ok(), Some(Value::Null), "the cluster goes on");
+        assert_eq!(
+            client.call(&["BLPOP", "nothing", "1"]).ok(),
+            Some(Value::Null),
+            "the cluster keeps serving"
+        );
     }
     assert_eq!(count_lines(&cluster, " WARN "), 1, "{}", cluster.log_tail(number));
     assert_eq!(count_lines(&cluster, &about), 1, "{}", cluster.log_tail(number));
@@ -40,7 +44,7 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     assert_eq!(count_findings(&cluster, "doctor: finding raised"), 1, "{}", cluster.log_tail(number));
 
     cluster.spawn(follower);
-    wait_until("the leader hears of it", || count_lines(&cluster, "peer reachable again") > 0);
+    wait_until("the leader reaches the node", || count_lines(&cluster, "peer reachable again") > 0);
     assert_eq!(count_lines(&cluster, &about), 2, "{}", cluster.log_tail(number));
 }
 

@@ -4,28 +4,18 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
-use serde_json::{Value as Json, json};
+use quorate_testkit::{Client, Cluster, Outcome, Running, wait_until};
+use serde_json::json;
 
-use crate::{call_ok, prepare_cluster, start_cluster};
+use crate::{
+    get, path_text, prepare_cluster, reported, run, run_restore, set, snapshot_all, start_cluster, wait_for,
+};
 
 const WAITS_FOR_ENTRY: &str = "will not vote for a node that lacks it";
-const GOES_ON_WITHOUT: &str = "no voter has an intact copy";
-
-fn set(cluster: &Cluster, node: usize, key: &str, value: &str) {
-    call_ok(&mut cluster.client(node), &["SET", key, value]);
-}
-
-fn get(cluster: &Cluster, node: usize, key: &str) -> Option<String> {
-    cluster.client(node).text(&["GET", key])
-}
-
-fn reported(cluster: &Cluster, node: usize, field: &str) -> u64 {
-    cluster.nodes[node].get("/v1/node").expect("a report")[field].as_u64().expect("a number")
-}
+const CONTINUES_WITHOUT: &str = "no voter has an intact copy";
 
 /// Modifies the first segment of a stopped node. `change` gets the bytes from the last occurrence of `value` on, and
 /// their offset.
@@ -78,9 +68,7 @@ fn a_corrupt_last_record_does_not_lose_a_write_that_another_disk_holds() {
 }
 
 fn reported_uptime(cluster: &Cluster, node: usize) -> u64 {
-    until("the node reports", STARTUP_TIMEOUT, || {
-        cluster.nodes[node].get("/v1/node").ok()?["uptime_seconds"].as_u64()
-    })
+    wait_for("the node reports", || cluster.nodes[node].get("/v1/node").ok()?["uptime_seconds"].as_u64())
 }
 
 #[test]
@@ -102,7 +90,7 @@ fn a_record_that_is_corrupt_on_every_disk_is_given_up() {
         (get(&cluster, behind, "before").as_deref(), get(&cluster, behind, "last")),
         (Some("v"), None)
     );
-    assert!(cluster.has_logged(leader, GOES_ON_WITHOUT) || cluster.has_logged(follower, GOES_ON_WITHOUT));
+    assert!(cluster.has_logged(leader, CONTINUES_WITHOUT) || cluster.has_logged(follower, CONTINUES_WITHOUT));
 }
 
 #[test]
@@ -132,29 +120,14 @@ fn a_torn_write_does_not_make_a_majority_wait() {
     assert!(!cluster.has_logged(follower, "corrupt"));
 }
 
-pub(crate) fn recover(cluster: &Cluster, node: usize, file: &Path, more: &[&str]) -> Output {
-    let mut command = cluster.binary_command();
-    command.arg("recover").args([&cluster.nodes[node].data, file]).args(more).output().expect("it runs")
-}
-
-pub(crate) fn printed(output: &Output) -> Json {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).expect("JSON")
+pub(crate) fn recover(cluster: &Cluster, node: usize, file: &Path, more: &[&str]) -> Outcome {
+    run(cluster, &[&["recover", path_text(&cluster.nodes[node].data), path_text(file)], more].concat())
 }
 
 /// A new cluster of one node, restored from `file`.
 pub(crate) fn restored(file: &Path) -> Cluster {
     let mut cluster = prepare_cluster(1, &[]);
-    printed(
-        &cluster
-            .binary_command()
-            .arg("restore")
-            .arg(file)
-            .arg("--json")
-            .args(cluster.flags(0))
-            .output()
-            .expect("it runs"),
-    );
+    run_restore(&cluster, 0, &[path_text(file), "--json"]).success().json();
     cluster.start_node(0);
     cluster
 }
@@ -177,10 +150,8 @@ fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
         let mut cluster = start_cluster(3, &["--log-engine", engine]);
         let (survivor, file) = (cluster.follower(), cluster.dir().join("backup"));
         set(&cluster, survivor, "in the snapshot", "1");
-        cluster.nodes[survivor].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
-        let running = recover(&cluster, survivor, &file, &[]);
-        assert_eq!(running.status.code(), Some(3));
-        assert!(String::from_utf8_lossy(&running.stderr).contains("stop the node first"));
+        snapshot_all(&cluster, survivor);
+        recover(&cluster, survivor, &file, &[]).expect_error(3, "stop the node first");
 
         let mut client = cluster.client(survivor);
         assert_eq!(client.integer(&["EVAL", "return redis.call('INCR', 'last')", "0"]), 1);
@@ -188,12 +159,12 @@ fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
         cluster.kill_all();
         let data = &cluster.nodes[survivor].data;
         let before = files(data);
-        assert_eq!(recover(&cluster, survivor, &data.join("snapshots/backup"), &[]).status.code(), Some(2));
-        let report = printed(&recover(&cluster, survivor, &file, &["--json"]));
+        assert_eq!(recover(&cluster, survivor, &data.join("snapshots/backup"), &[]).code, 2);
+        let report = recover(&cluster, survivor, &file, &["--json"]).success().json();
         assert!(before == files(data), "{engine}: the directory is only read");
         assert_eq!((&report["keys"], &report["index"]), (&json!(2), &report["last"]), "{report}");
         assert_eq!(fs::metadata(&file).expect("a backup").permissions().mode() & 0o777, 0o600);
-        assert_eq!(recover(&cluster, survivor, &file, &[]).status.code(), Some(2), "the file exists");
+        assert_eq!(recover(&cluster, survivor, &file, &[]).code, 2, "the file exists");
         assert_eq!(get(&restored(&file), 0, "last").as_deref(), Some("1"), "{engine}");
     }
 }
@@ -208,10 +179,11 @@ fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
     flip_bit(&cluster, 0, "second");
     let file = cluster.dir().join("backup");
     let failed = recover(&cluster, 0, &file, &[]);
-    let message = String::from_utf8_lossy(&failed.stderr);
-    assert!(failed.status.code() == Some(1) && !file.exists(), "{message}");
+    assert!(failed.code == 1 && !file.exists(), "{failed:?}");
     let report =
-        printed(&recover(&cluster, 0, &file, &["--json", "--before", &number_after(&message, "--before ")]));
+        recover(&cluster, 0, &file, &["--json", "--before", &number_after(&failed.err, "--before ")])
+            .success()
+            .json();
     assert_eq!((&report["keys"], &report["corrupt_end"]), (&json!(1), &json!(true)));
 }
 
@@ -219,11 +191,11 @@ fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
 fn a_write_that_the_memory_ceiling_rejected_is_not_recovered() {
     let mut cluster = start_cluster(1, &["--process-memory-max", "400mb"]);
     set(&cluster, 0, "before", "v");
-    cluster.nodes[0].request("POST", "/v1/snapshots", Some(json!({}))).expect("a snapshot");
+    snapshot_all(&cluster, 0);
     let reply = cluster.client(0).call(&["SETBIT", "rejected", "4000000000", "1"]).expect("a reply");
     assert!(matches!(reply, Value::Error(_)), "{reply:?}");
     cluster.kill(0);
-    let report = printed(&recover(&cluster, 0, &cluster.dir().join("backup"), &["--json"]));
+    let report = recover(&cluster, 0, &cluster.dir().join("backup"), &["--json"]).success().json();
     assert_eq!((&report["keys"], &report["index"]), (&json!(1), &report["last"]));
 }
 
@@ -232,52 +204,38 @@ fn number_after(text: &str, words: &str) -> String {
     rest.chars().take_while(char::is_ascii_digit).collect()
 }
 
-/// A node under a memory limit that it does not know of. An allocation of 512 MiB aborts it.
-struct Limited(Child);
-
-impl Limited {
-    fn start(cluster: &Cluster, log: &Path) -> Limited {
-        let (serve, log) = (cluster.command(0), File::options().create(true).append(true).open(log));
-        let mut shell = Command::new("sh");
-        shell.args(["-c", "ulimit -c 0; ulimit -d 500000; exec \"$@\"", "sh"]).env_clear();
-        shell
-            .arg(serve.get_program())
-            .args(serve.get_args())
-            .stdin(Stdio::null())
-            .stderr(log.expect("a log"));
-        Limited(shell.spawn().expect("it starts"))
-    }
-
-    fn dies(mut self) {
-        let status = until("the node dies", STARTUP_TIMEOUT, || self.0.try_wait().expect("our child"));
-        assert_eq!(status.code(), None, "it is ended by a signal");
-    }
+/// Starts a node under a memory limit that it does not know of. An allocation of 512 MiB aborts it.
+fn start_limited(cluster: &Cluster, log: &Path) -> Running {
+    let (serve, log) = (cluster.command(0), File::options().create(true).append(true).open(log));
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "ulimit -c 0; ulimit -d 500000; exec \"$@\"", "sh"]).env_clear();
+    shell.arg(serve.get_program()).args(serve.get_args());
+    Running::start(shell.stdin(Stdio::null()).stderr(log.expect("a log")))
 }
 
-impl Drop for Limited {
-    fn drop(&mut self) {
-        let _ended = self.0.kill().and_then(|()| self.0.wait());
-    }
+fn wait_aborted(mut node: Running) {
+    let status = wait_for("the node dies", || node.0.try_wait().expect("our child"));
+    assert_eq!(status.code(), None, "it is ended by a signal");
 }
 
 #[test]
 fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
     let cluster = prepare_cluster(1, &["--threads", "1", "--process-memory-max", "8gb"]);
     let log = cluster.dir().join("limited.log");
-    let node = Limited::start(&cluster, &log);
-    until("it serves", STARTUP_TIMEOUT, || cluster.nodes[0].get("/readyz").ok());
+    let node = start_limited(&cluster, &log);
+    wait_for("it serves", || cluster.nodes[0].get("/readyz").ok());
     set(&cluster, 0, "before", "v");
     assert!(cluster.client(0).call(&["SETBIT", "fatal", "4294967295", "1"]).is_err());
-    node.dies();
+    wait_aborted(node);
     for _ in 0..3 {
-        Limited::start(&cluster, &log).dies();
+        wait_aborted(start_limited(&cluster, &log));
     }
     let logged = fs::read_to_string(&log).expect("a log");
     let index = number_after(&logged, "crashed while applying entry ");
     assert!(logged.contains(&format!("FILE --before {index}`")), "{logged}");
 
     let file = cluster.dir().join("backup");
-    let report = printed(&recover(&cluster, 0, &file, &["--before", &index, "--json"]));
+    let report = recover(&cluster, 0, &file, &["--before", &index, "--json"]).success().json();
     assert_eq!(report["index"].as_u64().map(|last| (last + 1).to_string()), Some(index));
     let new = restored(&file);
     assert_eq!((get(&new, 0, "before").as_deref(), new.client(0).integer(&["DBSIZE"])), (Some("v"), 1));
@@ -336,12 +294,12 @@ fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
         client.integer(&["SETRANGE", &format!("key:{key}"), "1048575", "v"]);
     }
     set(&cluster, node, "applied", "v");
-    cluster.nodes[node].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
+    snapshot_all(&cluster, node);
     restart(&mut cluster, node);
     let (usual, last) = (cluster.peak_memory_bytes(node) >> 20, reported(&cluster, node, "last_log"));
     cluster.stop(node);
     (0..4).for_each(|_| set_mib(&mut client, "page"));
-    cluster.nodes[leader].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
+    snapshot_all(&cluster, leader);
     wait_until("the log is purged", || reported(&cluster, leader, "first_log") > last + 2);
     restart(&mut cluster, node);
     cluster.wait_logged(node, "receiving a snapshot");

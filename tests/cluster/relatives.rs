@@ -2,26 +2,16 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use quorate_testkit::{Cluster, wait_until};
+use quorate_testkit::{Cluster, Outcome, wait_until};
 use serde_json::{Value, json};
 
-use crate::archiver::{archive_dir, finding, metric, start_archiving, wait_archived};
-use crate::call_ok;
-
-/// Returns the exit status of a subcommand, and all that it printed.
-fn run(cluster: &Cluster, args: &[&str]) -> (i32, String) {
-    let output = cluster.binary_command().args(args).output().expect("it runs");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.code().expect("it exits"), text)
-}
+use crate::archiver::{archive_dir, finding, start_archiving, wait_archived};
+use crate::{call_ok, copy_dir, get, run, run_restore, sample};
 
 #[track_caller]
 fn succeed(cluster: &Cluster, args: &[&str]) -> String {
-    let (code, text) = run(cluster, args);
-    assert_eq!(code, 0, "{args:?}: {text}");
-    text
+    run(cluster, args).success().printed()
 }
 
 fn text(path: &Path) -> String {
@@ -29,19 +19,15 @@ fn text(path: &Path) -> String {
 }
 
 /// Replaces the data of the only node, and returns the output of the restore.
-fn restore(cluster: &mut Cluster, source: &str, flags: &[&str]) -> (i32, String) {
+fn restore(cluster: &mut Cluster, source: &str, flags: &[&str]) -> Outcome {
     cluster.kill_all();
     cluster.lose_disk(0);
-    let node = cluster.flags(0);
-    let args = ["restore", source].into_iter().chain(flags.iter().copied());
-    run(cluster, &args.chain(node.iter().map(String::as_str)).collect::<Vec<_>>())
+    run_restore(cluster, 0, &[&[source], flags].concat())
 }
 
-fn restore_and_start(cluster: &mut Cluster, source: &str, flags: &[&str]) -> String {
-    let (code, printed) = restore(cluster, source, flags);
-    assert_eq!(code, 0, "{printed}");
+fn restore_and_start(cluster: &mut Cluster, source: &str, flags: &[&str]) {
+    restore(cluster, source, flags).success();
     cluster.start_all();
-    printed
 }
 
 /// Writes, waits for the archive, and returns its status.
@@ -57,10 +43,6 @@ fn id(status: &Value) -> String {
     status["cluster"].as_str().expect("an id").to_owned()
 }
 
-fn get(cluster: &Cluster) -> String {
-    cluster.client(0).text(&["GET", "key"]).unwrap_or_default()
-}
-
 /// Returns the position of the last write of a value, as `quorate history` lists it.
 fn position(cluster: &Cluster, value: &str) -> String {
     let listed = succeed(cluster, &["history", "key", "--json", "--archive", &text(&archive_dir(cluster))]);
@@ -71,19 +53,16 @@ fn position(cluster: &Cluster, value: &str) -> String {
 
 /// Returns a cluster that has lost the value "lost" in a rollback, and the id under which the archive has it.
 fn rolled_back(new_writes_in_outage: usize) -> (Cluster, String) {
-    let copy = |from: &Path, to: &Path| {
-        assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("it runs").success());
-    };
     let mut cluster = start_archiving(1, &["--archive-snapshot-interval", "1s"]);
     let (data, image) = (cluster.nodes[0].data.clone(), cluster.dir().join("image"));
     write(&cluster, "old", 1);
     cluster.stop(0);
-    copy(&data, &image);
+    copy_dir(&data, &image);
     cluster.start_node(0);
     let lost = id(&write(&cluster, "lost", 30));
     cluster.kill(0);
     cluster.lose_disk(0);
-    copy(&image, &data);
+    copy_dir(&image, &data);
 
     let (archive, away) = (archive_dir(&cluster), cluster.dir().join("unmounted"));
     fs::rename(&archive, &away).expect("an outage");
@@ -104,9 +83,9 @@ fn the_writes_that_a_rollback_has_lost_stay_restorable_while_backups_continue() 
         status["archived"]["index"].as_u64() < status["rolled_back"][0]["last"]["index"].as_u64(),
         "{status}"
     );
-    assert_eq!((&status["gaps"], metric(&cluster, 0, "quorate_archive_ahead")), (&json!([]), Some(1.0)));
+    assert_eq!((&status["gaps"], sample(&cluster, 0, "quorate_archive_ahead")), (&json!([]), Some(1.0)));
     assert_eq!(
-        metric(&cluster, 0, "quorate_archive_failing"),
+        sample(&cluster, 0, "quorate_archive_failing"),
         Some(1.0),
         "the alert rules of 0.4.0 notice it"
     );
@@ -119,14 +98,14 @@ fn the_writes_that_a_rollback_has_lost_stay_restorable_while_backups_continue() 
     assert!(position(&cluster, "lost").ends_with(&lost));
     call_ok(&mut cluster.client(0), &["FLUSHALL"]);
     succeed(&cluster, &["undo", "--yes", "--archive", &archive, "--url", &url]);
-    assert_eq!(get(&cluster), "new");
+    assert_eq!(get(&cluster, 0, "key").as_deref(), Some("new"));
 
     cluster.kill(0);
     cluster.start_node(0);
     assert!(finding(&cluster, 0, "archive-ahead").to_string().contains(&format!("--cluster {lost}")));
-    assert_eq!(restore(&mut cluster, &archive, &[]).0, 2, "neither branch is the latest");
+    assert_eq!(restore(&mut cluster, &archive, &[]).code, 2, "neither branch is the latest");
     restore_and_start(&mut cluster, &archive, &["--cluster", &lost]);
-    assert_eq!(get(&cluster), "lost");
+    assert_eq!(get(&cluster, 0, "key").as_deref(), Some("lost"));
     assert_eq!(write(&cluster, "restored", 1)["rolled_back"], json!([]));
     succeed(&cluster, &["verify", &archive]);
 }
@@ -137,13 +116,13 @@ fn a_rollback_is_found_after_the_log_has_passed_the_archive_and_reported_until_t
     let archive = archive_dir(&cluster);
     let branch = id(&write(&cluster, "new", 1));
     fs::rename(archive.join(&lost), cluster.dir().join("moved")).expect("the operator decides");
-    wait_until("the finding ends", || metric(&cluster, 0, "quorate_archive_ahead") == Some(0.0));
+    wait_until("the finding ends", || sample(&cluster, 0, "quorate_archive_ahead") == Some(0.0));
 
     cluster.kill(0);
     cluster.start_node(0);
     assert_eq!(id(&write(&cluster, "newer", 1)), branch);
     restore_and_start(&mut cluster, &text(&archive), &[]);
-    assert_eq!(get(&cluster), "newer");
+    assert_eq!(get(&cluster, 0, "key").as_deref(), Some("newer"));
 }
 
 #[test]
@@ -159,17 +138,16 @@ fn every_cluster_that_has_a_moment_or_a_position_is_named() {
     let listed = position(&cluster, "mistake");
     let bare = listed.strip_suffix(&format!("@{parent}")).expect(&listed).to_owned();
     assert!(!position(&cluster, "child").contains('@') && !position(&cluster, "early").contains('@'));
-    let (code, printed) = restore(&mut cluster, &archive, &["--to", &format!("before:{bare}")]);
-    assert!(code == 0 && printed.contains(&format!("select it with --cluster {parent}")), "{printed}");
+    let ambiguous = restore(&mut cluster, &archive, &["--to", &format!("before:{bare}")]);
+    ambiguous.expect(0, &format!("select it with --cluster {parent}"));
     restore_and_start(&mut cluster, &archive, &["--to", &format!("before:{listed}")]);
-    assert_eq!(get(&cluster), "parent");
+    assert_eq!(get(&cluster, 0, "key").as_deref(), Some("parent"));
     write(&cluster, "sibling", 1);
 
     // The child is now outside the lineage.
     let time_ms = child["archived"]["time_ms"].as_u64().expect("a time");
     let moment = format!("@{}.{:03}", time_ms / 1000, time_ms % 1000);
-    let (code, printed) = restore(&mut cluster, &archive, &["--to", &moment]);
-    assert!(code == 1 && printed.contains(&format!("--cluster {}", id(&child))), "{printed}");
+    restore(&mut cluster, &archive, &["--to", &moment]).expect(1, &format!("--cluster {}", id(&child)));
     for args in [&["verify", &archive][..], &["history", "key", "--archive", &archive]] {
         assert!(succeed(&cluster, args).contains(&id(&child)), "{args:?}");
     }
@@ -189,5 +167,5 @@ fn a_recovered_cluster_succeeds_its_parent_in_the_archive() {
         assert!([parent, child].iter().all(|id| verified.contains(&format!("{id}: archived"))), "{verified}");
     }
     restore_and_start(&mut cluster, &archive, &[]);
-    assert_eq!(get(&cluster), "after");
+    assert_eq!(get(&cluster, 0, "key").as_deref(), Some("after"));
 }

@@ -3,39 +3,33 @@
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_archive::{Archive, Options};
-use quorate_testkit::{Cluster, wait_until};
+use quorate_testkit::{Cluster, Outcome, wait_until};
 use serde_json::{Value, json};
 
-use crate::archiver::{archive_dir, start_archiving, wait_archived};
-use crate::{call_line, call_ok, wait_until_blocked};
+use crate::archiver::{archive_dir, open_archive, start_archiving, wait_archived};
+use crate::{call_line, call_ok, path_text, wait_until_blocked};
 
 const PASSWORD: &str = "a-password-in-the-log";
 
-fn run(cluster: &Cluster, args: &[&str]) -> Output {
-    cluster.binary_command().env("TZ", "<+09>-9").args(args).output().expect("the binary runs")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+/// Runs the binary in a time zone other than UTC.
+fn run(cluster: &Cluster, args: &[&str]) -> Outcome {
+    Outcome::of(cluster.binary_command().env("TZ", "<+09>-9").args(args))
 }
 
 /// Returns the JSON lines of `quorate history`.
 fn history(cluster: &Cluster, args: &[&str]) -> Vec<Value> {
-    let output = run(cluster, &[&["history", "--json"], args].concat());
-    assert!(output.status.success(), "{}", text(&output.stderr));
-    text(&output.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    let output = run(cluster, &[&["history", "--json"], args].concat()).success();
+    output.out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
 /// Returns the report of `quorate verify`, after checking that the exit status agrees with it.
 fn verify(cluster: &Cluster, archive: &Path, more: &[&str]) -> Value {
-    let output = run(cluster, &[&["verify", "--json", archive.to_str().expect("text")], more].concat());
-    let report: Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", text(&output.stderr)));
-    assert_eq!(output.status.code(), Some(i32::from(report["problems"] != json!([]))), "{report}");
+    let output = run(cluster, &[&["verify", "--json", path_text(archive)], more].concat());
+    let report = output.json();
+    assert_eq!(output.code, i32::from(report["problems"] != json!([])), "{report}");
     report
 }
 
@@ -85,7 +79,7 @@ fn history_lists_every_kind_of_write_from_the_nodes_and_from_the_archive() {
     assert!(history(&cluster, &["key", "--url", &url, "--db", "1"]).is_empty());
 
     let output = run(&cluster, &["history", "key", "--url", &url, "--full", "--since", "2001-02-03 04:05"]);
-    let (listed, notes) = (text(&output.stdout), text(&output.stderr));
+    let (listed, notes) = (output.out, output.err);
     assert!(notes.contains("means 2001-02-03 04:05:00.000 +09:00, assuming"), "{notes}");
     assert!(listed.contains("(script: set key 2)") && listed.contains("(evicted)"), "{listed}");
     assert!(!listed.contains(PASSWORD) && !notes.contains(PASSWORD));
@@ -125,7 +119,7 @@ fn verify_counts_its_comparisons_resumes_and_names_defective_files() {
     assert!(whole["snapshots_compared"].as_u64() >= Some(3), "{whole}");
     assert_eq!(whole["snapshots_compared"], whole["snapshots"]);
 
-    let notes = text(&run(&cluster, &["verify", archive.to_str().expect("text")]).stderr);
+    let notes = run(&cluster, &["verify", path_text(&archive)]).err;
     let moment = notes.split('"').nth_back(1).expect("the last moment to resume from");
     let resumed = verify(&cluster, &archive, &["--since", moment]);
     assert_eq!((&resumed["problems"], &resumed["snapshots"]), (&json!([]), &json!(1)), "{resumed}");
@@ -157,10 +151,7 @@ fn verify_counts_its_comparisons_resumes_and_names_defective_files() {
 fn verify_detects_a_log_that_leads_to_another_state() {
     let cluster = archived_cluster();
     let dir = archive_dir(&cluster);
-    let archive =
-        Archive::open(&dir.display().to_string().parse().expect("a directory"), &Options::default());
-    let archive = archive.expect("it needs no credentials");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (archive, runtime) = open_archive(&cluster);
     // Replace a value and the digests, with valid checksums.
     runtime.block_on(async {
         let catalog = archive.catalog().await.expect("a listing");
@@ -187,10 +178,7 @@ fn verify_detects_a_log_that_leads_to_another_state() {
 fn verify_skips_the_files_that_retention_deletes_meanwhile() {
     let cluster = archived_cluster();
     let dir = archive_dir(&cluster);
-    let location = dir.display().to_string();
-    let archive =
-        Archive::open(&location.parse().expect("a directory"), &Options::default()).expect("no credentials");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (archive, runtime) = open_archive(&cluster);
     let id = runtime.block_on(archive.catalog()).expect("a listing").timelines()[0].cluster();
 
     // The cluster's record is read after the listing. As a pipe, it pauses the command there.
@@ -199,7 +187,7 @@ fn verify_skips_the_files_that_retention_deletes_meanwhile() {
     fs::remove_file(&record).expect("removed");
     assert!(Command::new("mkfifo").arg(&record).status().expect("it runs").success());
     let mut command = cluster.binary_command();
-    command.args(["verify", &location]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.args(["verify", path_text(&dir)]).stdout(Stdio::piped()).stderr(Stdio::piped());
     let verifying = command.spawn().expect("it runs");
     let mut pipe = fs::OpenOptions::new().write(true).open(&record).expect("the command reads it");
     fs::remove_file(&record).and_then(|()| fs::write(&record, &contents)).expect("a file again");
@@ -207,7 +195,6 @@ fn verify_skips_the_files_that_retention_deletes_meanwhile() {
     pipe.write_all(&contents).expect("written");
     drop(pipe);
 
-    let output = verifying.wait_with_output().expect("it ends");
-    let printed = text(&output.stdout) + &text(&output.stderr);
-    assert!(output.status.success() && printed.contains("which retention has just deleted"), "{printed}");
+    Outcome::from(verifying.wait_with_output().expect("it ends"))
+        .expect(0, "which retention has just deleted");
 }

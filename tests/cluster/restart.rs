@@ -1,14 +1,16 @@
 //! Restarts: in any order, after `kill -9`, with a lost or rolled-back disk, and never twice on one disk.
 
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until, wait_until};
-use serde_json::Value as Json;
+use quorate_testkit::{Cluster, Outcome, wait_until};
 
-use crate::load::{Load, Written, check_counter, check_written, increments, recorded_writes};
-use crate::{call_ok, count, start_cluster};
+use crate::load::{Load, Written, check_written, increments, recorded_writes};
+use crate::{
+    call_ok, copy_dir, count, members, other_nodes, start_cluster, start_nodes, wait_exit, wait_for,
+};
+
+const OTHER_PORTS: [&str; 6] =
+    ["--resp-bind", "127.0.0.1:0", "--admin-bind", "127.0.0.1:0", "--peer-bind", "127.0.0.1:0"];
 
 /// No operator is needed.
 #[test]
@@ -27,10 +29,7 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
             if round % 2 == 0 { cluster.stop(node) } else { cluster.kill(node) }
         }
         // Any two nodes are enough.
-        for node in order.iter().rev().take(2) {
-            cluster.spawn(*node);
-        }
-        cluster.wait_ready();
+        start_nodes(&mut cluster, &[order[2], order[1]]);
         check_written(&cluster, order[2], &written);
         cluster.start_node(order[0]);
         check_written(&cluster, order[0], &written);
@@ -44,11 +43,15 @@ fn a_node_that_loses_a_critical_task_exits_and_the_cluster_continues() {
     for task in ["leader", "client port", "openraft::core::raft_core::RaftCore"] {
         let leader = cluster.leader();
         call_ok(&mut cluster.client(leader), &["DEBUG", "PANIC", task]);
-        let status = until("it ends", STARTUP_TIMEOUT, || cluster.exit_status(leader));
-        assert_eq!(status.code(), Some(1), "{task}: {}", cluster.log_tail(leader as u32 + 1));
+        assert_eq!(
+            wait_exit(&mut cluster, leader),
+            Some(1),
+            "{task}: {}",
+            cluster.log_tail(leader as u32 + 1)
+        );
         cluster.wait_logged(leader, &format!("the task {task:?} was cancelled"));
         cluster.kill(leader);
-        for other in (0..3).filter(|i| *i != leader) {
+        for other in other_nodes(leader) {
             call_ok(&mut cluster.client(other), &["SET", "task", task]);
         }
         cluster.start_node(leader);
@@ -62,14 +65,14 @@ fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
     let node = cluster.follower();
     let image = cluster.dir().join("image");
     cluster.stop(node);
-    copy(&cluster.nodes[node].data, &image);
+    copy_dir(&cluster.nodes[node].data, &image);
     cluster.start_node(node);
     for n in 1..=30 {
         assert_eq!(cluster.client(node).integer(&["INCR", "n"]), n);
     }
     cluster.kill(node);
     cluster.lose_disk(node);
-    copy(&image, &cluster.nodes[node].data);
+    copy_dir(&image, &cluster.nodes[node].data);
     cluster.start_node(node);
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 31);
     cluster.wait_logged(node, "the data directory is an older copy");
@@ -82,18 +85,18 @@ fn a_rolled_back_node_that_met_no_peer_at_startup_exits_and_recovers_at_its_next
     let node = cluster.follower();
     let image = cluster.dir().join("image");
     cluster.stop(node);
-    copy(&cluster.nodes[node].data, &image);
+    copy_dir(&cluster.nodes[node].data, &image);
     for n in 1..=2 {
         cluster.start_node(node);
         assert_eq!(cluster.client(node).integer(&["INCR", "n"]), n);
         cluster.stop(node);
     }
-    let others: Vec<_> = (0..3).filter(|i| *i != node).collect();
+    let others = other_nodes(node);
     // After this write, both have all entries.
     others.iter().for_each(|other| call_ok(&mut cluster.client(*other), &["SET", "k", "v"]));
     cluster.kill_all();
     cluster.lose_disk(node);
-    copy(&image, &cluster.nodes[node].data);
+    copy_dir(&image, &cluster.nodes[node].data);
     cluster.add_args(node, &["--hold-max", "3s"]);
     cluster.spawn(node);
     cluster.wait_logged(node, "no contact with a leader since startup");
@@ -102,9 +105,7 @@ fn a_rolled_back_node_that_met_no_peer_at_startup_exits_and_recovers_at_its_next
     cluster.wait_logged(node, "the log holds writes from a later start of this node");
     cluster.kill(node);
     cluster.start_node(node);
-    let count = until("the node writes", STARTUP_TIMEOUT, || {
-        cluster.client(node).call(&["INCR", "n"]).ok()?.as_integer()
-    });
+    let count = wait_for("the node writes", || cluster.client(node).call(&["INCR", "n"]).ok()?.as_integer());
     assert_eq!(count, 3);
 }
 
@@ -115,7 +116,7 @@ fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
     let (node, leader) = (cluster.follower(), cluster.leader());
     let (data, image) = (cluster.nodes[node].data.clone(), cluster.dir().join("image"));
     cluster.kill(node);
-    copy(&data.join("log"), &image);
+    copy_dir(&data.join("log"), &image);
     cluster.start_node(node);
     for n in 1..=30 {
         assert_eq!(cluster.client(leader).integer(&["INCR", "n"]), n);
@@ -126,7 +127,7 @@ fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
     for lost in ["log", "ledger"] {
         std::fs::remove_dir_all(data.join(lost)).expect("it is there");
     }
-    copy(&image, &data.join("log"));
+    copy_dir(&image, &data.join("log"));
     cluster.start_node(node);
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 32);
     cluster.wait_logged(node, "the end of the log is lost");
@@ -164,27 +165,16 @@ fn a_copy_of_a_running_node_ends_and_says_why() {
     let mut cluster = start_cluster(3, &[]);
     let copied = cluster.dir().join("copy");
     cluster.stop(0);
-    copy(&cluster.nodes[0].data, &copied);
+    copy_dir(&cluster.nodes[0].data, &copied);
     cluster.start_node(0);
     for _ in 0..2 {
-        let mut clone = cluster.command(0);
-        for port in ["--resp-bind", "--admin-bind", "--peer-bind"] {
-            clone.args([port, "127.0.0.1:0"]);
-        }
-        let ended = clone.arg("--data-dir").arg(&copied).output().expect("it starts");
-        let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
-        assert_eq!(ended.status.code(), Some(1), "{stderr}");
-        assert!(stderr.contains("another process is running as this node"), "{stderr}");
+        let clone = Outcome::of(cluster.command(0).args(OTHER_PORTS).arg("--data-dir").arg(&copied));
+        clone.expect_error(1, "another process is running as this node");
         for node in 0..3 {
             assert!(cluster.client(node).integer(&["INCR", "n"]) > 0);
         }
     }
     cluster.wait_logged(0, "runs with a copy of this node's data directory");
-}
-
-fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
-    assert!(copied.is_ok_and(|status| status.success()), "a folder of the test can be copied");
 }
 
 /// All nodes start at once, and one has lost its disk. If it is the node that would form a new cluster, it must not
@@ -203,7 +193,7 @@ fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote()
         assert_eq!(cluster.client(lost).text(&["GET", "key"]).as_deref(), Some("value"));
         assert_eq!(cluster.nodes[lost].get("/v1/cluster").expect("a status")["cluster"], id);
         // Wait until it has replaced its old membership, before another disk is lost.
-        until("three voters", STARTUP_TIMEOUT, || {
+        wait_for("three voters", || {
             let status = cluster.nodes[1].get("/v1/cluster").ok()?;
             let nodes = status["nodes"].as_object()?;
             (nodes.len() == 3 && nodes.values().all(|node| node["voter"] == true)).then_some(())
@@ -218,7 +208,7 @@ fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote()
 fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     let mut cluster = start_cluster(3, &[]);
     let lost = cluster.follower();
-    let others: Vec<_> = (0..3).filter(|i| *i != lost).collect();
+    let others = other_nodes(lost);
     let old = id_of(&cluster, others[0], lost).expect("it is a member");
     let load = Load::start(increments(&cluster, &others, "counter"));
     load.wait(50);
@@ -226,7 +216,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     cluster.lose_disk(lost);
     load.wait_more(50);
     cluster.spawn(lost);
-    let new = until("the node is a voter under a new id", STARTUP_TIMEOUT, || {
+    let new = wait_for("the node is a voter under a new id", || {
         let status = cluster.nodes[others[0]].get("/v1/cluster").ok()?;
         let mut of_number = members(&status).filter(|node| node["number"] == cluster.nodes[lost].number);
         let node = of_number.next()?;
@@ -236,9 +226,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     assert_ne!(new, old);
     cluster.wait_ready();
     load.wait_more(50);
-    let tally = load.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2], "counter", &tally);
+    load.stop_and_check(&cluster, &[0, 1, 2], "counter");
 
     // Its vote counts: with another node dead, it is needed for the majority.
     cluster.kill(cluster.leader());
@@ -246,21 +234,15 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     cluster.leader_among(&left);
     let more = Load::start(increments(&cluster, &left, "second"));
     more.wait(20);
-    let tally = more.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &left, "second", &tally);
+    more.stop_and_check(&cluster, &left, "second");
 }
 
 #[test]
 fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop_blocks_no_start() {
     let mut cluster = start_cluster(1, &[]);
-    let mut second = cluster.command(0);
-    // Use other ports, so that only the directory lock can stop it.
-    second.args(["--resp-bind", "127.0.0.1:0", "--admin-bind", "127.0.0.1:0", "--peer-bind", "127.0.0.1:0"]);
-    let second = second.stdin(std::process::Stdio::null()).output().expect("the program starts");
-    assert!(!second.status.success(), "two processes share a data directory");
-    let stderr = String::from_utf8_lossy(&second.stderr);
-    assert!(stderr.contains("in use by process"), "no clear message: {stderr}");
+    // With other ports, only the directory lock can stop it.
+    let second = Outcome::of(cluster.command(0).args(OTHER_PORTS));
+    assert!(second.code != 0 && second.err.contains("in use by process"), "{second:?}");
     assert_eq!(cluster.client(0).integer(&["INCR", "counter"]), 1, "the first is not disturbed");
 
     for expected in 2..=count(4, 20) {
@@ -279,10 +261,6 @@ fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop
     cluster.wait_ready();
     let counter = cluster.client(0).text(&["GET", "counter"]);
     assert_eq!(counter, Some(count(4, 20).to_string()));
-}
-
-fn members(status: &Json) -> impl Iterator<Item = &Json> {
-    status["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values())
 }
 
 /// Returns the id of `node`, as `reporter` knows it.

@@ -2,14 +2,12 @@
 //! no mistake may give an empty cluster.
 
 use std::path::{Path, PathBuf};
-use std::process::Output;
 use std::time::Instant;
 
-use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
-use serde_json::Value as Json;
+use quorate_testkit::{Cluster, Outcome, STARTUP_TIMEOUT};
 use tempfile::TempDir;
 
-use crate::{QUORATE, calm, start_cluster};
+use crate::{finding_in, get, prepare_cluster, reported, run_at, run_restore, set, start_cluster, wait_for};
 
 /// An archive and a backup file of a cluster that no longer exists.
 struct Past {
@@ -25,18 +23,15 @@ impl Past {
         let mut past = Past { dir, cluster: String::new(), first: 0 };
         let mut old = prepare_cluster(1, &["--archive", &past.archive(), "--archive-interval", "20ms"]);
         old.start_all();
-        set(&old, "first");
+        set(&old, 0, "key", "first");
         past.first = committed(&old);
         past.cluster = cluster_id(&old);
-        let url = format!("http://{}", old.nodes[0].admin);
-        succeeded(
-            &old.binary_command().args(["backup", &past.file(), "--url", &url]).output().expect("it runs"),
-        );
+        run_at(&old, 0, &["backup", &past.file()]).success();
         wait_archived(&old);
         // The entry that holds the flush should hold earlier requests too.
         let mut client = old.client(0);
         client.send(&[&["SET", "key", "second"], &["FLUSHALL"], &["SET", "key", "last"]]).expect("sent");
-        until("the pipeline has run", STARTUP_TIMEOUT, || (get(&old, 0)? == "last").then_some(()));
+        wait_for("the pipeline has run", || (get(&old, 0, "key")? == "last").then_some(()));
         wait_archived(&old);
         old.kill_all();
         past
@@ -55,32 +50,20 @@ impl Past {
     }
 }
 
-/// Like the shared function of this name, for flags that hold paths.
-fn prepare_cluster(nodes: u32, flags: &[&str]) -> Cluster {
-    let mut all: Vec<&str> = calm(&[]);
-    all.extend(flags);
-    Cluster::prepare(QUORATE, nodes, &all)
-}
-
-fn set(cluster: &Cluster, value: &str) {
-    assert_eq!(cluster.client(0).text(&["SET", "key", value]).as_deref(), Some("OK"));
-}
-
-fn get(cluster: &Cluster, i: usize) -> Option<String> {
-    cluster.client(i).text(&["GET", "key"])
+fn prepare_self_restoring(nodes: u32, archive: &str) -> Cluster {
+    prepare_cluster(nodes, &["--archive", archive, "--archive-interval", "20ms", "--restore-from", archive])
 }
 
 fn check_all(cluster: &Cluster, value: &str) {
     cluster.wait_ready();
     for i in 0..cluster.nodes.len() {
-        assert_eq!(get(cluster, i).as_deref(), Some(value), "node {}", i + 1);
+        assert_eq!(get(cluster, i, "key").as_deref(), Some(value), "node {}", i + 1);
         assert!(!cluster.nodes[i].data.join("restore").exists(), "node {}", i + 1);
     }
 }
 
 fn committed(cluster: &Cluster) -> u64 {
-    let status = cluster.nodes[cluster.leader()].get("/v1/node").expect("a report");
-    status["applied"].as_u64().expect("an index")
+    reported(cluster, cluster.leader(), "applied")
 }
 
 fn cluster_id(cluster: &Cluster) -> String {
@@ -91,26 +74,14 @@ fn wait_archived(cluster: &Cluster) {
     // The report may lag behind a reply, but not behind the reply to a later write.
     cluster.client(0).integer(&["INCR", "archived"]);
     let index = committed(cluster);
-    until("the archive has caught up", STARTUP_TIMEOUT, || {
+    wait_for("the archive has caught up", || {
         let status = cluster.nodes[0].get("/v1/archive").ok()?;
         (status["restorable"].as_array()?.last()?["last"]["index"].as_u64()? >= index).then_some(())
     });
 }
 
-fn restore(cluster: &Cluster, i: usize, arguments: &[&str]) -> Output {
-    let mut command = cluster.binary_command();
-    command.args(["restore", "--json"]).args(arguments).args(cluster.flags(i));
-    command.output().expect("it runs")
-}
-
-fn succeeded(output: &Output) -> Json {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).unwrap_or_default()
-}
-
-fn failed(output: &Output, code: i32, text: &str) {
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && stderr.contains(text), "{}: {stderr}", output.status);
+fn restore(cluster: &Cluster, i: usize, arguments: &[&str]) -> Outcome {
+    run_restore(cluster, i, &[&["--json"], arguments].concat())
 }
 
 fn spawn_all(cluster: &mut Cluster) {
@@ -136,16 +107,16 @@ fn every_node_restores_an_archive_with_the_same_command() {
     let past = Past::new();
     let archive = past.archive();
     let mut new = prepare_cluster(3, &[]);
-    let reports = [0, 1, 2].map(|i| succeeded(&restore(&new, i, &[&archive, "--to", "before-flush"])));
+    let reports = [0, 1, 2].map(|i| restore(&new, i, &[&archive, "--to", "before-flush"]).success().json());
     assert!(reports.iter().all(|report| report["fingerprint"] == reports[0]["fingerprint"]), "{reports:?}");
     assert_eq!(reports[0]["parent"].as_str(), Some(&past.cluster[..]));
     new.start_all();
     check_all(&new, "second");
     assert_ne!(cluster_id(&new), past.cluster);
 
-    set(&new, "new");
+    set(&new, 0, "key", "new");
     new.kill_all();
-    failed(&restore(&new, 0, &[&archive]), 3, "is not empty");
+    restore(&new, 0, &[&archive]).expect_error(3, "is not empty");
     new.start_all();
     check_all(&new, "new");
 }
@@ -155,18 +126,18 @@ fn nodes_that_were_restored_differently_wait_for_the_operator() {
     let past = Past::new();
     let (archive, first) = (past.archive(), format!("entry:{}", past.first));
     let mut new = prepare_cluster(3, &[]);
-    succeeded(&restore(&new, 1, &[&archive, "--to", &first]));
+    restore(&new, 1, &[&archive, "--to", &first]).success();
     spawn_all(&mut new);
     new.wait_logged(0, "the lowest-numbered node has restored nothing");
-    failed(&restore(&new, 0, &[&archive]), 3, "in use");
+    restore(&new, 0, &[&archive]).expect_error(3, "in use");
 
     new.kill(0);
-    succeeded(&restore(&new, 0, &[&archive]));
+    restore(&new, 0, &[&archive]).success();
     new.spawn(0);
     new.wait_logged(0, "but the lowest-numbered node was restored to");
 
     new.kill(0);
-    succeeded(&restore(&new, 0, &[&archive, "--to", &first]));
+    restore(&new, 0, &[&archive, "--to", &first]).success();
     new.spawn(0);
     check_all(&new, "first");
 }
@@ -175,10 +146,10 @@ fn nodes_that_were_restored_differently_wait_for_the_operator() {
 fn a_staged_backup_file_forms_a_cluster_but_joins_no_other() {
     let past = Past::new();
     let mut cluster = start_cluster(3, &[]);
-    set(&cluster, "other");
+    set(&cluster, 0, "key", "other");
     cluster.kill(0);
     cluster.lose_disk(0);
-    succeeded(&restore(&cluster, 0, &[&past.file(), "--stage"]));
+    restore(&cluster, 0, &[&past.file(), "--stage"]).success();
     cluster.spawn(0);
     cluster.wait_logged(0, "belongs to a cluster with other data");
 
@@ -201,7 +172,7 @@ fn a_failed_restore_blocks_the_start_and_resumes_from_its_checkpoint() {
 
     let mut new = prepare_cluster(1, &[]);
     let name = last.file_name().expect("a name").to_string_lossy();
-    failed(&restore(&new, 0, &[&archive]), 1, &name);
+    restore(&new, 0, &[&archive]).expect_error(1, &name);
     new.spawn(0);
     new.wait_logged(0, "the data directory holds an unfinished restore");
     new.kill(0);
@@ -211,7 +182,7 @@ fn a_failed_restore_blocks_the_start_and_resumes_from_its_checkpoint() {
     let first = std::fs::read(&segments[0]).expect("the segment");
     std::fs::write(&segments[0], vec![0; first.len()]).expect("overwritten");
     let resumed = restore(&new, 0, &[&archive]);
-    assert_eq!(succeeded(&resumed)["resumed"], true);
+    assert_eq!(resumed.success().json()["resumed"], true);
     new.start_all();
     check_all(&new, "last");
 }
@@ -220,10 +191,7 @@ fn a_failed_restore_blocks_the_start_and_resumes_from_its_checkpoint() {
 fn a_cluster_restores_itself_only_after_it_has_lost_all_disks() {
     let dir = TempDir::with_prefix("quorate-restore").expect("a directory");
     let archive = dir.path().join("archive").display().to_string();
-    let mut cluster = prepare_cluster(
-        3,
-        &["--archive", &archive, "--archive-interval", "20ms", "--restore-from", &archive],
-    );
+    let mut cluster = prepare_self_restoring(3, &archive);
     // A missing directory may be a missing mount, so it does not count as an empty archive.
     spawn_all(&mut cluster);
     cluster.wait_logged(0, "cannot restore from restore-from");
@@ -231,7 +199,7 @@ fn a_cluster_restores_itself_only_after_it_has_lost_all_disks() {
     std::fs::create_dir(&archive).expect("an empty archive");
     cluster.wait_ready();
 
-    set(&cluster, "one");
+    set(&cluster, 0, "key", "one");
     wait_archived(&cluster);
     let first = cluster_id(&cluster);
     lose_all_disks(&mut cluster);
@@ -240,7 +208,7 @@ fn a_cluster_restores_itself_only_after_it_has_lost_all_disks() {
     let second = cluster_id(&cluster);
     assert_ne!(second, first);
 
-    set(&cluster, "two");
+    set(&cluster, 0, "key", "two");
     cluster.kill(0);
     cluster.lose_disk(0);
     cluster.start_node(0);
@@ -311,19 +279,17 @@ fn the_printed_flags_restore_the_same_state_although_a_child_has_that_entry() {
     let past = Past::new();
     let (archive, first) = (past.archive(), format!("entry:{}", past.first));
     let mut child = prepare_cluster(1, &["--archive", &archive, "--archive-interval", "20ms"]);
-    succeeded(&restore(&child, 0, &[&archive, "--to", &first]));
+    restore(&child, 0, &[&archive, "--to", &first]).success();
     child.start_all();
-    (0..30).for_each(|_| set(&child, "discarded"));
+    (0..30).for_each(|_| set(&child, 0, "key", "discarded"));
     wait_archived(&child);
     child.kill_all();
 
     let mut new = prepare_cluster(1, &[]);
-    let mut command = new.binary_command();
-    command.args(["restore", &archive, "--to", "before-flush"]).args(new.flags(0));
-    let printed = String::from_utf8(command.output().expect("it runs").stdout).expect("text");
+    let printed = run_restore(&new, 0, &[&archive, "--to", "before-flush"]).out;
     let (_, flags) = printed.split_once("on another node, use ").expect(&printed);
     let arguments: Vec<_> = std::iter::once(&archive[..]).chain(flags.split_whitespace()).collect();
-    assert_eq!(succeeded(&restore(&new, 0, &arguments))["parent"].as_str(), Some(&past.cluster[..]));
+    assert_eq!(restore(&new, 0, &arguments).success().json()["parent"].as_str(), Some(&past.cluster[..]));
     new.start_all();
     check_all(&new, "second");
 }
@@ -332,27 +298,24 @@ fn the_printed_flags_restore_the_same_state_although_a_child_has_that_entry() {
 fn a_cluster_warns_while_it_would_not_restore_itself() {
     let past = Past::new();
     let archive = past.archive();
-    let mut new = prepare_cluster(
-        1,
-        &["--archive", &archive, "--archive-interval", "20ms", "--restore-from", &archive],
-    );
+    let mut new = prepare_self_restoring(1, &archive);
     let problem = |cluster: &Cluster| {
         let report = cluster.nodes[0].get("/v1/doctor").expect("a report");
-        let mut findings = report["findings"].as_array().expect("a list").iter();
-        findings.find(|finding| finding["id"] == "archive-restore-blocked").map(Json::to_string)
+        assert!(report["findings"].is_array(), "{report}");
+        finding_in(&report, "archive-restore-blocked").map(|finding| finding.to_string())
     };
     // A backup file names no parent, so the two clusters are unrelated.
-    succeeded(&restore(&new, 0, &[&past.file(), "--stage"]));
+    restore(&new, 0, &[&past.file(), "--stage"]).success();
     new.start_all();
-    let warning = until("the doctor warns", STARTUP_TIMEOUT, || problem(&new));
+    let warning = wait_for("the doctor warns", || problem(&new));
     assert!(warning.contains(&past.cluster), "{warning}");
 
     std::fs::rename(Path::new(&archive).join(&past.cluster), past.path("moved")).expect("moved away");
-    until("the warning ends", STARTUP_TIMEOUT, || problem(&new).is_none().then_some(()));
+    wait_for("the warning ends", || problem(&new).is_none().then_some(()));
 
     new.kill_all();
     new.add_args(0, &["--restore-to", "before-flush"]);
     new.start_all();
-    let warning = until("the doctor warns", STARTUP_TIMEOUT, || problem(&new));
+    let warning = wait_for("the doctor warns", || problem(&new));
     assert!(warning.contains("restore-to is still set"), "{warning}");
 }

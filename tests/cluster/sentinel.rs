@@ -3,16 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, until, wait_until};
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 
-use crate::{call_ok, start_cluster};
+use crate::{call, call_ok, start_cluster, wait_for};
 
 /// Returns the Sentinel addresses that the nodes advertise. The system chose their ports.
 fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
-    until("all nodes have told where their Sentinel ports are", Duration::from_secs(60), || {
+    wait_for("all nodes advertise their Sentinel ports", || {
         let status = cluster.nodes[0].get("/v1/cluster").ok()?;
         let nodes = status["nodes"].as_object()?;
         let address = |number: usize| -> Option<SocketAddr> {
@@ -24,24 +23,21 @@ fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
 }
 
 fn master(client: &mut Client) -> Option<SocketAddr> {
-    match client.call(&["SENTINEL", "get-master-addr-by-name", "myprimary"]) {
-        Ok(Value::Array(parts)) => {
-            let [Value::Bulk(host), Value::Bulk(port)] = parts.as_slice() else { return None };
-            format!("{}:{}", String::from_utf8_lossy(host), String::from_utf8_lossy(port)).parse().ok()
-        }
-        _ => None,
-    }
+    let reply = client.call(&["SENTINEL", "get-master-addr-by-name", "myprimary"]).ok()?;
+    let [host, port] = reply.as_array()? else { return None };
+    format!("{}:{}", host.as_str()?, port.as_str()?).parse().ok()
 }
 
 /// Returns the role that a node reports.
 fn role(cluster: &Cluster, i: usize) -> String {
-    match cluster.client(i).call(&["ROLE"]) {
-        Ok(Value::Array(parts)) => match parts.first() {
-            Some(Value::Bulk(role)) => String::from_utf8_lossy(role).into_owned(),
-            other => panic!("a role: {other:?}"),
-        },
-        other => panic!("a role: {other:?}"),
-    }
+    let reply = call(&mut cluster.client(i), &["ROLE"]);
+    reply.as_array().and_then(|parts| parts.first()?.as_str()).expect("a role").to_owned()
+}
+
+/// Returns the payload of a subscriber's next message.
+fn next_message(subscriber: &mut Client) -> String {
+    let message = subscriber.receive().expect("a message");
+    message.as_array().and_then(|parts| parts.get(2)?.as_str()).expect("a payload").to_owned()
 }
 
 #[test]
@@ -62,9 +58,7 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
 
     cluster.kill(leader);
     let successor = loop {
-        let Ok(Value::Array(message)) = subscriber.receive() else { panic!("a message") };
-        let Some(Value::Bulk(text)) = message.get(2) else { panic!("its text: {message:?}") };
-        let text = String::from_utf8_lossy(text).into_owned();
+        let text = next_message(&mut subscriber);
         let words: Vec<_> = text.split(' ').collect();
         if words[0] == "myprimary" {
             assert_eq!(format!("{}:{}", words[1], words[2]), cluster.nodes[leader].resp.to_string());
@@ -93,10 +87,7 @@ fn every_node_is_the_master_of_its_own_clients_and_hands_them_on_when_it_is_stop
     let mut subscriber = Client::connect(sentinels[1]).expect("a Sentinel port");
     subscriber.call(&["SUBSCRIBE", "+switch-master"]).expect("it subscribes");
     cluster.stop(1);
-    let Ok(Value::Array(message)) = subscriber.receive() else { panic!("a message before the end") };
-    let Some(Value::Bulk(text)) = message.get(2) else { panic!("its text: {message:?}") };
-    let own = cluster.nodes[1].resp;
-    let text = String::from_utf8_lossy(text).into_owned();
+    let (text, own) = (next_message(&mut subscriber), cluster.nodes[1].resp);
     assert!(text.contains(&format!("{} {}", own.ip(), own.port())), "{text}");
     assert!(!text.ends_with(&format!("{} {}", own.ip(), own.port())), "{text}");
 }
@@ -122,7 +113,7 @@ fn redis_rs_finds_master_and_replicas_through_sentinels_and_the_master_after_tha
     assert_eq!(connection.get::<_, i64>("key").expect("a replica reads"), 7);
 
     cluster.kill(leader);
-    let (at, mut connection) = until("a connection to the next master", Duration::from_secs(60), || {
+    let (at, mut connection) = wait_for("a connection to the next master", || {
         // Clients are sent to the old master until it is known to be down.
         found(&mut masters).filter(|(at, _)| *at != cluster.nodes[leader].resp.to_string())
     });
@@ -147,18 +138,11 @@ fn clients_are_sent_to_the_port_that_a_node_has_since_its_last_start() {
 
 /// Returns the flags of the replica at `address`.
 fn flags(sentinel: &mut Client, address: &str) -> Option<String> {
-    let Ok(Value::Array(replicas)) = sentinel.call(&["SENTINEL", "REPLICAS", "mymaster"]) else {
-        return None;
-    };
-    replicas.iter().find_map(|replica| {
-        let Value::Array(fields) = replica else { return None };
-        let text = |value: &Value| match value {
-            Value::Bulk(text) => String::from_utf8_lossy(text).into_owned(),
-            _ => String::new(),
-        };
-        let texts: Vec<String> = fields.iter().map(text).collect();
-        let field = |name: &str| texts.chunks(2).find(|pair| pair[0] == name).map(|pair| pair[1].clone());
-        field("flags").filter(|_| field("name").as_deref() == Some(address))
+    let replicas = sentinel.call(&["SENTINEL", "REPLICAS", "mymaster"]).ok()?;
+    replicas.as_array()?.iter().find_map(|replica| {
+        let field =
+            |name| replica.as_array()?.chunks(2).find(|pair| pair[0].as_str() == Some(name))?[1].as_str();
+        field("flags").filter(|_| field("name") == Some(address)).map(str::to_owned)
     })
 }
 
@@ -169,7 +153,7 @@ fn a_draining_node_is_reported_as_a_down_replica() {
     let address = cluster.nodes[follower].resp.to_string();
     let mut sentinel = Client::connect(sentinels(&cluster)[leader]).expect("a Sentinel port");
     let mut becomes = |expected: &str| {
-        until(expected, STARTUP_TIMEOUT, || (flags(&mut sentinel, &address)? == expected).then_some(()));
+        wait_for(expected, || (flags(&mut sentinel, &address)? == expected).then_some(()));
     };
     becomes("slave");
     let status = cluster.nodes[leader].get("/v1/cluster").expect("a status");

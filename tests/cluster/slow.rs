@@ -2,16 +2,16 @@
 
 mod relay;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_resp::Value;
 use quorate_testkit::{Cluster, wait_until};
 
 use self::relay::Network;
-use crate::metrics::sample;
-use crate::{QUORATE, calm};
+use crate::{QUORATE, calm, other_nodes, sample};
 
-fn start(flags: &[&str]) -> (Cluster, Network) {
+fn start(flags: &[&str]) -> (Cluster, Arc<Network>) {
     let mut cluster = Cluster::prepare(QUORATE, 3, flags);
     let network = Network::between(&mut cluster);
     cluster.start_all();
@@ -84,7 +84,7 @@ fn lose_large_packets(through_leader: bool) -> (Cluster, usize) {
     } else {
         assert_eq!(client.integer(&["APPEND", "k", &large]), 4000);
     }
-    let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
+    let others = other_nodes(leader);
     cluster.leader_among(&others);
     assert_eq!(client.integer(&["APPEND", "other", &large]), 4000);
     (cluster, leader)

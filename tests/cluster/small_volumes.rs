@@ -6,8 +6,8 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
 use crate::disk::SmallDisks;
-use crate::load::{Load, Reconnecting, Worker, ok};
-use crate::{calm, count};
+use crate::load::{Load, Reconnecting, Worker};
+use crate::{count, error_text, ok, other_nodes, run, wait_for, wait_writable};
 
 const PAGE_BYTES: u64 = 250_000;
 
@@ -16,9 +16,9 @@ fn volume_bytes() -> u64 {
 }
 
 /// A cluster with this log engine on small volumes, which must outlive it. `None` without the right to mount.
-fn start(engine: &'static str) -> Option<(SmallDisks, Cluster)> {
+fn start(engine: &str) -> Option<(SmallDisks, Cluster)> {
     let disks = SmallDisks::mount(3, volume_bytes())?;
-    let cluster = disks.cluster(&calm(&["--log-engine", engine]));
+    let cluster = disks.cluster(&["--log-engine", engine]);
     Some((disks, cluster))
 }
 
@@ -34,19 +34,13 @@ fn overwrite(cluster: &Cluster, nodes: &[usize], times: u64) {
     load.stop().assert_no_errors();
 }
 
-fn wait_writable(cluster: &Cluster, node: usize) {
-    wait_until(&format!("node {node} accepts writes"), || {
-        cluster.client(node).call(&["SET", "writable", "1"]).is_ok_and(|reply| reply == ok())
-    });
-}
-
 #[test]
 fn writes_of_many_times_the_volume_succeed_with_all_nodes_and_with_a_follower_down() {
     let Some((_disks, mut cluster)) = start("wal") else { return };
     overwrite(&cluster, &[0, 1, 2], count(3, 20));
     let down = cluster.follower();
     cluster.kill(down);
-    let others: Vec<_> = (0..3).filter(|node| *node != down).collect();
+    let others = other_nodes(down);
     overwrite(&cluster, &others, count(3, 20));
     cluster.start_node(down);
     wait_writable(&cluster, down);
@@ -77,19 +71,16 @@ fn volumes_that_others_have_filled_reject_writes_and_still_elect_a_leader_that_s
     let page = "x".repeat(PAGE_BYTES as usize);
     let leader = cluster.leader();
     let mut pages = 0;
-    let refusal = until("a rejected write", STARTUP_TIMEOUT, || {
+    let rejection = wait_for("a rejected write", || {
         (0..3).for_each(|node| disks.fill(node));
         pages += 1;
-        match cluster.client(leader).call(&["SET", &format!("page:{pages}"), &page]) {
-            Ok(Value::Error(text)) => Some(text),
-            _ => None,
-        }
+        error_text(&cluster.client(leader).call(&["SET", &format!("page:{pages}"), &page]).ok()?)
     });
-    assert!(refusal.starts_with(b"MISCONF "), "{refusal:?}");
+    assert!(rejection.starts_with("MISCONF "), "{rejection:?}");
 
     let leader = cluster.leader();
     cluster.kill(leader);
-    let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
+    let others = other_nodes(leader);
     for node in &others {
         wait_until(&format!("node {node} serves reads"), || {
             let reply = cluster.client(*node).call(&["GET", "kept"]);
@@ -138,11 +129,9 @@ fn outgrow(cluster: &Cluster, mut pages: u64) -> u64 {
 }
 
 /// Runs the binary, and returns its last line of JSON.
-fn run(cluster: &Cluster, args: &[&str]) -> serde_json::Value {
-    let output = cluster.binary_command().args(args).arg("--json").output().expect("the binary runs");
-    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_str(String::from_utf8_lossy(&output.stdout).lines().last().expect("a line"))
-        .expect("JSON")
+fn run_json(cluster: &Cluster, args: &[&str]) -> serde_json::Value {
+    let out = run(cluster, &[args, &["--json"]].concat()).success().out;
+    serde_json::from_str(out.lines().last().expect("a line")).expect("JSON")
 }
 
 /// Restarts all nodes, which do not become ready on full disks.
@@ -157,7 +146,7 @@ fn restart_full(cluster: &mut Cluster) {
     }
 }
 
-fn deleting_data_ends_a_full_disk(engine: &'static str) {
+fn deleting_data_ends_a_full_disk(engine: &str) {
     let Some((_disks, cluster)) = start(engine) else { return };
     assert_eq!(cluster.client(0).integer(&["RPUSH", "list", "a", "b", "c"]), 3);
     let pages = outgrow(&cluster, 0);
@@ -189,7 +178,7 @@ fn deleting_data_ends_a_full_disk_with_sled() {
 }
 
 /// No snapshot of the data fits, deletions that free nothing take the space, and all nodes restart.
-fn backup_and_flush_work_after_futile_deletions(engine: &'static str) {
+fn backup_and_flush_work_after_futile_deletions(engine: &str) {
     let Some((_disks, mut cluster)) = start(engine) else { return };
     let end = volume_bytes().to_string();
     cluster.client(0).integer(&["SETRANGE", "large", &end, "x"]);
@@ -204,10 +193,10 @@ fn backup_and_flush_work_after_futile_deletions(engine: &'static str) {
 
     let (file, node) = (cluster.dir().join("saved"), &cluster.nodes[0]);
     let file = file.to_str().expect("a path of the test is text");
-    run(&cluster, &["backup", file, "--url", &node.admin.to_string()]);
-    let keys = run(&cluster, &["verify", file])["keys"].as_u64();
+    run_json(&cluster, &["backup", file, "--url", &node.admin.to_string()]);
+    let keys = run_json(&cluster, &["verify", file])["keys"].as_u64();
     assert!(keys > Some(pages), "{keys:?} keys, and {pages} pages");
-    run(&cluster, &["export", file, "--from", &node.resp.to_string()]);
+    run_json(&cluster, &["export", file, "--from", &node.resp.to_string()]);
 
     assert_eq!(cluster.client(1).text(&["FLUSHALL"]).as_deref(), Some("OK"));
     (0..3).for_each(|node| wait_writable(&cluster, node));

@@ -1,20 +1,18 @@
 //! A follower that is behind the purged log catches up by a snapshot.
 
 use quorate_resp::Value;
-use quorate_testkit::{STARTUP_TIMEOUT, until};
 
-use crate::load::{Load, Worker, check_counter, increments, ok};
-use crate::{count, start_cluster};
+use crate::load::{Load, Worker, check_counter, increments};
+use crate::{count, ok, other_nodes, reported, start_cluster, start_nodes, wait_for};
 
 #[test]
 fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_serves() {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
     let mut cluster = start_cluster(3, &small);
     let late = cluster.follower();
-    let others: Vec<_> = (0..3).filter(|i| *i != late).collect();
+    let others = other_nodes(late);
     cluster.client(late).text(&["SET", "before", "1"]);
-    let missed_from =
-        cluster.nodes[late].get("/v1/node").expect("a report")["last_log"].as_u64().expect("an index");
+    let missed_from = reported(&cluster, late, "last_log");
     cluster.kill(late);
 
     let counter = Load::start(increments(&cluster, &others, "counter"));
@@ -25,7 +23,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
         let key = format!("large:{i}");
         assert_eq!(client.call(&["SET", &key, &large]).expect("an undisturbed node"), ok());
     }
-    until("the others' logs begin after what the late node has", STARTUP_TIMEOUT, || {
+    wait_for("the others' logs begin after what the late node has", || {
         let begins = |i: &usize| cluster.nodes[*i].get("/v1/node").ok()?["first_log"].as_u64();
         others.iter().all(|i| begins(i).is_some_and(|first| first > missed_from + 1)).then_some(())
     });
@@ -40,9 +38,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
     }
     assert_eq!(client.integer(&["DBSIZE"]), i64::try_from(keys).expect("few") + 2);
     counter.wait_more(10);
-    let tally = counter.stop();
-    tally.assert_no_errors();
-    check_counter(&cluster, &[0, 1, 2], "counter", &tally);
+    counter.stop_and_check(&cluster, &[0, 1, 2], "counter");
 
     // It also accepts writes, and its data is on its own disk.
     let writer: Worker = Box::new(move || match client.call(&["INCR", "late"]) {
@@ -54,9 +50,6 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
     let tally = writer.stop();
     tally.assert_no_errors();
     cluster.kill_all();
-    for node in [late, others[1]] {
-        cluster.spawn(node);
-    }
-    cluster.wait_ready();
+    start_nodes(&mut cluster, &[late, others[1]]);
     check_counter(&cluster, &[late, others[1]], "late", &tally);
 }

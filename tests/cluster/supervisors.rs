@@ -5,29 +5,19 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use quorate_testkit::process::free_ports;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, Running, STARTUP_TIMEOUT, wait_until};
 
-use crate::{QUORATE, call_ok, prepare_cluster, start_cluster};
+use crate::{QUORATE, call_ok, prepare_cluster, start_cluster, wait_exit, wait_for};
 
 /// Returns the status and body of a response, or `None` if the port is closed.
-fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
+fn http_get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
     let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
     let request = agent.get(format!("http://{address}{path}")).header("Host", "quorate-0.example");
     let mut response = request.call().ok()?;
     Some((response.status().as_u16(), response.body_mut().read_to_string().ok()?))
-}
-
-/// A process that is killed when the test ends.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _exited = self.0.kill();
-        let _reaped = self.0.wait();
-    }
 }
 
 #[test]
@@ -36,9 +26,9 @@ fn the_probe_port_needs_no_token_and_serves_nothing_else() {
     cluster.add_args(0, &["--probe-bind", &probes.to_string()]);
     cluster.start_all();
     call_ok(&mut cluster.client(0), &["CONFIG", "SET", "requirepass", "secret"]);
-    let status = |path| get(probes, path).expect("a response").0;
+    let status = |path| http_get(probes, path).expect("a response").0;
     assert_eq!(["/livez", "/readyz"].map(status), [200; 2]);
-    assert!(get(probes, "/metrics").is_some_and(|(_, text)| text.contains("\nquorate_ready 1\n")));
+    assert!(http_get(probes, "/metrics").is_some_and(|(_, text)| text.contains("\nquorate_ready 1\n")));
     assert_eq!(["/", "/v1/cluster", "/v1/settings", "/v1/keys", "/openapi.json"].map(status), [404; 5]);
 }
 
@@ -56,8 +46,8 @@ fn info_reports_the_absolute_path_of_the_configuration_file() {
     std::fs::write(dir.join("quorate.toml"), "threads = 1").expect("a writable directory");
     let mut command = cluster.command(0);
     command.args(["--config", "./quorate.toml"]).current_dir(&dir).stderr(Stdio::null());
-    let _node = Process(command.spawn().expect("it starts"));
-    let reported = until("the node replies to INFO", STARTUP_TIMEOUT, || config_file(&cluster));
+    let _node = Running::start(&mut command);
+    let reported = wait_for("the node replies to INFO", || config_file(&cluster));
     assert_eq!(reported, dir.join("quorate.toml").display().to_string());
 }
 
@@ -73,8 +63,7 @@ fn during_the_shutdown_delay_a_node_is_not_ready_and_keeps_serving() {
     assert!(cluster.nodes[leader].get("/livez").is_ok());
     call_ok(&mut cluster.client(leader), &["SET", "key", "through a new connection"]);
     cluster.terminate(leader);
-    let status = until("a second signal ends the node", STARTUP_TIMEOUT, || cluster.exit_status(leader));
-    assert_eq!(status.code(), Some(130));
+    assert_eq!(wait_exit(&mut cluster, leader), Some(130));
 }
 
 #[test]
@@ -82,7 +71,7 @@ fn the_graceful_shutdown_follows_the_delay() {
     let mut cluster = start_cluster(1, &["--shutdown-delay", "500ms"]);
     let start = std::time::Instant::now();
     cluster.terminate(0);
-    assert!(until("the node exits", STARTUP_TIMEOUT, || cluster.exit_status(0)).success());
+    assert_eq!(wait_exit(&mut cluster, 0), Some(0));
     assert!(start.elapsed().as_millis() >= 500);
 }
 
@@ -92,7 +81,7 @@ fn systemd_is_notified_without_waiting_for_the_other_nodes() {
     let path = cluster.dir().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");
     socket.set_read_timeout(Some(STARTUP_TIMEOUT)).expect("a timeout");
-    let wait_for = |line: &str| {
+    let wait_line = |line: &str| {
         let mut buffer = [0; 4096];
         wait_until(line, || {
             let length = socket.recv(&mut buffer).expect("a notification");
@@ -103,16 +92,16 @@ fn systemd_is_notified_without_waiting_for_the_other_nodes() {
     command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "60000000").env_remove("WATCHDOG_PID");
     // A pipe on standard input allows a graceful shutdown without a signal.
     command.arg("--stop-with-stdin").stdin(Stdio::piped()).stderr(Stdio::null());
-    let mut node = Process(command.spawn().expect("the node starts"));
-    wait_for("READY=1");
-    (0..2).for_each(|_| wait_for("WATCHDOG=1"));
+    let mut node = Running::start(&mut command);
+    wait_line("READY=1");
+    (0..2).for_each(|_| wait_line("WATCHDOG=1"));
     (1..3).for_each(|i| cluster.spawn(i));
-    wait_for("STATUS=ready");
+    wait_line("STATUS=ready");
     (1..3).for_each(|i| cluster.kill(i));
-    wait_for("STATUS=not ready: ");
-    wait_for("WATCHDOG=1");
+    wait_line("STATUS=not ready: ");
+    wait_line("WATCHDOG=1");
     drop(node.0.stdin.take());
-    wait_for("STOPPING=1");
+    wait_line("STOPPING=1");
 }
 
 #[cfg(target_os = "linux")]
@@ -136,7 +125,7 @@ fn a_node_reports_to_an_abstract_socket_and_stays_live_during_a_long_read() {
         .env("NOTIFY_SOCKET", format!("@{name}"))
         .env("WATCHDOG_USEC", "60000000")
         .env_remove("WATCHDOG_PID");
-    let _node = Process(command.stderr(Stdio::null()).spawn().expect("the node starts"));
+    let _node = Running::start(command.stderr(Stdio::null()));
     wait_until("the node is ready", || next().contains("STATUS=ready"));
     call_ok(&mut cluster.client(0), &["CONFIG", "SET", "script-max-steps", "10000000000"]);
 
@@ -156,7 +145,7 @@ fn stopping_a_node_that_waits_for_its_peers_logs_no_error() {
     (0..3).for_each(|i| cluster.kill(i));
     let mut command = cluster.command(0);
     command.arg("--stop-with-stdin").stdin(Stdio::piped()).stderr(Stdio::piped());
-    let mut node = Process(command.spawn().expect("the node starts"));
+    let mut node = Running::start(&mut command);
     wait_until("the node waits", || {
         cluster.nodes[0].get("/readyz").is_err_and(|why| why.contains("waiting for"))
     });
@@ -179,8 +168,8 @@ fn an_unwritable_volume_is_reported_before_the_cluster_forms() {
         uid = 65_534;
         command.uid(uid).gid(uid);
     }
-    let mut node = Process(command.stderr(Stdio::piped()).spawn().expect("the node starts"));
-    let status = until("the node exits", STARTUP_TIMEOUT, || node.0.try_wait().expect("our own child"));
+    let mut node = Running::start(command.stderr(Stdio::piped()));
+    let status = wait_for("the node exits", || node.0.try_wait().expect("our own child"));
     let log = std::io::read_to_string(node.0.stderr.take().expect("a pipe")).expect("a log");
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains(&format!("as uid {uid}, gid ")) && log.contains("set fsGroup: "), "{log}");

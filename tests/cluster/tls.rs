@@ -6,11 +6,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_resp::Value;
-use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until, wait_until};
+use quorate_testkit::{Authority, Client, Cluster, Valid, wait_until};
 use quorate_tls::{BlockingStream, ClientOptions};
 
-use crate::prepare_cluster;
+use crate::{config_get, other_nodes, path_text, prepare_cluster, run, sample, wait_for};
 
 /// Returns the paths of a node's certificate and key.
 fn files(dir: &Path, i: usize) -> [String; 2] {
@@ -18,7 +17,7 @@ fn files(dir: &Path, i: usize) -> [String; 2] {
 }
 
 /// Prepares three nodes, each with a certificate from `ca`.
-pub(crate) fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
+pub(crate) fn prepare(ca: &Authority, more: &[&str]) -> Cluster {
     let mut cluster = prepare_cluster(3, more);
     let dir = cluster.dir().to_owned();
     let trusted = ca.write(&dir, "ca").display().to_string();
@@ -54,12 +53,13 @@ fn an_expired_certificate_is_reported_with_its_remedy() {
     cluster.wait_logged(0, "days ago); renew it (for a node: run `quorate init --renew`");
     let (url, trusted) = (format!("https://{}", cluster.nodes[0].admin), cluster.dir().join("ca.crt"));
     for command in [&["cluster", "status"][..], &["doctor"], &["health"]] {
-        let mut run = cluster.binary_command();
-        let done =
-            run.args(command).args(["--url", &url, "--cacert"]).arg(&trusted).output().expect("it runs");
-        let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-        assert!(said.contains("has expired") && said.contains("quorate init --renew"), "{command:?}: {said}");
-        assert!(!said.contains("--cacert"), "{command:?}: {said}");
+        let printed =
+            run(&cluster, &[command, &["--url", &url, "--cacert", path_text(&trusted)]].concat()).printed();
+        assert!(
+            printed.contains("has expired") && printed.contains("quorate init --renew"),
+            "{command:?}: {printed}"
+        );
+        assert!(!printed.contains("--cacert"), "{command:?}: {printed}");
     }
 }
 
@@ -71,7 +71,7 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     let mut cluster = prepare(&ours, &["--peer-tls", "yes"]);
     cluster.start_all();
     let bad = cluster.follower();
-    let good: Vec<_> = (0..3).filter(|i| *i != bad).collect();
+    let good = other_nodes(bad);
     let mut client = cluster.client(good[0]);
     let dir = cluster.dir().to_owned();
     let name = format!("node{bad}");
@@ -92,7 +92,7 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
         ca.issue(&dir, &name, &[host], valid);
         cluster.spawn(bad);
         for i in &good {
-            until(&format!("node at {i} knows: {others_say}"), STARTUP_TIMEOUT, || {
+            wait_for(&format!("node at {i} knows: {others_say}"), || {
                 peer_error(&cluster, *i, bad).filter(|text| text.contains(others_say))
             });
             cluster.wait_logged(*i, others_say);
@@ -149,14 +149,16 @@ fn a_running_cluster_migrates_to_tls() {
 }
 
 pub(crate) fn port(cluster: &Cluster, i: usize) -> u16 {
-    match cluster.client(i).call(&["CONFIG", "GET", "tls-port"]).expect("a reply") {
-        Value::Array(pair) => pair[1].as_str().and_then(|port| port.parse().ok()).expect("a port"),
-        other => panic!("{other:?}"),
-    }
+    config_get(&mut cluster.client(i), "tls-port").parse().expect("a port")
 }
 
 pub(crate) fn tls_client(cluster: &Cluster, i: usize, host: &str) -> std::io::Result<BlockingStream> {
-    let stream = TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port(cluster, i))))?;
+    connect(cluster, SocketAddr::from(([127, 0, 0, 1], port(cluster, i))), host)
+}
+
+/// Connects with TLS, and trusts the file `ca.crt` in the cluster's directory.
+pub(crate) fn connect(cluster: &Cluster, address: SocketAddr, host: &str) -> std::io::Result<BlockingStream> {
+    let stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let ca = Some(cluster.dir().join("ca.crt"));
     let client = quorate_tls::Client::load(&ClientOptions { ca, certificate: None }).expect("good files");
@@ -170,13 +172,6 @@ fn ping(stream: &mut BlockingStream) {
     assert_eq!(&reply, b"+PONG\r\n");
 }
 
-/// Returns the value of the metric line that starts with `name`.
-fn metric(cluster: &Cluster, i: usize, name: &str) -> Option<i64> {
-    let text = cluster.nodes[i].get("/metrics").ok()?;
-    let line = text.as_str()?.lines().find_map(|line| line.strip_prefix(name))?;
-    line.trim().parse().ok()
-}
-
 /// Metrics and logs report certificate expiry and failed client handshakes.
 #[test]
 fn certificate_expiry_and_failed_handshakes_are_reported() {
@@ -187,27 +182,27 @@ fn certificate_expiry_and_failed_handshakes_are_reported() {
     let left = |of: &str, whose: &str| {
         let name =
             format!("quorate_tls_certificate_expires_in_seconds{{of=\"{of}\",certificate=\"{whose}\"}}");
-        metric(&cluster, 0, &name)
+        sample(&cluster, 0, &name)
     };
     let refused = |port: &str| {
         let name = format!("quorate_tls_handshakes_refused_total{{port=\"{port}\"}}");
-        metric(&cluster, 0, &name)
+        sample(&cluster, 0, &name)
     };
-    let years = |seconds: Option<i64>| seconds.expect("a figure") / (365 * 86_400);
+    let years = |seconds: Option<f64>| seconds.expect("a sample") as i64 / (365 * 86_400);
     assert!((50..100).contains(&years(left("clients", "own"))), "it ends in 2120");
     assert!((50..100).contains(&years(left("peers", "own"))), "it is the same");
     assert!(years(left("peers", "ca")) > 100, "a CA that lasts");
     assert_eq!(left("clients", "ca"), None, "clients show none, so no CA is in use");
 
-    assert_eq!((refused("clients"), refused("peers")), (Some(0), Some(0)));
+    assert_eq!((refused("clients"), refused("peers")), (Some(0.0), Some(0.0)));
     assert!(tls_client(&cluster, 0, "elsewhere.example").is_err(), "the client refuses the certificate");
-    wait_until("the refused client is counted", || refused("clients") == Some(1));
+    wait_until("the refused client is counted", || refused("clients") == Some(1.0));
     cluster.wait_logged(0, "TLS: client handshake failed");
 
     ca.issue(cluster.dir(), "node0", &["127.0.0.1"], Valid::Past);
     cluster.reload(0);
     wait_until("the log warns of the end", || cluster.has_logged(0, "TLS: the node's certificate expired"));
-    assert!(left("clients", "own").is_some_and(|left| left < 0));
+    assert!(left("clients", "own").is_some_and(|left| left < 0.0));
 }
 
 /// SIGHUP loads new certificates and keeps connections open. An invalid file is logged and changes nothing.
@@ -221,16 +216,14 @@ fn certificates_of_clients_ports_are_renewed_without_a_restart() {
     ping(&mut old);
     ca.issue(&dir, "node0", &["renewed.example"], Valid::Now);
     cluster.reload(0);
-    let mut new = until("the new certificate is used", STARTUP_TIMEOUT, || {
-        tls_client(&cluster, 0, "renewed.example").ok()
-    });
+    let mut new = wait_for("the new certificate is used", || tls_client(&cluster, 0, "renewed.example").ok());
     ping(&mut new);
     ping(&mut old);
 
     std::fs::write(dir.join("node0.key"), "no key").expect("it writes");
     cluster.reload(0);
     let message = "cannot reload the certificate files; keeping the previous ones";
-    wait_until("the log tells of the bad file", || cluster.has_logged(0, message));
+    wait_until("the log reports the bad file", || cluster.has_logged(0, message));
     ping(&mut tls_client(&cluster, 0, "renewed.example").expect("the old one is still used"));
     ping(&mut old);
 }

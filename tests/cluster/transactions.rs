@@ -6,7 +6,7 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster};
 
 use crate::load::{Load, Reconnecting, Step, Worker};
-use crate::{count, start_cluster};
+use crate::{call, count, other_nodes, start_cluster};
 
 #[test]
 fn a_watch_on_one_node_sees_a_change_on_another() {
@@ -15,19 +15,19 @@ fn a_watch_on_one_node_sees_a_change_on_another() {
     for watcher in 0..3 {
         for writer in 0..3 {
             let value = format!("{watcher}.{writer}");
-            let mut changes: Vec<(Vec<&str>, bool)> = vec![
-                (vec!["SET", "k", &value], true),
-                (vec!["DEL", "k"], true),
-                (vec!["DEL", "k"], false),
-                (vec!["INCR", "other"], false),
-                (vec!["PEXPIRE", "k", "100000"], false),
-                (vec!["SET", "k", &value, "PX", "100000"], true),
-                (vec!["FLUSHALL"], true),
-                (vec!["FLUSHALL"], false),
+            let changes: [(&[&str], bool); 8] = [
+                (&["SET", "k", &value], true),
+                (&["DEL", "k"], true),
+                (&["DEL", "k"], false),
+                (&["INCR", "other"], false),
+                (&["PEXPIRE", "k", "100000"], false),
+                (&["SET", "k", &value, "PX", "100000"], true),
+                (&["FLUSHALL"], true),
+                (&["FLUSHALL"], false),
             ];
-            for (change, aborts) in changes.drain(..) {
+            for (change, aborts) in changes {
                 call(&mut clients[watcher], &["WATCH", "k"]);
-                call(&mut clients[writer], &change);
+                call(&mut clients[writer], change);
                 call(&mut clients[watcher], &["MULTI"]);
                 call(&mut clients[watcher], &["GET", "k"]);
                 call(&mut clients[watcher], &["INCR", "ran"]);
@@ -51,7 +51,7 @@ fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
     let mut counted = 0;
     for round in 0..kills {
         let leader = cluster.leader();
-        let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
+        let others = other_nodes(leader);
         let counters = Load::start((0..4).map(|worker| counter(&cluster, others[worker % 2])));
         let accounts = Load::start((0..4).map(|worker| transfer(&cluster, others[worker % 2], worker)));
         let audits = Load::start(others.iter().map(|node| audit(&cluster, *node)));
@@ -97,10 +97,6 @@ fn a_transaction_of_many_megabytes_is_taken_from_any_node_and_lasts() {
     let mut client = cluster.client(follower);
     assert_eq!(call(&mut client, &["DBSIZE"]), Value::Integer(3 * PAGES as i64));
     assert_eq!(call(&mut client, &["STRLEN", "2:49"]), Value::Integer(page.len() as i64));
-}
-
-fn call(client: &mut Client, args: &[&str]) -> Value {
-    client.call(args).expect("an undisturbed node answers")
 }
 
 /// Sends requests one after another. Returns the last reply, or the first failure as a step.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 use quorate_testkit::{Client, wait_until};
 
-use crate::{call_ok, start_cluster, wait_until_blocked};
+use crate::{call_ok, finding_in, start_cluster, wait_for, wait_until_blocked};
 
 /// A starting node holds requests for this long.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -70,24 +70,14 @@ fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script() {
         call_ok(&mut runaway, &["CLIENT", "SETNAME", "report"]);
         call_ok(&mut runaway, &["CONFIG", "SET", "script-max-steps", "10000000000", "requirepass", "secret"]);
         runaway.send(&[&[eval, "while true do end", "0"]]).unwrap();
-        let mut finding = serde_json::Value::Null;
-        wait_until("the doctor names the script", || {
-            let report = cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis");
-            let findings = report["findings"].as_array().into_iter().flatten();
-            findings
-                .filter(|found| found["id"] == "long-command")
-                .map(|found| finding = found.clone())
-                .count()
-                > 0
+        let finding = wait_for("the doctor names the script", || {
+            finding_in(&cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis"), "long-command")
         });
         assert_eq!(finding["sources"][0], format!("{eval} \"while true do end\" from 127.0.0.1 (report)"));
         let mut writer = cluster.client(0);
         call_ok(&mut writer, &["AUTH", "secret"]);
         writer.send(&[&["SET", "key", "value"]]).unwrap();
-        let mut trouble = String::new();
-        wait_until("the node is not ready", || {
-            cluster.nodes[0].get("/readyz").map_err(|why| trouble = why).is_err()
-        });
+        let trouble = wait_for("the node is not ready", || cluster.nodes[0].get("/readyz").err());
         assert!(trouble.contains(&format!("{eval} is still running")), "{trouble}");
 
         let mut client = cluster.client(0);

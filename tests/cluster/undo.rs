@@ -1,27 +1,26 @@
 //! `quorate undo` on a running cluster, and the commands that read a cluster's files through a load balancer.
 
-mod load_balancer;
-
-use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, wait_until};
+use quorate_testkit::{Client, Cluster, Outcome, wait_until};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use self::load_balancer::LoadBalancer;
-use crate::{QUORATE, call_line, call_ok, calm, count, start_cluster};
+use crate::network::load_balancer;
+use crate::{call_line, call_ok, count, path_text, start_cluster};
 
 /// With these flags, a node purges its log soon after a snapshot.
 const SHORT_LOG: [&str; 4] = ["--segment-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
 
-fn run(cluster: &Cluster, url: &str, args: &[&str]) -> Output {
-    cluster.binary_command().args(args).args(["--url", url]).output().expect("the binary runs")
+fn run(cluster: &Cluster, url: &str, args: &[&str]) -> Outcome {
+    Outcome::of(cluster.binary_command().args(args).args(["--url", url]))
 }
 
-fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
+/// Starts a load balancer in front of the admin ports, and returns its address.
+fn balanced_url(cluster: &Cluster) -> String {
+    let ports: Vec<_> = cluster.nodes.iter().map(|node| node.admin).collect();
+    load_balancer(move || ports.clone()).to_string()
 }
 
 fn all_urls(cluster: &Cluster) -> String {
@@ -30,9 +29,12 @@ fn all_urls(cluster: &Cluster) -> String {
 
 #[track_caller]
 fn undo(cluster: &Cluster, url: &str, args: &[&str]) -> Json {
-    let output = run(cluster, url, &[&["undo", "--json"], args].concat());
-    assert!(output.status.success(), "{}", text(&output));
-    serde_json::from_slice(&output.stdout).expect("JSON")
+    run(cluster, url, &[&["undo", "--json"], args].concat()).success().json()
+}
+
+#[track_caller]
+fn assert_fails(outcome: &Outcome, text: &str) {
+    assert!(outcome.code != 0 && outcome.printed().contains(text), "{outcome:?}");
 }
 
 fn fill(client: &mut Client, keys: u64) {
@@ -59,10 +61,8 @@ fn write_and_snapshot(cluster: &Cluster) {
 #[test]
 fn a_flush_is_previewed_and_undone_through_a_load_balancer() {
     let cluster = start_cluster(3, &SHORT_LOG);
-    let balancer = LoadBalancer::start(&cluster);
-    let (url, mut client) = (balancer.url(), cluster.client(0));
-    let none = run(&cluster, &url, &["undo", "--yes"]);
-    assert!(!none.status.success() && text(&none).contains("--archive"), "{}", text(&none));
+    let (url, mut client) = (balanced_url(&cluster), cluster.client(0));
+    assert_fails(&run(&cluster, &url, &["undo", "--yes"]), "--archive");
 
     let writes = [
         "SET string old PXAT 4102444800000",
@@ -99,9 +99,7 @@ fn a_flush_is_previewed_and_undone_through_a_load_balancer() {
     let written = json!([{"db": 0, "key": "deleted"}, {"db": 0, "key": "rewritten"}]);
     assert_eq!((&preview["command"]["name"], &preview["command"]["node"]), (&json!("FLUSHALL"), &json!(2)));
     assert_eq!((&preview["to_restore"], &preview["written_since"]), (&json!(7), &written));
-    let unconfirmed = run(&cluster, &url, &["undo"]);
-    assert_eq!(unconfirmed.status.code(), Some(2), "{}", text(&unconfirmed));
-    assert!(text(&unconfirmed).contains("db 0 \"rewritten\""), "{}", text(&unconfirmed));
+    run(&cluster, &url, &["undo"]).expect(2, "db 0 \"rewritten\"");
     assert_eq!(client.integer(&["DBSIZE"]), 1, "a preview changes nothing");
 
     assert_eq!(undo(&cluster, &url, &["--yes", "--db", "3"])["restored"], 1);
@@ -113,8 +111,7 @@ fn a_flush_is_previewed_and_undone_through_a_load_balancer() {
 
     assert_eq!(undo(&cluster, &url, &["--yes", "--overwrite", "--pattern", "re*"])["restored"], 1);
     assert_eq!(client.text(&["GET", "rewritten"]).as_deref(), Some("old"));
-    let history = run(&cluster, &url, &["history", "rewritten"]);
-    assert!(history.status.success() && text(&history).contains("RESTORE"), "{}", text(&history));
+    run(&cluster, &url, &["history", "rewritten"]).expect(0, "RESTORE");
 }
 
 #[test]
@@ -131,12 +128,10 @@ fn filters_select_the_flush_that_removed_their_keys_and_a_dry_run_lists_all() {
     let flushes = preview["flushes"].as_array().expect("a list");
     assert_eq!(flushes.iter().map(|flush| flush["db"].clone()).collect::<Json>(), json!([1, 1, 0]));
     assert_eq!(preview["command"]["position"], flushes[0]["position"]);
-    assert!(text(&run(&cluster, &url, &["undo", "--dry-run"])).contains("removed 1 key of database 0"));
+    assert!(run(&cluster, &url, &["undo", "--dry-run"]).printed().contains("removed 1 key of database 0"));
 
-    let never_flushed = run(&cluster, &url, &["undo", "--yes", "--db", "2"]);
-    assert!(!never_flushed.status.success() && text(&never_flushed).contains("keys of database 2"));
-    let unmatched = run(&cluster, &url, &["undo", "--yes", "--pattern", "none"]);
-    assert!(unmatched.status.success() && text(&unmatched).contains("nothing to restore"));
+    assert_fails(&run(&cluster, &url, &["undo", "--yes", "--db", "2"]), "keys of database 2");
+    run(&cluster, &url, &["undo", "--yes", "--pattern", "none"]).expect(0, "nothing to restore");
 
     for (filter, db, key) in [(["--db", "0"], "0", "order"), (["--pattern", "s*"], "1", "session")] {
         assert_eq!(undo(&cluster, &url, &["--yes", filter[0], filter[1]])["restored"], 1);
@@ -165,7 +160,7 @@ fn an_undo_under_load_overwrites_no_later_write() {
         is_done.store(true, Ordering::Relaxed);
         (output, clients.map(|client| client.join().expect("no client got an error")))
     });
-    assert!(output.status.success(), "{}", text(&output));
+    output.success();
 
     let names = (0..keys).map(|i| format!("key:{i}"));
     let values =
@@ -192,7 +187,7 @@ fn one_command_or_a_pattern_is_undone_while_a_node_is_down() {
     call_line(&mut client, "EVAL redis.call('del','user:1','other')redis.call('set','user:2','bad') 0");
     cluster.kill(0);
 
-    let history = text(&run(&cluster, &url, &["history", "list"]));
+    let history = run(&cluster, &url, &["history", "list"]).printed();
     let is_position =
         |word: &&str| word.split_once('.').is_some_and(|(entry, _)| entry.parse::<u64>().is_ok());
     let trim = history
@@ -201,8 +196,7 @@ fn one_command_or_a_pattern_is_undone_while_a_node_is_down() {
         .and_then(|line| line.split(' ').find(is_position));
     let undone = undo(&cluster, &url, &["--yes", "--command", trim.expect(&history)]);
     assert_eq!((&undone["command"]["name"], client.integer(&["LLEN", "list"])), (&json!("LTRIM"), 3));
-    let nothing = run(&cluster, &url, &["undo", "--yes", "--command", "2.999"]);
-    assert!(!nothing.status.success() && text(&nothing).contains("2.999"), "{}", text(&nothing));
+    assert_fails(&run(&cluster, &url, &["undo", "--yes", "--command", "2.999"]), "2.999");
 
     let pattern = ["--yes", "--pattern", "user:*", "--at", &moment];
     let values = |client: &mut Client| ["user:1", "user:2", "other"].map(|key| client.text(&["GET", key]));
@@ -217,7 +211,7 @@ fn the_archive_reaches_back_further_than_the_nodes() {
     let dir = TempDir::with_prefix("quorate-undo").expect("a directory");
     let archive = dir.path().to_str().expect("the path is text");
     let flags = ["--archive", archive, "--archive-interval", "100ms", "--flush-hold", "0s"];
-    let cluster = Cluster::start(QUORATE, 1, &[&calm(&SHORT_LOG)[..], &flags].concat());
+    let cluster = start_cluster(1, &[&SHORT_LOG[..], &flags].concat());
     let (url, mut client) = (all_urls(&cluster), cluster.client(0));
     fill(&mut client, 100);
     call_ok(&mut client, &["FLUSHALL"]);
@@ -229,8 +223,7 @@ fn the_archive_reaches_back_further_than_the_nodes() {
     });
     call_ok(&mut client, &["SET", "key:2", "recent"]);
 
-    let too_old = run(&cluster, &url, &["undo", "--yes"]);
-    assert!(!too_old.status.success() && text(&too_old).contains("--archive"), "{}", text(&too_old));
+    assert_fails(&run(&cluster, &url, &["undo", "--yes"]), "--archive");
     let undone = undo(&cluster, &url, &["--yes", "--archive", archive]);
     assert_eq!((&undone["restored"], client.integer(&["DBSIZE"])), (&json!(98), 100));
 }
@@ -238,7 +231,7 @@ fn the_archive_reaches_back_further_than_the_nodes() {
 #[test]
 fn every_node_serves_the_backup_of_any_other() {
     let cluster = start_cluster(3, &[]);
-    let balancer = LoadBalancer::start(&cluster);
+    let url = balanced_url(&cluster);
     // The file has several chunks.
     call_ok(&mut cluster.client(0), &["SET", "large", &"x".repeat(3_000_000)]);
     let made = cluster.nodes[0].request("POST", "/v1/backups", None).expect("a backup");
@@ -257,8 +250,7 @@ fn every_node_serves_the_backup_of_any_other() {
     let target = cluster.dir().join("backup");
     for _ in 0..3 {
         call_ok(&mut cluster.client(0), &["SET", "small", "x"]);
-        let output = run(&cluster, &balancer.url(), &["backup", target.to_str().expect("text"), "--force"]);
-        assert!(output.status.success(), "{}", text(&output));
+        run(&cluster, &url, &["backup", path_text(&target), "--force"]).success();
     }
 }
 
@@ -271,6 +263,6 @@ fn an_undo_names_the_earlier_flush_that_it_leaves() {
     cluster.nodes[0].request("POST", "/v1/snapshots", None).expect("a snapshot");
     call_ok(&mut client, &["SET", "heartbeat", "1"]);
     call_ok(&mut client, &["FLUSHALL"]);
-    let printed = text(&run(&cluster, &url, &["undo", "--yes"]));
+    let printed = run(&cluster, &url, &["undo", "--yes"]).printed();
     assert!(printed.contains("restored: 1 key") && printed.contains("which removed 100 keys"), "{printed}");
 }

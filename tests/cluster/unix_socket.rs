@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::prepare_cluster;
 
-fn ask(path: &Path, requests: &str) -> String {
+fn exchange(path: &Path, requests: &str) -> String {
     let mut stream = UnixStream::connect(path).expect("the node listens");
     write!(stream, "{requests}\r\nQUIT\r\n").expect("the requests are sent");
     let mut replies = String::new();
@@ -24,7 +24,7 @@ fn a_node_serves_its_socket_replaces_it_after_a_crash_and_removes_it_at_shutdown
     cluster.start_node(0);
     assert_eq!(path.metadata().expect("the socket file").permissions().mode() & 0o777, 0o770);
     // Protected mode is on, and there is no password.
-    let replies = ask(&path, "SET k v\r\nCLIENT INFO\r\nCONFIG GET unixsocket*");
+    let replies = exchange(&path, "SET k v\r\nCLIENT INFO\r\nCONFIG GET unixsocket*");
     for part in [&format!(" addr={name}:0 laddr={name}:0 "), " flags=U ", &format!("|{name}|"), "|770|"] {
         assert!(replies.starts_with("+OK|") && replies.contains(part), "{part}: {replies}");
     }
@@ -33,7 +33,7 @@ fn a_node_serves_its_socket_replaces_it_after_a_crash_and_removes_it_at_shutdown
     assert!(path.exists());
     cluster.add_args(0, &["--resp-bind", ""]);
     cluster.start_node(0);
-    assert_eq!(ask(&path, "GET k"), "$1|v|+OK|");
+    assert_eq!(exchange(&path, "GET k"), "$1|v|+OK|");
     cluster.stop(0);
     assert!(!path.exists());
 }

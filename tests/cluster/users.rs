@@ -1,17 +1,17 @@
 //! Users and passwords are replicated to all nodes, and survive restarts.
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, wait_until};
 
-use crate::{QUORATE, call_ok, calm, start_cluster};
+use crate::{
+    call, call_ok, error_text, other_nodes, path_text, prepare_cluster, run_at, start_cluster, wait_for,
+};
 
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 
 fn error(client: &mut Client, args: &[&str]) -> String {
-    match client.call(args) {
-        Ok(Value::Error(text)) => String::from_utf8_lossy(&text).into_owned(),
-        other => panic!("{args:?} gave {other:?} instead of an error"),
-    }
+    let reply = call(client, args);
+    error_text(&reply).unwrap_or_else(|| panic!("{args:?} gave {reply:?} instead of an error"))
 }
 
 /// No node ever serves data without the password.
@@ -29,7 +29,7 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
     for round in 0..2 {
         for node in 0..3 {
             // A node may lag the one that received the change.
-            let mut client = until("the node asks for the password", STARTUP_TIMEOUT, || {
+            let mut client = wait_for("the node requires the password", || {
                 let mut client = cluster.client(node);
                 matches!(client.call(&["PING"]), Ok(Value::Error(_))).then_some(client)
             });
@@ -40,7 +40,7 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
             assert!(error(&mut client, &["AUTH", "wrong"]).starts_with("WRONGPASS "));
             call_ok(&mut client, &["AUTH", secret]);
             assert_eq!(client.text(&["GET", "key"]).as_deref(), Some("value"));
-            let info = client.text(&["INFO", "everything"]).expect("figures");
+            let info = client.text(&["INFO", "everything"]).expect("a text");
             assert!(!info.contains(secret));
         }
         if round == 0 {
@@ -52,14 +52,14 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
     let mut client = cluster.client(2);
     call_ok(&mut client, &["AUTH", "default", secret]);
     call_ok(&mut client, &["CONFIG", "SET", "requirepass", ""]);
-    wait_until("no password is asked for", || {
+    wait_until("no password is required", || {
         matches!(cluster.client(0).call(&["GET", "key"]), Ok(Value::Bulk(_)))
     });
 }
 
 #[test]
 fn the_admin_token_restores_a_default_user_that_is_locked_out() {
-    let mut cluster = crate::prepare_cluster(3, &[]);
+    let mut cluster = prepare_cluster(3, &[]);
     let dir = cluster.dir().to_owned();
     let write = |name: &str, text: &str| {
         std::fs::write(dir.join(name), format!("{text}\n")).expect("it writes");
@@ -70,10 +70,8 @@ fn the_admin_token_restores_a_default_user_that_is_locked_out() {
     (0..3).for_each(|node| cluster.spawn(node));
     let is_ok =
         |node: usize, args: &[&str]| !matches!(cluster.client(node).call(args), Ok(Value::Error(_)) | Err(_));
-    let url = cluster.nodes[0].admin.to_string();
-    let run =
-        |args: &[&str]| cluster.binary_command().args(args).args(["--url", &url]).output().expect("it runs");
-    wait_until("the node is ready", || run(&["health"]).status.success());
+    let run = |args: &[&str]| run_at(&cluster, 0, args);
+    wait_until("the node is ready", || run(&["health"]).code == 0);
     let mut admin = cluster.client(0);
     call_ok(&mut admin, &["ACL", "SETUSER", "app", "on", ">app-password", "~*", "+@read"]);
 
@@ -82,9 +80,8 @@ fn the_admin_token_restores_a_default_user_that_is_locked_out() {
         call_ok(&mut admin, &["ACL", "SETUSER", "default", rule]);
         let new = format!("new password {round}");
         let reset = ["cluster", "reset-default-user", &write("password", &new)];
-        assert_eq!(run(&reset).status.code(), Some(3), "it needs the token");
-        let done = run(&[&reset[..], &["--token-file", &token]].concat());
-        assert!(done.status.success(), "{rule}: {done:?}");
+        assert_eq!(run(&reset).code, 3, "it needs the token");
+        run(&[&reset[..], &["--token-file", &token]].concat()).success();
         wait_until("another node has the change", || is_ok(2, &["AUTH", &new]));
         assert!(
             !is_ok(2, &["AUTH", &old]) && !is_ok(2, &["PING"]) && is_ok(2, &["AUTH", "app", "app-password"])
@@ -111,7 +108,7 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
     for round in 0..2 {
         for node in 0..3 {
             let mut client = cluster.client(node);
-            until("the node knows the user", STARTUP_TIMEOUT, || client.text(&["AUTH", "ann", "a-password"]));
+            wait_for("the node knows the user", || client.text(&["AUTH", "ann", "a-password"]));
             call_ok(&mut client, &["SET", "ann:1", "x"]);
             assert!(error(&mut client, &["SET", "bob:1", "x"]).starts_with("NOPERM "));
             assert!(error(&mut client, &["FLUSHALL"]).starts_with("NOPERM "));
@@ -146,17 +143,15 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
     });
 }
 
-/// A node that was down when a user was deleted has stale ACLs until it hears from a leader. They must admit no client.
+/// A node that was down when a user was deleted has stale ACLs until it reaches a leader. They must admit no client.
 #[test]
 fn a_restarted_node_accepts_no_stale_credentials() {
     let mut cluster = start_cluster(3, &["--hold-max", "2s"]);
     let late = cluster.follower();
-    let others: Vec<_> = (0..3).filter(|node| *node != late).collect();
+    let others = other_nodes(late);
     let mut admin = cluster.client(others[0]);
     call_ok(&mut admin, &["ACL", "SETUSER", "ann", "on", ">a-password", "~*", "+@all"]);
-    until("the node knows the user", STARTUP_TIMEOUT, || {
-        cluster.client(late).text(&["AUTH", "ann", "a-password"])
-    });
+    wait_for("the node knows the user", || cluster.client(late).text(&["AUTH", "ann", "a-password"]));
     cluster.kill(late);
     assert_eq!(admin.integer(&["ACL", "DELUSER", "ann"]), 1);
     call_ok(&mut admin, &["CONFIG", "SET", "requirepass", "a-secret"]);
@@ -166,7 +161,7 @@ fn a_restarted_node_accepts_no_stale_credentials() {
     others.iter().for_each(|node| cluster.pause(*node, true));
     cluster.spawn(late);
     let mut early = cluster.client(late);
-    let refused = |client: &mut Client, args: &[&str]| {
+    let rejected = |client: &mut Client, args: &[&str]| {
         let text = error(client, args);
         assert!(text.starts_with("LOADING ") || text.starts_with("CLUSTERDOWN "), "{args:?}: {text}");
         text
@@ -180,13 +175,13 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         let mut client = cluster.client(late);
         let info = client.text(&["INFO"]).expect("what clients wait by");
         assert!(info.contains("loading:1") && !info.contains("keys="), "{info}");
-        refused(&mut client, &["MONITOR"]);
-        refused(&mut client, &["GET", "key"]).starts_with("CLUSTERDOWN ")
+        rejected(&mut client, &["MONITOR"]);
+        rejected(&mut client, &["GET", "key"]).starts_with("CLUSTERDOWN ")
     });
     assert!(cluster.nodes[late].get("/readyz").is_err(), "it is not ready");
 
     others.iter().for_each(|node| cluster.pause(*node, false));
-    wait_until("the node has heard from a leader", || {
+    wait_until("the node has reached a leader", || {
         let reply = cluster.client(late).call(&["AUTH", "ann", "a-password"]);
         reply
             .map(|reply| assert!(matches!(reply, Value::Error(text) if text.starts_with(b"WRONGPASS "))))
@@ -205,9 +200,7 @@ fn a_password_file_sets_only_the_initial_password() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("password");
     std::fs::write(&file, "the first one\n").expect("a file");
-    let file = file.to_str().expect("a path of text");
-    let flags = [&calm(&[])[..], &["--requirepass-file", file]].concat();
-    let mut cluster = Cluster::start(QUORATE, 3, &flags);
+    let mut cluster = start_cluster(3, &["--requirepass-file", path_text(&file)]);
     for node in 0..3 {
         let mut client = cluster.client(node);
         assert_eq!(error(&mut client, &["GET", "key"]), NO_AUTH);
@@ -222,7 +215,7 @@ fn a_password_file_sets_only_the_initial_password() {
         cluster.start_all();
         for node in 0..3 {
             // A restarted node may lag the others.
-            wait_until("the node knows the last word", || {
+            wait_until("the node has the latest password", || {
                 let mut client = cluster.client(node);
                 let request: &[&str] =
                     if password.is_empty() { &["GET", "key"] } else { &["AUTH", password] };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 use quorate_testkit::Client;
 
-use crate::{call_ok, count, start_cluster, wait_until_blocked};
+use crate::{call_ok, count, other_nodes, start_cluster, wait_until_blocked};
 
 /// A write's reply implies a majority. `WAIT` for more returns only when that many nodes have the write.
 #[test]
@@ -20,7 +20,7 @@ fn a_wait_for_all_nodes_ends_when_all_have_it() {
     let absent = cluster.follower();
     cluster.pause(absent, true);
     let mut waiting: Vec<Client> = Vec::new();
-    for node in (0..3).filter(|node| *node != absent) {
+    for node in other_nodes(absent) {
         let mut client = cluster.client(node);
         call_ok(&mut client, &["SET", "k", "w"]);
         assert_eq!(client.integer(&["WAIT", "1", "0"]), 1, "node {node}");

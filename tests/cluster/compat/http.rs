@@ -1,4 +1,4 @@
-//! The HTTP API as its OpenAPI document describes it: routes, parameters, and the fields of requests and answers.
+//! The HTTP API as its OpenAPI document describes it: routes, parameters, and the fields of requests and responses.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ enum Side {
     /// The client: no required field may be added.
     Request,
     /// The node: no guaranteed field may become optional.
-    Answer,
+    Response,
 }
 
 const METHODS: [&str; 5] = ["get", "put", "post", "delete", "patch"];
@@ -32,44 +32,44 @@ struct Shapes<'a> {
 }
 
 impl Shapes<'_> {
-    fn say(&mut self, subject: &str, fact: &str) {
+    fn add(&mut self, subject: &str, fact: &str) {
         self.lines.insert(format!("{subject}: {fact}"));
     }
 
     fn operation(&mut self, route: &str, operation: &Value) {
-        self.say(route, "a route");
+        self.add(route, "a route");
         if operation["security"] == serde_json::json!([{}]) {
-            self.say(route, "without a token");
+            self.add(route, "without a token");
         }
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
             let name = parameter["name"].as_str().expect("a name");
             // Path parameters are already part of the route.
             let place = parameter["in"].as_str().expect("a place");
             if place != "path" && parameter["required"] == true {
-                self.say(route, &format!("needs {name}"));
+                self.add(route, &format!("needs {name}"));
             }
             self.schema(&format!("{route} {place} {name}"), &parameter["schema"], Side::Request);
         }
         let body = &operation["requestBody"];
         if body["required"] == true {
-            self.say(route, "needs a body");
+            self.add(route, "needs a body");
         }
         self.content(&format!("{route} body"), &body["content"], Side::Request);
-        for (status, answer) in operation["responses"].as_object().into_iter().flatten() {
+        for (status, response) in operation["responses"].as_object().into_iter().flatten() {
             // All routes share one error format.
             let (of, status) =
                 if status == "default" { ("any route", "failure") } else { (route, status.as_str()) };
             let subject = format!("{of} {status}");
-            for header in answer["headers"].as_object().into_iter().flat_map(|headers| headers.keys()) {
-                self.say(&subject, &format!("header {header}"));
+            for header in response["headers"].as_object().into_iter().flat_map(|headers| headers.keys()) {
+                self.add(&subject, &format!("header {header}"));
             }
-            self.content(&subject, &answer["content"], Side::Answer);
+            self.content(&subject, &response["content"], Side::Response);
         }
     }
 
     fn content(&mut self, subject: &str, content: &Value, side: Side) {
         for (kind, content) in content.as_object().into_iter().flatten() {
-            self.say(subject, kind);
+            self.add(subject, kind);
             self.schema(subject, &content["schema"], side);
         }
     }
@@ -84,24 +84,24 @@ impl Shapes<'_> {
         let kinds = schema["type"].as_array().cloned().unwrap_or_else(|| vec![schema["type"].clone()]);
         for kind in kinds.iter().filter_map(Value::as_str) {
             match (kind, side) {
-                ("null", Side::Answer) => self.say(subject, "needs to be looked at: it may be null"),
-                ("null", Side::Request) => self.say(subject, kind),
+                ("null", Side::Response) => self.add(subject, "needs to be looked at: it may be null"),
+                ("null", Side::Request) => self.add(subject, kind),
                 _ => {
                     let format = schema["format"].as_str().map(|format| format!(", {format}"));
-                    self.say(subject, &format!("{kind}{}", format.unwrap_or_default()));
+                    self.add(subject, &format!("{kind}{}", format.unwrap_or_default()));
                 }
             }
         }
         for value in schema["enum"].as_array().into_iter().flatten() {
-            self.say(subject, &format!("can be {value}"));
+            self.add(subject, &format!("can be {value}"));
         }
         let required: Vec<&str> =
             schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {
             let of = format!("{subject} .{name}");
             match (side, required.contains(&name.as_str())) {
-                (Side::Request, true) => self.say(subject, &format!("needs .{name}")),
-                (Side::Answer, false) => self.say(&of, "needs to be looked for: it may be left out"),
+                (Side::Request, true) => self.add(subject, &format!("needs .{name}")),
+                (Side::Response, false) => self.add(&of, "needs to be looked for: it may be left out"),
                 _ => {}
             }
             self.schema(&of, field, side);

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use quorate_testkit::Cluster;
 use serde_json::Value;
 
+use crate::run;
+
 /// Objects whose keys are data, not field names.
 const MAPS: [&str; 6] = ["nodes", "databases", "requests", "operations", "errors", "formats"];
 
@@ -30,10 +32,7 @@ pub(super) fn facts(cluster: &Cluster) -> Vec<String> {
     ];
     let mut lines = BTreeSet::new();
     for arguments in runs {
-        let output =
-            cluster.binary_command().args(arguments).arg("--json").output().expect("the program runs");
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{arguments:?}: {text}{}", String::from_utf8_lossy(&output.stderr));
+        let text = run(cluster, &[arguments, &["--json"]].concat()).success().out;
         let words = if arguments[0] == "cluster" { 2 } else { 1 };
         for value in serde_json::Deserializer::from_str(&text).into_iter::<Value>() {
             let value = value.unwrap_or_else(|error| panic!("{arguments:?}: {error}: {text}"));

@@ -3,16 +3,13 @@
 use quorate_testkit::wait_until;
 
 use super::{assert_within_cap, capped};
-use crate::call_line;
+use crate::info_number;
 
 #[test]
 fn slow_readers_are_paused_and_served() {
     let cluster = capped(1);
     let mut client = cluster.client(0);
-    wait_until("the ceiling", || {
-        let info = call_line(&mut client, "INFO quorate");
-        info.as_str().is_some_and(|text| !text.contains("quorate_memory_ceiling:0"))
-    });
+    wait_until("the ceiling", || info_number(&mut client, "quorate_memory_ceiling") != 0);
     let value = "x".repeat(100_000);
     client.call(&["SET", "page", &value]).expect("a reply");
     // The replies are 400 MB in all. Each reader waits until those before it are done.

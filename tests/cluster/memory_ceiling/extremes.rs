@@ -94,9 +94,7 @@ fn no_command_kills_a_node_or_starts_an_election() {
 fn refill(cluster: &Cluster) {
     let mut client = cluster.client(0);
     call_line(&mut client, "FLUSHALL");
-    wait_until("room for the data", || {
-        client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none()
-    });
+    wait_until("the data fits", || client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none());
 }
 
 /// Sends a request alone, or several times in a pipeline, a transaction or a script. Returns which.

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
+use quorate_testkit::{Client, Cluster, wait_until};
 
-use crate::{QUORATE, call_line, start_cluster};
+use crate::{QUORATE, call_line, start_cluster, wait_until_blocked};
 
 fn set_budget(client: &mut Client, steps: u64) {
     wait_until("the feature level of the setting", || {
@@ -36,9 +36,7 @@ fn no_client_of_any_node_notices_an_aborted_script() {
     }
     call_line(&mut listener, "PSUBSCRIBE *");
     blocked.send(&[&["BLPOP", "queue", "0"]]).expect("the request is sent");
-    until("a blocked client", STARTUP_TIMEOUT, || {
-        cluster.client(2).text(&["INFO", "clients"]).filter(|info| info.contains("blocked_clients:1"))
-    });
+    wait_until_blocked(&cluster, 2, 1);
 
     assert!(is_abort(&writer.call(&["EVAL", SCRIPT, "0"]).expect("a reply")));
     for request in [&["MULTI"][..], &["INCR", "n"], &["EVAL", SCRIPT, "0"], &["INCR", "n"]] {
