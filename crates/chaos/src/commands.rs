@@ -22,6 +22,15 @@ impl From<io::Error> for RequestError {
     }
 }
 
+impl From<RequestError> for io::Error {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::Rejected(text) => Self::other(text),
+            RequestError::Lost(error) => error,
+        }
+    }
+}
+
 /// A RESP connection to a server, real or simulated.
 pub trait Transport {
     /// Sends pipelined requests without reading their replies.
@@ -55,7 +64,7 @@ const LOSS_FIELDS: [&str; 2] = ["quorate_loss_after_ms:", "quorate_loss_reported
 /// See [`RequestError`].
 pub async fn execute(connection: &mut impl Transport, action: &Action) -> Result<Reply, RequestError> {
     match action {
-        Action::Key { key, ask } => key_command(connection, key, ask).await,
+        Action::Key { key, op } => key_command(connection, key, op).await,
         Action::Transaction(steps) => transaction(connection, steps).await,
         Action::Push { queue, elements } => {
             let words = ["RPUSH", queue].into_iter().chain(elements.iter().map(String::as_str));
@@ -101,9 +110,9 @@ async fn call(connection: &mut impl Transport, words: &[&str]) -> Result<Reply, 
     call_raw(connection, words).await.map(|value| reply_of(&value))
 }
 
-async fn key_command(connection: &mut impl Transport, key: &str, ask: &KeyOp) -> Result<Reply, RequestError> {
+async fn key_command(connection: &mut impl Transport, key: &str, op: &KeyOp) -> Result<Reply, RequestError> {
     let number = |number: &i64| number.to_string();
-    let words: &[&str] = match ask {
+    let words: &[&str] = match op {
         KeyOp::Get => &["GET", key],
         KeyOp::Set(value) => &["SET", key, value],
         KeyOp::Swap(value) => &["GETSET", key, value],
@@ -230,11 +239,8 @@ async fn create_group(
     group: &str,
 ) -> Result<(), RequestError> {
     match call_raw(connection, &["XGROUP", "CREATE", stream, group, "0", "MKSTREAM"]).await {
-        Err(RequestError::Rejected(text)) if !text.starts_with("BUSYGROUP") => {
-            Err(RequestError::Rejected(text))
-        }
-        Err(RequestError::Lost(error)) => Err(RequestError::Lost(error)),
-        _ => Ok(()),
+        Err(RequestError::Rejected(text)) if text.starts_with("BUSYGROUP") => Ok(()),
+        result => result.map(drop),
     }
 }
 

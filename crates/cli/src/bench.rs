@@ -1,6 +1,6 @@
 //! `quorate bench`: flags and output. The load generator is `quorate_load`.
 
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use quorate_load::{Error, Options, Pattern, Plan, Report, Sizes, Target};
 use crate::exit::{Code, Failure};
 use crate::output;
 use crate::password::PasswordArgs;
+use crate::progress::Progress;
 use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
@@ -49,7 +50,7 @@ pub(crate) struct BenchArgs {
     pipeline: u32,
     /// Target throughput across all connections, in requests per second (operations with P1 to P3). Latency
     /// is then measured from each request's scheduled start [default: unlimited, or set by the profile].
-    #[arg(long, value_parser = rate)]
+    #[arg(long, value_parser = rate::<1_000_000_000>)]
     rate: Option<f64>,
     /// Multiplier for the profile's rate. 0 means unlimited.
     #[arg(long, default_value_t = 1.0, value_parser = scale)]
@@ -106,18 +107,15 @@ pub(crate) struct BenchArgs {
     histogram: Option<PathBuf>,
 }
 
-fn rate(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(rate) if rate > 0.0 && rate <= 1e9 => Ok(rate),
-        _ => Err("expected requests per second, above 0 and at most 1000000000".into()),
-    }
+/// Parses a rate of requests per second, up to `MAX`.
+pub(crate) fn rate<const MAX: u32>(text: &str) -> anyhow::Result<f64> {
+    let rate = text.parse().ok().filter(|rate: &f64| *rate > 0.0 && *rate <= f64::from(MAX));
+    rate.with_context(|| format!("expected requests per second, above 0 and at most {MAX}"))
 }
 
-fn scale(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(scale) if (0.0..=1e6).contains(&scale) => Ok(scale),
-        _ => Err("expected a number from 0 to 1000000".into()),
-    }
+fn scale(text: &str) -> anyhow::Result<f64> {
+    let scale = text.parse().ok().filter(|scale: &f64| (0.0..=1e6).contains(scale));
+    scale.context("expected a number from 0 to 1000000")
 }
 
 fn pattern() -> impl TypedValueParser<Value = Pattern> {
@@ -168,7 +166,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let report = runtime.block_on(run_workload(&plan, !args.json)).map_err(failure)?;
+    let report = runtime.block_on(run_workload(&plan, args.json)).map_err(failure)?;
     if let Some(file) = &args.histogram {
         std::fs::write(file, report.distribution())
             .with_context(|| format!("cannot write {}", file.display()))?;
@@ -189,18 +187,12 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
 }
 
 /// Runs the workload with a live status line on a terminal. Ctrl-C ends the run early, and still yields a report.
-async fn run_workload(plan: &Arc<Plan>, live: bool) -> Result<Report, Error> {
-    let live = live && std::io::stderr().is_terminal();
+async fn run_workload(plan: &Arc<Plan>, is_json: bool) -> Result<Report, Error> {
+    let mut progress = Progress::terminal_only(is_json);
     let interrupt = async {
         let _ = tokio::signal::ctrl_c().await;
     };
-    let show = |line: Option<&str>| {
-        if live {
-            output::note(&format!("\r\x1b[K{}", line.unwrap_or_default()));
-            let _ = std::io::stderr().flush();
-        }
-    };
-    quorate_load::run(plan, interrupt, show).await
+    quorate_load::run(plan, interrupt, |line| progress.show(line.unwrap_or_default())).await
 }
 
 fn failure(error: Error) -> Failure {

@@ -24,8 +24,7 @@ use std::fmt::Write as _;
 
 use bytes::BytesMut;
 use quorate_commands::{
-    Args, Event, EventClasses, Events, PubsubEvent, Read, ReplyTime, Route, State, WriteContext, read,
-    resolve, write,
+    Args, Event, EventClasses, Events, PubsubEvent, Read, Route, State, WriteContext, read, resolve, write,
 };
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
@@ -92,9 +91,10 @@ pub fn replay(script: &str, target: &mut dyn Target) -> Result<String, String> {
             } else {
                 effects = Effects::Replaced;
                 let (reply, events) = target.request(&args);
-                write!(out, "\n{}", render(&reply, marks.contains('~'))).expect("a string takes everything");
+                write!(out, "\n{}", render(&reply, marks.contains('~')))
+                    .expect("writing to a string cannot fail");
                 for event in events {
-                    write!(out, "\n  event {event}").expect("a string takes everything");
+                    write!(out, "\n  event {event}").expect("writing to a string cannot fail");
                 }
             }
         } else if matches!(effects, Effects::Replaced) && !is_directive(line) {
@@ -234,7 +234,7 @@ pub fn quote(bytes: &[u8]) -> String {
             b'\r' => text.push_str("\\r"),
             b'\t' => text.push_str("\\t"),
             b' '..=b'~' => text.push(char::from(*byte)),
-            other => write!(text, "\\x{other:02x}").expect("a string takes everything"),
+            other => write!(text, "\\x{other:02x}").expect("writing to a string cannot fail"),
         }
     }
     text.push('"');
@@ -281,34 +281,12 @@ impl Local {
         match resolve(args) {
             Err(error) => reply.error(&error.to_string()),
             Ok(command) if matches!(command.route, Route::Read(_)) => {
-                let (state, shown) = (&self.state, ReplyTime::new(now, now));
-                let context = Read {
-                    state,
-                    db,
-                    now,
-                    reply_time: shown,
-                    seed,
-                    node: None,
-                    lookups: None,
-                    user: None,
-                    memory_limit: None,
-                    used: None,
-                    accesses: None,
-                };
+                let context = Read { seed, ..Read::new(&self.state, db, now) };
                 read(&context, command, args, &mut reply);
             }
             Ok(command) => {
                 let rng = &mut Rng::from_u64(seed);
-                let context = WriteContext {
-                    db,
-                    now,
-                    version: self.version,
-                    rng,
-                    bytes_max: usize::MAX,
-                    events: &mut events,
-                    node: None,
-                    user: None,
-                };
+                let context = WriteContext { db, ..WriteContext::new(now, self.version, rng, &mut events) };
                 write(&mut self.state, context, command, args, &mut reply);
             }
         }
@@ -362,12 +340,12 @@ mod tests {
     fn replay_fills_in_replies() {
         let script = "# A comment\n> SET a \"x y\\x00\" PX 50\nevents KEA\n> DEL a\n\n> SET t 1 PX 50\ntime +50\n> GET t\nwrong\n\
                       db 1\nresp2\n>~ MGET a b\n";
-        let answered = replay(script, &mut Local::default()).expect("a valid script");
+        let replayed = replay(script, &mut Local::default()).expect("a valid script");
         let expected = "# A comment\n> SET a \"x y\\x00\" PX 50\nOK\nevents KEA\n> DEL a\n(integer) 1\n  event 0 del \"a\"\n\n\
                         > SET t 1 PX 50\nOK\n  event 0 set \"t\"\n  event 0 expire \"t\"\ntime +50\n> GET t\n(null)\n\
                         db 1\nresp2\n>~ MGET a b\n[(null), (null)]\n";
-        assert_eq!(answered, expected);
-        assert_eq!(replay(&answered, &mut Local::default()).as_deref(), Ok(expected));
+        assert_eq!(replayed, expected);
+        assert_eq!(replay(&replayed, &mut Local::default()).as_deref(), Ok(expected));
     }
 
     #[test]

@@ -1,11 +1,9 @@
 //! The file `log/corrupt-tail`: an upper bound on the contents of a corrupt last commit group.
 //!
-//! Recovery drops such a group, and later groups overwrite it. The node must remember the loss across restarts until it
-//! has received those entries again. The file is a [`codec`](crate::codec) frame with magic `QRTAILCO`.
+//! Recovery drops such a commit group, and later groups overwrite it. The node must remember the loss across restarts
+//! until it has received those entries again. The file is a [`codec`](crate::codec) frame with magic `QRTAILCO`.
 //!
-//! Invariant: the file is durable before the corrupt group is overwritten.
-
-use std::io;
+//! Invariant: the file is durable before the corrupt commit group is overwritten.
 
 use crate::{
     codec::{self, Kind, LogIdV1, VoteV1},
@@ -27,19 +25,15 @@ pub struct CorruptTail {
     pub file: String,
     /// Where the first corrupt record begins.
     pub offset: u64,
-    /// Upper bound on the last log id, including that group.
+    /// Upper bound on the last log id, including that commit group.
     pub last: Option<LogId>,
-    /// The vote including that group, as far as it is readable.
+    /// The vote including that commit group, as far as it is readable.
     pub vote: Option<Vote>,
 }
 
 impl CorruptTail {
     pub(crate) fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
-        match disk.open(PATH).and_then(|file| disk::read_all(file.as_ref())) {
-            Ok(bytes) => Self::decode(&bytes).map(Some),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::io("read", PATH, error)),
-        }
+        disk::read_if_exists(disk, PATH)?.map(|bytes| Self::decode(&bytes)).transpose()
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, Error> {

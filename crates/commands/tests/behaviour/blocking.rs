@@ -54,6 +54,13 @@ impl Harness {
         Harness { state: State::new(Seed([7; 16])), version: 1 << 20, clients, events: Vec::new() }
     }
 
+    /// A harness in which `client` has run these requests.
+    pub(crate) fn with(client: &str, lines: &[&str]) -> Harness {
+        let mut harness = Harness::new();
+        lines.iter().for_each(|line| drop(harness.run(client, line)));
+        harness
+    }
+
     /// Runs a client's request and serves the ready keys. Returns the reply, which is empty if the client blocked.
     pub(crate) fn run(&mut self, client: &str, line: &str) -> String {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
@@ -63,16 +70,7 @@ impl Harness {
         let (rng, version, now) = (&mut Rng::from_u64(1), Version(self.version), self.state.clock);
         let events = &mut Events::new(EventClasses::parse(b"KEA").expect("letters"));
         let mut reply = Reply::new(Protocol::Resp2);
-        let context = WriteContext {
-            db: DbIndex::ZERO,
-            now,
-            version,
-            rng: &mut *rng,
-            bytes_max: usize::MAX,
-            events: &mut *events,
-            node: None,
-            user: None,
-        };
+        let context = WriteContext::new(now, version, rng, events);
         let wait = BlockContext { node: 1, incarnation: 1, deadline: None };
         let ticket = write_or_block(&mut self.state, context, Some(wait), command, args, &mut reply);
         if let Some(ticket) = ticket {
@@ -247,7 +245,7 @@ fn an_entry_for_one_consumer_resets_the_idle_time_of_all_blocked_ones() {
 
 /// The older level runs every blocked request at every change, so it is the model.
 #[test]
-fn passing_over_idle_groups_changes_no_reply() {
+fn skipping_idle_consumer_groups_changes_no_reply() {
     let mut served = 0;
     for seed in 0..20 {
         let mut rng = Rng::from_u64(seed);
