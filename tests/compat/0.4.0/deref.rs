@@ -110,3 +110,10 @@ async fn target_methods(node: &Target) {
     let _: BTreeMap<String, u64> = node.unknown_commands();
     let _: u64 = node.unread_output(0_usize)[0].bytes;
 }
+
+/// These types had no name in the library, but were reachable through public fields.
+fn reachable_stalls(context: &quorate::session::ServerContext, client: &quorate::session::ConnectedClient) {
+    let start: Option<tokio::time::Instant> = context.stalls.recent();
+    client.presence.note_stall(start.unwrap());
+    client.presence.note_left();
+}
