@@ -13,7 +13,6 @@ mod sparse;
 use quorate_keyspace::{Entry, StringValue, Value};
 use quorate_resp::Reply;
 
-use crate::context::as_string;
 use crate::operands::distinct;
 use crate::{Args, Error, EventClass, Read, Write};
 pub(crate) use debugging::{pfdebug, pfselftest};
@@ -75,7 +74,7 @@ pub(crate) fn pfcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
             Some(entry) => {
                 let sketch = sketch_of(entry)?;
                 args.charge_bytes(sketch.byte_len());
-                match as_string(entry)? {
+                match entry.value().as_string().ok_or(Error::WrongType)? {
                     StringValue::Raw(buffer) => counts::remembered(buffer, || sketch.count())?,
                     StringValue::Int(_) | StringValue::Bytes(_) => sketch.count()?,
                 }
@@ -123,7 +122,7 @@ pub(crate) fn pfmerge(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
 
 /// Returns an entry's sketch, or `WRONGTYPE`.
 fn sketch_of(entry: &Entry) -> Result<Sketch<&[u8]>, Error> {
-    let bytes: &[u8] = match as_string(entry)? {
+    let bytes: &[u8] = match entry.value().as_string().ok_or(Error::WrongType)? {
         StringValue::Int(_) => b"",
         StringValue::Bytes(bytes) => bytes,
         StringValue::Raw(bytes) => bytes,
