@@ -110,7 +110,7 @@ fn backed_up(dir: &Path) -> PathBuf {
 
 #[test]
 fn a_backup_becomes_a_new_cluster_with_the_same_data() {
-    let dir = TempDir::with_prefix("quorate-backup").expect("a folder");
+    let dir = TempDir::with_prefix("quorate-backup").expect("a directory");
     let file = backed_up(dir.path());
 
     let mut new = prepare_cluster(3, &[]);
@@ -158,7 +158,7 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
 
 #[test]
 fn corrupt_backups_are_rejected_and_users_and_settings_can_be_omitted() {
-    let dir = TempDir::with_prefix("quorate-backup").expect("a folder");
+    let dir = TempDir::with_prefix("quorate-backup").expect("a directory");
     let file = backed_up(dir.path());
 
     // A single node, without the old users and settings.

@@ -97,7 +97,7 @@ fn verification_passes_when_the_leader_dies() {
 
 /// The rare maintenance operations run constantly here. They must delete only the data that they created.
 #[test]
-fn upkeep_removes_nothing_that_was_acknowledged() {
+fn the_upkeep_profile_removes_no_acknowledged_write() {
     let cluster = start_cluster(1, &[]);
     let line = "--profile upkeep --scale 0 -n 600 -c 3 -t 1 --verify --timeout 60s";
     let (code, report) = wait_for_report(bench(&[cluster.nodes[0].resp], line));

@@ -62,7 +62,7 @@ fn tls_clients_are_given_the_tls_port_of_each_node() {
         let mut stream = tls::tls_client(&cluster, 0, "127.0.0.1").expect("a handshake");
         stream.write_all(b"CLUSTER NODES\r\nQUIT\r\n").and_then(|()| stream.flush()).expect("it is sent");
         let mut reply = Vec::new();
-        let _closed = stream.read_to_end(&mut reply);
+        let _ = stream.read_to_end(&mut reply);
         let reply = String::from_utf8_lossy(&reply);
         ports.iter().all(|port| reply.contains(&format!(" 127.0.0.1:{port}@0 ")))
     });

@@ -35,14 +35,14 @@ fn http_get(cluster: &Cluster, i: usize, path: &str) -> Option<String> {
     write!(stream, "GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").and_then(|()| stream.flush()).ok()?;
     let mut response = Vec::new();
     // Once the response has arrived, it does not matter how the connection ends.
-    let _ended = stream.read_to_end(&mut response);
+    let _ = stream.read_to_end(&mut response);
     let response = String::from_utf8(response).ok()?;
     let (head, body) = response.split_once("\r\n\r\n")?;
     head.lines().next()?.contains(" 200 ").then(|| body.to_owned())
 }
 
 #[test]
-fn what_a_running_node_shows_is_what_was_released() {
+fn a_running_node_keeps_its_released_interfaces() {
     let mut cluster = prepare_cluster(3, &FLAGS);
     let dir = cluster.dir().to_owned();
     let ca = Authority::new("ours");

@@ -45,7 +45,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SETTLE_DELAY: Duration = Duration::from_millis(30);
 
 #[test]
-fn connections_on_all_nodes_see_of_each_other_what_they_see_on_one() {
+fn multi_connection_scripts_pass_across_nodes() {
     if let Ok(redis) = std::env::var("QUORATE_REDIS") {
         return against_redis(redis.parse().expect("an address"));
     }
@@ -265,7 +265,7 @@ impl<'a> Conversation<'a> {
     ) -> bool {
         let connection = self.connection(name);
         // A closed connection is detected when the reply is read.
-        let _sent = connection.client.send_bytes(args);
+        let _ = connection.client.send_bytes(args);
         let least = if shall_wait { expected } else { expected.max(1) };
         for _ in 0..least {
             if !self.receive(name, RECEIVE_TIMEOUT, "", out) {
@@ -358,7 +358,7 @@ impl<'a> Conversation<'a> {
             if connection.is_blocked {
                 out.push_str(&format!("{name} still waits\n"));
             } else if !connection.is_closed {
-                let _sent = connection.client.send(&[&["RESET"]]);
+                let _ = connection.client.send(&[&["RESET"]]);
                 let mut last = String::new();
                 while self.receive(&name, RECEIVE_TIMEOUT, "", &mut last) && last != "RESET\n" {
                     out.push_str(&format!("at the end, {name}: {last}"));

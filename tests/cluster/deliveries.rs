@@ -90,7 +90,7 @@ fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
 
 /// A client that closes its connection while jobs are pushed takes none with it.
 #[test]
-fn workers_that_close_while_they_wait_take_nothing_with_them() {
+fn workers_that_disconnect_while_blocked_lose_no_jobs() {
     let cluster = start_cluster(3, &[]);
     let rounds = count(6, 50);
     let per_round = 20;

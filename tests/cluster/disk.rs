@@ -73,7 +73,8 @@ impl SmallDisks {
 impl Drop for SmallDisks {
     fn drop(&mut self) {
         for path in &self.mounted {
-            let _shown_by_the_remaining_mount = Command::new("umount").arg("-l").arg(path).status();
+            // A failure shows as a remaining mount.
+            let _ = Command::new("umount").arg("-l").arg(path).status();
         }
     }
 }
@@ -196,7 +197,8 @@ fn a_disk_that_turns_read_only_ends_the_node_without_a_panic() {
     let mut client = cluster.client(0);
     trigger.write_all(b"a test").expect("the file system takes the error");
     wait_until("the node exits", || {
-        let _closed = client.call(&["INCR", "n"]);
+        // The exit closes the connection.
+        let _ = client.call(&["INCR", "n"]);
         cluster.has_exited(0)
     });
     assert_eq!(cluster.exit_status(0).and_then(|status| status.code()), Some(1));

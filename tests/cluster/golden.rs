@@ -22,7 +22,7 @@ const WAIT_MS_MAX: i64 = 1_500;
 const TRIES_MAX: usize = 12;
 
 #[test]
-fn every_node_answers_the_golden_scripts_to_the_letter() {
+fn every_node_passes_the_golden_scripts() {
     let cluster = start_cluster(3, &[]);
     let mut differences = Vec::new();
     let (mut steps, mut marked, mut cut) = (0, 0, 0);

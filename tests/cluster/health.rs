@@ -215,7 +215,7 @@ fn the_first_node_of_a_cluster_that_grew_by_joins_rejoins_it_with_an_empty_disk(
 }
 
 #[test]
-fn all_of_peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
+fn peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
     let mut cluster = grown(2, 1);
     for i in 0..2 {
         cluster.kill(i);

@@ -18,7 +18,7 @@ const FILES_MISSING: &str = "files in data-dir were deleted or moved";
 fn empty(directory: &Path) {
     for path in fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path()) {
         // The node may be deleting or creating a file too.
-        let _raced = fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path));
+        let _ = fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path));
     }
 }
 
@@ -95,7 +95,7 @@ fn a_renamed_directory_is_reported_until_its_path_leads_to_it_again() {
     call_ok(&mut cluster.client(0), &["SET", "k", "v"]);
     wait_until("the path is a link", || {
         // The node creates an empty directory when it measures its disk.
-        let _absent = fs::remove_dir(&data);
+        let _ = fs::remove_dir(&data);
         std::os::unix::fs::symlink(&moved, &data).is_ok()
     });
     wait_cleared(&cluster, 0, "data-files-missing");

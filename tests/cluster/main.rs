@@ -6,11 +6,14 @@
 //! Several independent clusters run at once, so no test depends on tight timing, and every wait is for a condition. A
 //! failed test leaves nothing running. Clients of an undisturbed node must see no error at all.
 
+mod addresses;
+mod archive_lineage;
 mod archiver;
 mod backup;
 mod bench;
 mod blocking;
 mod chaos;
+mod client_state;
 mod cluster_mode;
 mod compat;
 mod conversations;
@@ -26,22 +29,19 @@ mod golden;
 mod health;
 mod last_copy;
 mod late_writes;
-mod listening;
 mod load;
 mod log_lines;
+mod log_noise;
 mod managed;
 mod membership;
 mod memory;
 mod memory_ceiling;
-mod messages;
 mod metrics;
 mod minority;
-mod moving;
 mod network;
 mod priority;
-mod quiet;
+mod pubsub;
 mod recovery;
-mod relatives;
 mod replay;
 mod restart;
 mod restore;
@@ -59,6 +59,6 @@ mod unavailable;
 mod undo;
 mod unix_socket;
 mod users;
-mod waiting;
+mod wait;
 
 pub(crate) use support::*;

@@ -126,7 +126,7 @@ fn old_disks_do_not_serve_beside_a_new_cluster() {
 }
 
 #[test]
-fn nodes_find_each_other_through_the_seed_while_their_names_lead_nowhere() {
+fn nodes_find_each_other_through_the_seed_while_their_names_do_not_resolve() {
     let mut cluster = managed(3, 3);
     let backends = Arc::new(Mutex::new(Vec::new()));
     let current = Arc::clone(&backends);

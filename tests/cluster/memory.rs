@@ -5,7 +5,7 @@ use quorate_testkit::{STARTUP_TIMEOUT, until, wait_until};
 use crate::{call, error_text, start_cluster, wait_for};
 
 #[test]
-fn nodes_that_run_out_of_memory_refuse_more_data_and_live() {
+fn nodes_near_their_memory_limit_reject_writes_and_keep_running() {
     let cluster = start_cluster(3, &["--process-memory-max", "200mb"]);
     let mut client = cluster.client(0);
     let value = "x".repeat(1 << 20);

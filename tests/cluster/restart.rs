@@ -161,7 +161,7 @@ fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
 
 /// A host is cloned with its data directory, while the original keeps running.
 #[test]
-fn a_copy_of_a_running_node_ends_and_says_why() {
+fn a_copy_of_a_running_node_exits_with_the_reason() {
     let mut cluster = start_cluster(3, &[]);
     let copied = cluster.dir().join("copy");
     cluster.stop(0);
@@ -180,7 +180,7 @@ fn a_copy_of_a_running_node_ends_and_says_why() {
 /// All nodes start at once, and one has lost its disk. If it is the node that would form a new cluster, it must not
 /// take the others for empty while they still read their disks. Otherwise, it must not get its old id back.
 #[test]
-fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote() {
+fn a_lost_disk_at_a_full_restart_causes_no_second_cluster_and_no_forgotten_vote() {
     let mut cluster = start_cluster(3, &[]);
     call_ok(&mut cluster.client(1), &["SET", "key", "value"]);
     let id = cluster.nodes[1].get("/v1/cluster").expect("a status")["cluster"].clone();
@@ -238,7 +238,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
 }
 
 #[test]
-fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop_blocks_no_start() {
+fn the_data_directory_lock_stops_a_second_process_and_is_released_by_a_crash() {
     let mut cluster = start_cluster(1, &[]);
     // With other ports, only the directory lock can stop it.
     let second = Outcome::of(cluster.command(0).args(OTHER_PORTS));

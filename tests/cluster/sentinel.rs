@@ -73,7 +73,7 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
 }
 
 #[test]
-fn every_node_is_the_master_of_its_own_clients_and_hands_them_on_when_it_is_stopped() {
+fn every_node_is_the_master_of_its_own_clients_and_redirects_them_at_shutdown() {
     let mut cluster = start_cluster(3, &["--sentinel-bind", "127.0.0.1:0", "--roles", "any"]);
     let sentinels = sentinels(&cluster);
     for (i, address) in sentinels.iter().enumerate() {

@@ -8,7 +8,7 @@ use redis::{Commands, Connection, ErrorKind, ServerErrorKind};
 use crate::start_cluster;
 
 #[test]
-fn redis_rs_takes_every_node_for_one_redis() {
+fn redis_rs_uses_every_node_as_a_standalone_redis() {
     let cluster = start_cluster(3, &[]);
     for (protocol, db) in [("resp2", 0), ("resp3", 0), ("resp3", 3)] {
         for node in 0..3 {

@@ -140,7 +140,7 @@ fn a_running_cluster_migrates_to_tls() {
     cluster.stop(2);
     cluster.add_args(2, &["--peer-tls", "no"]);
     cluster.spawn(2);
-    wait_until("node 3 is refused", || {
+    wait_until("node 3 is rejected", || {
         let says = |i: usize, text: &str| cluster.has_logged(i, text);
         says(0, "the peer connected in plaintext, but this node requires TLS")
             && says(0, "the peer closed the connection during the handshake")

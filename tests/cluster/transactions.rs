@@ -77,7 +77,7 @@ fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
 
 /// A large transaction is one log entry, which every node must accept, store, and replay at its next start.
 #[test]
-fn a_transaction_of_many_megabytes_is_taken_from_any_node_and_lasts() {
+fn a_large_transaction_is_accepted_on_any_node_and_is_durable() {
     const PAGES: usize = 50;
     let mut cluster = start_cluster(3, &[]);
     let page = "x".repeat(1_000_000);

@@ -11,7 +11,7 @@ use crate::{call_ok, finding_in, start_cluster, wait_for, wait_until_blocked};
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 #[test]
-fn a_short_restart_is_a_pause() {
+fn clients_see_a_short_restart_as_a_pause() {
     let mut cluster = start_cluster(3, &[]);
     let node = cluster.follower();
     // A busy machine may make a start long.

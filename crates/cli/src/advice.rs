@@ -161,12 +161,12 @@ mod tests {
             ("dev --log-engine sled", "'-- --log-engine'"),
             ("dev --base-prt 7101", "'--base-port'"),
         ] {
-            let said = error_text(line);
-            assert!(said.contains(advice), "{line}: {said}");
+            let text = error_text(line);
+            assert!(text.contains(advice), "{line}: {text}");
         }
         for line in ["dev --nonsense", "bench --nonsense", "import dump.rdb --nonsense"] {
-            let said = error_text(line);
-            assert!(!said.contains("-- --"), "{line}: {said}");
+            let text = error_text(line);
+            assert!(!text.contains("-- --"), "{line}: {text}");
         }
     }
 

@@ -57,7 +57,7 @@ pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
         Ok(contents) => contents,
         Err(failure) => {
             // A partial file is useless.
-            let _gone = fs::remove_file(&part);
+            let _ = fs::remove_file(&part);
             return Err(failure);
         }
     };
@@ -210,7 +210,7 @@ fn save(
 /// Renames a complete file and fsyncs its directory.
 pub(crate) fn publish(part: &Path, file: &Path) -> io::Result<()> {
     fs::rename(part, file)?;
-    let dir = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(dir.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 

@@ -353,7 +353,8 @@ fn stop_on_interrupt(stop: Arc<AtomicBool>) -> std::io::Result<()> {
         runtime.block_on(async {
             if tokio::signal::ctrl_c().await.is_ok() {
                 stop.store(true, Ordering::Relaxed);
-                let _second = tokio::signal::ctrl_c().await;
+                // A second interrupt exits at once.
+                let _ = tokio::signal::ctrl_c().await;
                 std::process::exit(Code::Failed as i32);
             }
         });

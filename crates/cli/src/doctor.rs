@@ -74,7 +74,7 @@ pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
         }
     };
     // `output` would exit with 0 on a closed pipe, which means healthy.
-    let _nobody_reads = std::io::stdout().lock().write_all(printable(&text).as_bytes());
+    let _ = std::io::stdout().lock().write_all(printable(&text).as_bytes());
     ExitCode::from(code)
 }
 

@@ -32,15 +32,14 @@ pub(crate) struct Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         // If this fails, the file is unlocked and therefore ignored.
-        let _gone = fs::remove_file(&self.path);
+        let _ = fs::remove_file(&self.path);
     }
 }
 
 /// Makes a cluster discoverable by this user's other commands.
 pub(crate) fn register(local: &LocalCluster) -> io::Result<Registration> {
-    let dir = runtime_dirs().into_iter().find_map(|folder| create_private_dir(&folder).ok().map(|()| folder));
-    let dir = dir.ok_or(io::ErrorKind::NotFound)?;
-    register_in(&dir, local)
+    let dir = runtime_dirs().into_iter().find(|dir| create_private_dir(dir).is_ok());
+    register_in(&dir.ok_or(io::ErrorKind::NotFound)?, local)
 }
 
 fn register_in(dir: &Path, local: &LocalCluster) -> io::Result<Registration> {
@@ -53,7 +52,7 @@ fn register_in(dir: &Path, local: &LocalCluster) -> io::Result<Registration> {
 
 /// Returns this user's running clusters.
 pub(crate) fn running() -> Vec<LocalCluster> {
-    runtime_dirs().iter().filter(|folder| is_private(folder)).flat_map(|folder| running_in(folder)).collect()
+    runtime_dirs().iter().filter(|dir| is_private(dir)).flat_map(|dir| running_in(dir)).collect()
 }
 
 fn running_in(dir: &Path) -> Vec<LocalCluster> {
@@ -105,7 +104,7 @@ mod tests {
     fn a_cluster_is_found_as_long_as_it_runs() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let local = LocalCluster { urls: vec!["http://127.0.0.1:8001".into()], dir: "/a/quorate-dev".into() };
-        let registration = register_in(dir.path(), &local).expect("told");
+        let registration = register_in(dir.path(), &local).expect("a writable directory");
         assert_eq!(running_in(dir.path()), std::slice::from_ref(&local));
         drop(registration);
         assert_eq!(running_in(dir.path()), []);

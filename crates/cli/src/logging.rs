@@ -316,7 +316,7 @@ mod tests {
             if !self.allowed.recv().unwrap_or(false) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let _test_has_ended = self.got.send(line.to_vec());
+            let _ = self.got.send(line.to_vec());
             Ok(line.len())
         }
 

@@ -121,7 +121,7 @@ enum Command {
     Man {
         /// The output directory. It is created if missing.
         #[arg(value_name = "DIR")]
-        folder: PathBuf,
+        dir: PathBuf,
     },
     /// Print the version of Quorate and of its data formats.
     Version {
@@ -157,7 +157,7 @@ fn main() -> ExitCode {
             output::bytes(&script);
             Ok(())
         }
-        Command::Man { folder } => write_man_pages(&folder),
+        Command::Man { dir } => write_man_pages(&dir),
         Command::Version { json } => {
             version::print(json);
             Ok(())

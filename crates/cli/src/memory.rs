@@ -42,11 +42,11 @@ fn release_large_at_once() -> tikv_jemalloc_ctl::Result<()> {
 fn release() {
     // A second caller would return before the pages are gone, and could restore the first one's decay time of zero.
     static RELEASING: Mutex<()> = Mutex::new(());
-    let _alone = RELEASING.lock();
+    let _guard = RELEASING.lock();
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
         // Only a decay time of zero purges at once while the background thread runs. This fails for an arena that was never used.
         let name = format!("arena.{arena}.dirty_decay_ms\0");
-        let _unused = name.name().read().and_then(|decay_ms: isize| {
+        let _ = name.name().read().and_then(|decay_ms: isize| {
             name.name().write(0_isize).and_then(|()| name.name().write(decay_ms))
         });
     }
@@ -56,12 +56,13 @@ fn use_data_arena() {
     thread_local!(static IS_BOUND: Cell<bool> = const { Cell::new(false) });
     if !IS_BOUND.replace(true) {
         // This fails only if the operator has configured arenas per CPU.
-        let _per_cpu = b"thread.arena\0".name().write(DATA_ARENA);
+        let _ = b"thread.arena\0".name().write(DATA_ARENA);
     }
 }
 
 fn set_thread_cache(is_enabled: bool) {
-    let _always_succeeds = b"thread.tcache.enabled\0".name().write(is_enabled);
+    // This cannot fail.
+    let _ = b"thread.tcache.enabled\0".name().write(is_enabled);
 }
 
 /// Reads the allocator's statistics.

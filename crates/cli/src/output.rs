@@ -25,9 +25,9 @@ pub(crate) fn final_error(line: String) {
     let (done, is_done) = mpsc::channel();
     std::thread::spawn(move || {
         note(&format!("{line}\n"));
-        let _late = done.send(());
+        let _ = done.send(());
     });
-    let _in_time = is_done.recv_timeout(FINAL_ERROR_TIMEOUT);
+    let _ = is_done.recv_timeout(FINAL_ERROR_TIMEOUT);
 }
 
 /// Writes text.
@@ -42,7 +42,7 @@ pub(crate) fn line(line: &str) {
 
 /// Writes to standard error. A failed write affects neither the command nor its exit status.
 pub(crate) fn note(text: &str) {
-    let _nobody_reads = std::io::stderr().lock().write_all(escaped(text).as_bytes());
+    let _ = std::io::stderr().lock().write_all(escaped(text).as_bytes());
 }
 
 /// Warns a user at a terminal that this is a debug build, whose speed is not representative.

@@ -55,7 +55,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         Ok(recovered)
     });
     // Only copies are left in it.
-    let _gone = fs::remove_dir_all(&scratch);
+    let _ = fs::remove_dir_all(&scratch);
     report(args, &recovered?);
     Ok(())
 }

@@ -12,7 +12,7 @@ use sd_notify::NotifyState;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// What systemd is told. Each update also proves liveness.
+/// The state that is reported to systemd. Each update also proves liveness.
 #[derive(Debug, Clone, Default)]
 struct State {
     is_started: bool,

@@ -176,7 +176,7 @@ fn each_subcommand_makes_its_call() {
 }
 
 #[test]
-fn the_exit_status_tells_what_to_do() {
+fn each_kind_of_rejection_has_its_exit_status() {
     let cases = [
         (RefusalKind::Unsafe, 3),
         (RefusalKind::NotFound, 3),
@@ -235,7 +235,7 @@ fn unreachable_node_is_skipped() {
 }
 
 #[test]
-fn of_several_nodes_one_that_is_available_answers() {
+fn unavailable_node_is_skipped_for_the_next() {
     let starting = serve(Fake {
         no_quorum: true,
         rejections: vec![Some(RefusalKind::Unavailable)].into(),

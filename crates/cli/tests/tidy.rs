@@ -146,7 +146,7 @@ fn assert_none(what: &str, found: &[String]) {
 }
 
 #[test]
-fn dependencies_point_right_only() {
+fn crate_dependencies_follow_the_layer_order() {
     let mut found = Vec::new();
     for krate in crates() {
         let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == krate) else {

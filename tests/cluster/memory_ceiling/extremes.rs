@@ -102,7 +102,7 @@ fn send(mut client: Client, command: &Command, request: &[String], rng: &mut Rng
     let request: Vec<&str> = request.iter().map(String::as_str).collect();
     // The node may close the connection: whether it is alive is checked afterwards.
     if command.waits.is_possible() || matches!(command.route, Route::Session(_)) {
-        let _closed = client.send(&[&request]).and_then(|()| client.receive_within(BLOCKED_TIMEOUT));
+        let _ = client.send(&[&request]).and_then(|()| client.receive_within(BLOCKED_TIMEOUT));
         return "alone";
     }
     let script = [&["EVAL", REPEAT, "0"], &request[..]].concat();
@@ -112,7 +112,7 @@ fn send(mut client: Client, command: &Command, request: &[String], rng: &mut Rng
         2 => ("in a transaction", [&[&["MULTI"][..]], &[&request[..]; 6][..], &[&["EXEC"][..]]].concat()),
         _ => ("in a script", vec![&script]),
     };
-    let _closed =
+    let _ =
         client.send(&requests).and_then(|()| requests.iter().try_for_each(|_| client.receive().map(drop)));
     way
 }

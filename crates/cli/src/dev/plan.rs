@@ -273,7 +273,7 @@ mod tests {
         assert_eq!(fs::read_to_string(dir.path().join("secret")).expect("a secret"), secret);
 
         for (nodes, base_port) in [(Some(3), None), (None, Some(7001))] {
-            let failure = plan(dir.path(), nodes, base_port).expect_err("refused");
+            let failure = plan(dir.path(), nodes, base_port).expect_err("an invalid plan");
             assert!(failure.to_string().contains("a cluster of 5 nodes with base port 7101"), "{failure}");
         }
     }

@@ -141,11 +141,11 @@ fn probe(url: &str) -> Protocol {
             addresses.find_map(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).ok())?;
         stream.set_read_timeout(Some(PROBE_TIMEOUT)).ok()?;
         stream.write_all(b"PING\r\n\r\n").ok()?;
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // If the read times out, the bytes received so far are enough.
-        let _waits = stream.take(TLS_ONLY.len() as u64).read_to_end(&mut answer);
-        Some(match answer.first()? {
-            _ if answer == TLS_ONLY => Protocol::Tls,
+        let _ = stream.take(TLS_ONLY.len() as u64).read_to_end(&mut response);
+        Some(match response.first()? {
+            _ if response == TLS_ONLY => Protocol::Tls,
             b'H' => Protocol::Http,
             b'+' | b'-' => Protocol::Redis,
             // A TLS alert: the server took the probe for an invalid handshake.

@@ -372,7 +372,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_exit_status_tells_whether_to_try_again() {
+    fn exit_status_shows_whether_a_retry_can_succeed() {
         let rejected =
             |text: &str| Error::Rejected { who: "a".into(), request: "SET".into(), text: text.into() };
         let source = || io::Error::from(ErrorKind::UnexpectedEof);

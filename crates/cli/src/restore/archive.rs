@@ -68,7 +68,7 @@ pub(super) fn stage(
 
     // Frees the space for the result, and for that of an attempt that ended right here.
     let result = work.join("result");
-    let _absent = (fs::remove_file(&download), fs::remove_dir_all(&result));
+    let _ = (fs::remove_file(&download), fs::remove_dir_all(&result));
     progress.announce("writing the restored state");
     let (file, contents) = state.save(&result).context("cannot write the restored state")?;
     // Resetting the time loads the state again.

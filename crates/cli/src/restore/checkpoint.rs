@@ -65,7 +65,7 @@ impl Checkpoints {
         if state.next_index() == self.next_index || (began < self.due && !is_last) {
             return;
         }
-        let _absent = (fs::remove_file(&self.download), fs::remove_dir_all(&self.scratch));
+        let _ = (fs::remove_file(&self.download), fs::remove_dir_all(&self.scratch));
         let saved = state.save(&self.scratch).map_err(anyhow::Error::from);
         if let Err(error) = saved.and_then(|(file, _)| Ok(fs::rename(file, &self.file)?)) {
             progress.note(&format!("warning: cannot write a checkpoint: {error}"));

@@ -58,7 +58,7 @@ pub(crate) struct RestoreArgs {
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
-    /// The new node, as `quorate serve` will be told: its number, peers, data directory and log.
+    /// The new node, as for `quorate serve`: its number, peers, data directory and log.
     #[command(flatten)]
     node: ServeArgs,
 }

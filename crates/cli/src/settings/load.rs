@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_sentinel_port_has_one_master_unless_told_otherwise() {
+    fn a_sentinel_port_changes_the_default_of_roles() {
         let roles = |env: &[(&str, &str)], flags: &[&str]| {
             let loaded = check(None, env, flags).expect("loads");
             let line = loaded.to_toml().lines().find(|line| line.starts_with("roles = ")).map(str::to_owned);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_takes_toml_s_own_types() {
+    fn the_file_accepts_native_toml_types() {
         let file = "node = 2\nthreads = 4\nmetrics-open = true\njoin = [\"a:1\", \"b:2\"]\nelection = \"1s\"\n[peers]\n1 = \"a:1\"\n2 = \"b:1\"\n";
         let options = check(Some(file), &[], &[]).expect("loads").options;
         assert_eq!(
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn switches_may_stand_alone() {
+    fn boolean_flags_need_no_value() {
         let metrics = |flags: &[&str]| check(None, &[], flags).expect("loads").options.metrics_open;
         assert!(metrics(&["--metrics-open"]));
         assert!(metrics(&["--metrics-open", "yes"]));

@@ -75,7 +75,7 @@ fn with_our_level(directive: &str) -> String {
     format!("{target}{}", known.map_or(level, |(_, ours)| *ours))
 }
 
-/// Whether the directive is a level for all modules, or asks for the lines of a known one.
+/// Whether the directive is a level for all modules, or enables the lines of a known one.
 fn may_silence_others(directive: &str) -> bool {
     let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
     let is_known = target.split("::").next().is_some_and(|name| TARGETS.contains(&name));

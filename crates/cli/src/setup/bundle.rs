@@ -158,7 +158,7 @@ impl Bundle {
         for (name, value) in
             self.settings.iter().map(|(name, value)| (name.as_str(), value.clone())).chain(files)
         {
-            let _infallible = writeln!(text, "{name} = {}", toml::Value::String(value));
+            let _ = writeln!(text, "{name} = {}", toml::Value::String(value));
         }
         let options = parse_file(CONFIG, &text).map_err(usage)?;
         options.check().map_err(usage)?;

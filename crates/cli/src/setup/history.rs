@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_belongs_to_the_side_that_has_left_the_base() {
+    fn a_change_is_attributed_to_the_side_that_differs_from_the_base() {
         for (bundles, base, host, expected) in [
             ("ab", Some("a"), "a", Changed::Bundle),
             ("a-", Some("a"), "a", Changed::Bundle),

@@ -18,7 +18,7 @@ use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
 use super::site::Profile;
 use super::{
-    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, read_optional, refused, service, write_private,
+    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, read_optional, rejected, service, write_private,
     write_temporary,
 };
 use crate::account::{Account, SERVICE_USER};
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     }
     let mut bundle = read_bundle(args.bundle.as_deref())?;
     if !args.any_host && !quorate_server::is_this_host(&bundle.host) {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "this bundle is for {}, which is neither this host's name nor one of its addresses; use this host's own \
              bundle, or --any-host behind NAT",
             bundle.host
@@ -146,7 +146,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         } else {
             "--replace to replace them"
         };
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "these files in {} differ from the bundle: {}; pass {remedy}",
             dir.display(),
             replaced.join(", ")
@@ -205,7 +205,7 @@ fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged
     let uses_own_certificate =
         host.options().and_then(|own| own.tls_cert_file) == Some(host.dir.join(CERTIFICATE));
     if !is_same_cluster && host.config.is_some() && has_data {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "{} holds the data of a cluster with another secret than this bundle has ever had. If {} was rotated, \
              run {UPDATE_DIRECTORY}. A bundle of another cluster needs a host without data: check that another \
              copy exists, with `quorate doctor` on another node or `quorate backup`, and move the data away",
@@ -214,7 +214,7 @@ fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged
         )));
     }
     if args.certificates && !(is_same_cluster && uses_own_certificate) {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "{} holds no installation of this bundle's cluster",
             host.dir.display()
         )));
@@ -226,7 +226,7 @@ fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged
     // A new host has no file that would reveal a rotation which the directory has missed.
     let is_checked = !overwrite.iter().any(|name| name == ADMIN_TOKEN);
     if let Some(peer) = is_checked.then(|| service::peer_that_rejects_token(&options, staged)).flatten() {
-        return Err(refused(format!(
+        return Err(rejected(format!(
             "{peer} rejects the bundle's admin-token, which may be revoked; run {UPDATE_DIRECTORY}, or add \
              --overwrite admin-token"
         )));
@@ -287,7 +287,7 @@ fn check_certificate(bundle: &Bundle, merged: &Merged) -> Result<(), Failure> {
     files.check_as_peer(&bundle.host).map_err(|error| {
         let why = in_one_line(&error.into()).replace(&path("").display().to_string(), "");
         match merged.kept.iter().find(|name| [CA_CERTIFICATE, CERTIFICATE].contains(&name.as_str())) {
-            Some(kept) => refused(format!(
+            Some(kept) => rejected(format!(
                 "{kept} was changed on this host, and does not match the bundle: {why}; run {UPDATE_DIRECTORY}, or \
                  add --overwrite {kept}"
             )),

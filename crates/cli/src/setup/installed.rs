@@ -105,7 +105,7 @@ pub(super) fn with_setting(config: &str, name: &str, value: Option<&str>) -> Str
         }
         (None, Some(new)) => {
             let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-            let _infallible = writeln!(text, "{separator}{name} = {new}");
+            let _ = writeln!(text, "{separator}{name} = {new}");
         }
         (None, None) => {}
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use super::bundle::{Bundle, CERTIFICATE, FILE_SETTINGS, KEY, SHARED_FILES, SPARE_PORT_SETTINGS};
 use super::history::{Changed, History, Items, digest};
 use super::installed::{Installed, with_setting};
-use super::{CA_CERTIFICATE, refused};
+use super::{CA_CERTIFICATE, rejected};
 use crate::exit::Failure;
 use crate::usage;
 
@@ -86,7 +86,7 @@ impl Merge<'_> {
         if conflicts.is_empty() {
             return Ok(merged);
         }
-        Err(refused(format!(
+        Err(rejected(format!(
             "the bundle would undo changes that were made on this host: {}. To keep a setting, pass it to `quorate \
              init --set`; to keep a file, run {UPDATE_DIRECTORY}. To take the bundle's value, add --overwrite NAME",
             conflicts.join(", ")
@@ -110,7 +110,7 @@ impl Merge<'_> {
         let base = record.latest(name).or(has_recorded_settings.then_some(None));
         if SHARED_FILES.contains(&name) && record.has_retired(name, new) && !history.has(name, base.flatten())
         {
-            return Err(refused(format!(
+            return Err(rejected(format!(
                 "this bundle is older than the installed one, and would bring back a retired {name}; use the current \
                  bundle, or add --overwrite {name}"
             )));

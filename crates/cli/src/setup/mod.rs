@@ -38,7 +38,7 @@ const ADMIN_TOKEN: &str = "admin-token";
 const PASSWORD: &str = "password";
 const CA_CERTIFICATE: &str = "ca.crt";
 
-fn refused(why: String) -> Failure {
+fn rejected(why: String) -> Failure {
     Failure::new(Code::Refused, anyhow!("{why}; nothing was changed"))
 }
 

@@ -109,7 +109,7 @@ fn other_peers(options: &ServeOptions) -> impl Iterator<Item = &String> {
 pub(super) fn load_credentials(is_packaged: bool, has_new_secrets: bool) {
     if is_packaged {
         // Without the signal, the node finds the certificates within ten seconds.
-        let _no_systemd = systemctl(&["reload", UNIT]);
+        let _ = systemctl(&["reload", UNIT]);
     }
     if has_new_secrets {
         std::thread::sleep(SECRET_RELOAD_TIMEOUT);

@@ -69,7 +69,7 @@ pub(super) fn run(
     }
     if is_guarded {
         // Otherwise it ends by itself.
-        let _harmless = set_guard(cluster, 0);
+        let _ = set_guard(cluster, 0);
     }
     Ok(())
 }

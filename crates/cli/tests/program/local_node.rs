@@ -62,7 +62,7 @@ impl Host {
 }
 
 #[test]
-fn a_token_in_the_configuration_takes_no_right_away() {
+fn a_token_in_the_configuration_does_not_reduce_access() {
     let host = Host::new();
     let _node = host.start("admin-read-token-file = 'token'");
     for edited in

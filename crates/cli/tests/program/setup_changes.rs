@@ -197,7 +197,7 @@ fn a_directory_takes_no_credentials_from_another_cluster_on_the_same_hosts() {
 }
 
 #[test]
-fn a_former_member_is_told_to_move_its_data_away() {
+fn adding_a_former_member_prints_a_warning() {
     let site = Site::installed();
     assert!(!site.init("--add 127.0.0.204").contains("was a member"));
     site.init("--remove 127.0.0.204");
@@ -205,7 +205,7 @@ fn a_former_member_is_told_to_move_its_data_away() {
 }
 
 #[test]
-fn a_spare_port_is_no_change_of_the_host() {
+fn a_spare_port_does_not_count_as_a_local_change() {
     for has_record in [true, false] {
         let site = Site::installed();
         let config = site.read("etc/quorate.toml");

@@ -45,7 +45,7 @@ fn only_an_assumed_zone_is_reported() {
 }
 
 #[test]
-fn nothing_is_guessed() {
+fn ambiguous_and_invalid_moments_are_rejected() {
     let syntax = [
         "",
         "812",

@@ -9,7 +9,7 @@ use crate::{call_ok, count, other_nodes, start_cluster, wait_until_blocked};
 
 /// A write's reply implies a majority. `WAIT` for more returns only when that many nodes have the write.
 #[test]
-fn a_wait_for_all_nodes_ends_when_all_have_it() {
+fn wait_for_all_nodes_returns_once_all_have_the_write() {
     let cluster = start_cluster(3, &[]);
     for node in 0..3 {
         let mut client = cluster.client(node);

@@ -88,7 +88,7 @@ fn client_pause_loses_no_blocked_client() {
 /// A node that catches up by a snapshot gets the other nodes' blocked clients with it, and serves each once. Its own
 /// clients may have missed events, so they are disconnected rather than left waiting.
 #[test]
-fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away() {
+fn blocked_clients_and_subscriptions_survive_a_snapshot_install() {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
     let cluster = start_cluster(3, &small);
     let (leader, late) = (cluster.leader(), cluster.follower());

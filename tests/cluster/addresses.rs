@@ -44,7 +44,7 @@ fn all_hosts_may_move_at_once() {
 
 /// The other nodes' settings keep the old address, also at their next start.
 #[test]
-fn a_host_that_has_moved_tells_the_others_where_it_is() {
+fn a_host_that_has_moved_advertises_its_new_address() {
     let mut cluster = start_cluster(3, &[]);
     for moved in [cluster.follower(), cluster.leader()] {
         cluster.stop(moved);

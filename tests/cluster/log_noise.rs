@@ -11,7 +11,7 @@ use crate::start_cluster;
 const SECONDS: u64 = 16;
 
 #[test]
-fn a_node_that_is_away_costs_its_peers_two_lines() {
+fn peers_log_only_two_lines_about_a_node_that_is_down() {
     let mut cluster = start_cluster(3, &[]);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let number = cluster.nodes[leader].number;
