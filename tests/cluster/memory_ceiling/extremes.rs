@@ -94,9 +94,7 @@ fn no_command_kills_a_node_or_starts_an_election() {
 fn refill(cluster: &Cluster) {
     let mut client = cluster.client(0);
     call_line(&mut client, "FLUSHALL");
-    wait_until("room for the data", || {
-        client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none()
-    });
+    wait_until("the data fits", || client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none());
 }
 
 /// Sends a request alone, or several times in a pipeline, a transaction or a script. Returns which.
@@ -104,7 +102,7 @@ fn send(mut client: Client, command: &Command, request: &[String], rng: &mut Rng
     let request: Vec<&str> = request.iter().map(String::as_str).collect();
     // The node may close the connection: whether it is alive is checked afterwards.
     if command.waits.is_possible() || matches!(command.route, Route::Session(_)) {
-        let _closed = client.send(&[&request]).and_then(|()| client.receive_within(BLOCKED_TIMEOUT));
+        let _ = client.send(&[&request]).and_then(|()| client.receive_within(BLOCKED_TIMEOUT));
         return "alone";
     }
     let script = [&["EVAL", REPEAT, "0"], &request[..]].concat();
@@ -114,7 +112,7 @@ fn send(mut client: Client, command: &Command, request: &[String], rng: &mut Rng
         2 => ("in a transaction", [&[&["MULTI"][..]], &[&request[..]; 6][..], &[&["EXEC"][..]]].concat()),
         _ => ("in a script", vec![&script]),
     };
-    let _closed =
+    let _ =
         client.send(&requests).and_then(|()| requests.iter().try_for_each(|_| client.receive().map(drop)));
     way
 }
