@@ -13,6 +13,7 @@ mod resolver;
 #[expect(dead_code, reason = "of all that can go wrong, one thing does here")]
 #[path = "simulation/sim/mod.rs"]
 mod sim;
+#[expect(dead_code, reason = "this test makes few random choices")]
 #[path = "simulation/world.rs"]
 mod world;
 

@@ -173,7 +173,7 @@ async fn write_large_values(load: Arc<Clients>) {
         let key = format!("weight{}", seeds.below(3));
         let mut open: SimConnection = match line.take() {
             Some(open) => open,
-            None => match connect(1 + seeds.below(u64::from(load.nodes)) as u32).await {
+            None => match connect(seeds.node(load.nodes)).await {
                 Ok(open) => open,
                 Err(_) => continue,
             },

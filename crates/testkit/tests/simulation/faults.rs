@@ -23,7 +23,7 @@ const RESTART_DELAY: Duration = Duration::from_millis(300);
 /// How long a power cut waits for the write or message that it is meant to interrupt.
 const POWER_CUT_DELAY: Duration = Duration::from_millis(100);
 
-/// By this time after its start, a node has heard from a peer, unless the network between them is faulty.
+/// By this time after its start, a node has had contact with a peer, unless the network between them is faulty.
 const FIRST_CONTACT_MAX: Duration = Duration::from_millis(150);
 
 /// A node whose replies will be late can first send for this long, and later receives only replies for this long.
@@ -89,11 +89,8 @@ impl Run {
             }
             Fault::Hold { victim, length } => {
                 let number = self.number(victim);
-                self.degrade_links(
-                    length,
-                    |ends| ends.contains(&number),
-                    |way, until| way.held_until = until,
-                );
+                let is_hit = |ends: [u32; 2]| ends.contains(&number);
+                self.degrade_links(length, is_hit, |way, until| way.held_until = until);
             }
             Fault::Slow { latency_max, length } => {
                 self.degrade_links(length, |_| true, |way, until| way.slow = (until, latency_max));
@@ -515,10 +512,7 @@ impl Run {
         let record = self.record.clone();
         self.sim.spawn(number, async move {
             let done = node.admin(call.clone()).await;
-            record
-                .lock()
-                .trace
-                .note(sim::now().as_millis(), format_args!("node {number}: {call:?}: {done:?}"));
+            record.lock().note_now(format_args!("node {number}: {call:?}: {done:?}"));
         });
     }
 

@@ -95,6 +95,10 @@ impl Record {
         self.trace.note(u128::from(at / 1_000), what);
     }
 
+    pub(crate) fn note_now(&mut self, what: std::fmt::Arguments<'_>) {
+        self.trace.note(sim::now().as_millis(), what);
+    }
+
     /// Records the call of an operation, and returns its index.
     pub(crate) fn called(&mut self, client: u32, connection: u32, server: u32, action: Action) -> usize {
         let called = self.timestamp();

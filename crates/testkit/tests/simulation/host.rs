@@ -20,7 +20,7 @@ use crate::invariants::origins::AppliedBatch;
 use crate::invariants::readiness::Readiness;
 use crate::port;
 use crate::services::Site;
-use crate::sim::{self, Sim};
+use crate::sim::Sim;
 use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
 
 /// A node reports deleted files within this time.
@@ -122,10 +122,10 @@ impl Host {
         host.disk.set_capacity(config.quotas.disk_bytes);
         let drift_per_million = config.drift_per_million;
         let clock = SkewedClock { error_ms: host.clock_error_ms.clone(), drift_per_million };
-        let (disk, slot, stop) = (host.disk.clone(), host.node.clone(), host.stop.clone());
+        let (disk, shared, stop) = (host.disk.clone(), host.node.clone(), host.stop.clone());
         let (net, pace, is_decayed) = (host.net.clone(), host.pace, host.may_be_corrupt.clone());
         let (seeds, record, readiness) = (seeds.clone(), record.clone(), host.readiness.clone());
-        let (lives, services_slot) = (AtomicU64::new(0), host.services.clone());
+        let (lives, shared_services) = (AtomicU64::new(0), host.services.clone());
         sim.add(config.number, config.gain_per_thousand, move || {
             let is_first = lives.fetch_add(1, Ordering::Relaxed) == 0;
             let mut options = world::options(config.number, config.nodes, config.quotas);
@@ -133,10 +133,10 @@ impl Host {
             if is_first {
                 options.feature_level -= config.levels_behind;
             }
-            let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
+            let (shared, stop, record) = (shared.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
             let (is_decayed, readiness) = (is_decayed.clone(), readiness.clone());
-            let (site, services_slot) = (site.clone(), services_slot.clone());
+            let (site, shared_services) = (site.clone(), shared_services.clone());
             let HostOptions { number, leader_priority, records_entries, .. } = config;
             async move {
                 let (node, services) = loop {
@@ -153,11 +153,7 @@ impl Host {
                     match started {
                         Ok(started) => break started,
                         Err(error) => {
-                            let now = sim::now().as_millis();
-                            record
-                                .lock()
-                                .trace
-                                .note(now, format_args!("node {number} does not start: {error}"));
+                            record.lock().note_now(format_args!("node {number} does not start: {error}"));
                             if is_decayed.swap(false, Ordering::Relaxed) {
                                 disk.restore_image(&BTreeMap::new());
                             }
@@ -166,11 +162,11 @@ impl Host {
                         }
                     }
                 };
-                *slot.lock() = Some(node.clone());
+                *shared.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));
                 tokio::spawn(readiness.watch(node.clone()));
-                services_slot.lock().clone_from(&services);
+                shared_services.lock().clone_from(&services);
                 let Some(services) = services else {
                     stop.notified().await;
                     drain.cancel();
@@ -185,6 +181,7 @@ impl Host {
                 services.stop(!is_starting).await;
                 node.stop().await;
                 if let Some(restart) = restart {
+                    // A disk fault can make this fail.
                     let _ = services.prepare_restart(restart).await;
                 }
             }

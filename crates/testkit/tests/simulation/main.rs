@@ -33,6 +33,7 @@ mod resolver;
 mod run;
 mod services;
 mod sim;
+mod waiting;
 mod worker;
 mod world;
 

@@ -1,14 +1,13 @@
 //! Faults with which some runs begin, on a healthy cluster. Random faults rarely meet their conditions.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_engine::Value;
 
 use crate::plan::{self, Fault, Planned, Victim};
 use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
 use crate::sim;
+use crate::waiting::execute_until_ok;
 use crate::world::between;
 
 /// The nodes' `hold-max` in a run that begins with a late write, and the resulting bound with a margin.
@@ -62,11 +61,9 @@ impl Run {
 
     fn abandon_a_write(&mut self, held: u32) -> Result<(), String> {
         let (other, start) = (held % self.nodes + 1, sim::now());
-        self.begin(Fault::Hold {
-            victim: Victim::Node(held),
-            length: BOUND + between(&self.seeds, 200, 600),
-        });
-        let client = self.hosts[&held].node.lock().as_ref().ok_or("a node has ended")?.client();
+        let length = BOUND + between(&self.seeds, 200, 600);
+        self.begin(Fault::Hold { victim: Victim::Node(held), length });
+        let client = self.client(held)?;
         self.sim.spawn(held, async move { drop(client.set("status", "running").await) });
         self.until("the bound passes", RECOVERY_TIMEOUT, |_| sim::now() >= start + BOUND)?;
         self.reply_to(other, &["SET", "status", "done"])?;
@@ -80,18 +77,7 @@ impl Run {
 
     /// Repeats a command on a node until it succeeds.
     fn reply_to(&mut self, number: u32, command: &'static [&'static str]) -> Result<Value, String> {
-        let client = self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.client();
-        let reply = Arc::new(Mutex::new(None));
-        let result = reply.clone();
-        self.sim.spawn(number, async move {
-            loop {
-                if let Ok(value) = client.execute(command).await {
-                    return *result.lock() = Some(value);
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        });
-        self.until("a command succeeds", RECOVERY_TIMEOUT, |_| reply.lock().is_some())?;
-        Ok(reply.lock().take().expect("it was just seen"))
+        let task = execute_until_ok(self.client(number)?, command, Duration::from_millis(50));
+        self.complete("a command succeeds", number, task)
     }
 }

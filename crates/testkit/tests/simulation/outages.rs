@@ -6,8 +6,6 @@
 //!
 //! Random faults rarely meet all these conditions, so a run can begin with one outage, on a healthy cluster.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_engine::{Client, Node, Phase, Value};
@@ -16,6 +14,7 @@ use crate::liveness::scenario::FOREVER;
 use crate::plan::{Death, Fault, Victim};
 use crate::run::{RECOVERY_TIMEOUT, Run};
 use crate::sim::{self, network};
+use crate::waiting::{TaskResult, execute_until_ok};
 use crate::world::{Seeds, between};
 
 /// Every voter has created its marker after writes for this long.
@@ -99,7 +98,7 @@ impl Run {
     pub(crate) fn inject_outage(&mut self, outage: Outage, seeds: &Seeds) -> Result<(), String> {
         self.note(format_args!("outage: {outage:?}"));
         self.restore_membership()?;
-        let chosen = 1 + seeds.below(u64::from(self.nodes)) as u32;
+        let chosen = seeds.node(self.nodes);
         let learner = if outage == Outage::RunningLearner { self.demote_follower()? } else { 0 };
         self.write_until(WARM_UP, |_| false)?;
         let latency = between(seeds, 150, 450);
@@ -148,29 +147,15 @@ impl Run {
                 self.heal();
             }
         }
-        while !self.repairs.is_empty() {
-            self.step()?;
-        }
-        Ok(())
+        self.finish_repairs()
     }
 
     /// Checks that the change that was confirmed before the outage is still there.
     pub(crate) fn check_confirmation(&mut self) -> Result<(), String> {
         let Some(confirmation) = self.confirmation else { return Ok(()) };
         let (number, node) = self.any_node().ok_or("no node is running")?;
-        let (client, reply) = (node.client(), Arc::new(std::sync::OnceLock::new()));
-        let result = Arc::clone(&reply);
-        self.sim.spawn(number, async move {
-            loop {
-                if let Ok(value) = client.execute(confirmation.query()).await {
-                    result.get_or_init(|| matches!(value, Value::Null));
-                    return;
-                }
-                tokio::time::sleep(ACCEPTANCE_INTERVAL).await;
-            }
-        });
-        self.until("the confirmed change is read", RECOVERY_TIMEOUT, |_| reply.get().is_some())?;
-        if reply.get() == Some(&true) {
+        let read = execute_until_ok(node.client(), confirmation.query(), ACCEPTANCE_INTERVAL);
+        if self.complete("the confirmed change is read", number, read)? == Value::Null {
             return Err(format!("a change that was confirmed to be on disk is lost: {confirmation:?}"));
         }
         Ok(())
@@ -243,14 +228,11 @@ impl Run {
             1 => Confirmation::Write { local: 1, replicas: 0 },
             _ => Confirmation::Write { local: 0, replicas: i64::from(self.nodes / 2) },
         };
-        let client = self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.client();
-        let is_confirmed = Arc::new(AtomicBool::new(false));
-        let result = Arc::clone(&is_confirmed);
-        self.sim.spawn(number, async move {
-            result.store(confirmation.request(&client).await, Ordering::Relaxed);
-        });
-        self.write_until(STEP_TIMEOUT, |_| is_confirmed.load(Ordering::Relaxed))?;
-        self.confirmation = is_confirmed.load(Ordering::Relaxed).then_some(confirmation);
+        let client = self.client(number)?;
+        let result = self.spawn_task(number, async move { confirmation.request(&client).await });
+        let is_confirmed = || *result.lock() == Some(true);
+        self.write_until(STEP_TIMEOUT, |_| is_confirmed())?;
+        self.confirmation = is_confirmed().then_some(confirmation);
         self.note(format_args!("confirmed: {:?}", self.confirmation));
         Ok(())
     }
@@ -296,11 +278,11 @@ impl Run {
                 is_over(run) || sim::now() >= next
             })?;
         }
-        let is_stale = Arc::new(AtomicBool::new(false));
+        let mut read = None;
         if is_interrupted {
             self.begin(Fault::Crash { victim: Victim::Leader, death: Death::PowerCut, down });
         } else {
-            self.read_new_write_on(absent, operated, &is_stale)?;
+            read = self.read_new_write_on(absent, operated)?;
         }
         self.heal();
         if !is_interrupted {
@@ -310,7 +292,7 @@ impl Run {
             !run.invariants.losses.is_absent(absent)
         })?;
         self.set_quiet(false);
-        if is_stale.load(Ordering::Relaxed) {
+        if read.is_some_and(|read| *read.lock() == Some(Value::Null)) {
             return Err(format!("a stale read: node {absent} reads from the entries that were lost"));
         }
         Ok(())
@@ -332,31 +314,14 @@ impl Run {
     }
 
     /// Writes a key through `writer`. If `absent` has kept running, it then reads that key until it has a reply.
-    fn read_new_write_on(
-        &mut self,
-        absent: u32,
-        writer: u32,
-        is_stale: &Arc<AtomicBool>,
-    ) -> Result<(), String> {
-        let client_of = |number| self.hosts[&number].node.lock().as_ref().map(Node::client);
-        let Some((reader, client)) = client_of(absent).zip(client_of(writer)) else { return Ok(()) };
-        let is_written = Arc::new(AtomicBool::new(false));
-        let (result, is_stale) = (is_written.clone(), is_stale.clone());
-        self.sim.spawn(writer, async move {
+    fn read_new_write_on(&mut self, absent: u32, writer: u32) -> Result<Option<TaskResult<Value>>, String> {
+        let (Ok(reader), Ok(client)) = (self.client(absent), self.client(writer)) else { return Ok(None) };
+        self.complete("a write follows the loss", writer, async move {
             while client.set(AFTER_LOSS, "v").await.is_err() {
                 tokio::time::sleep(ACCEPTANCE_INTERVAL).await;
             }
-            result.store(true, Ordering::Relaxed);
-        });
-        self.until("a write follows the loss", RECOVERY_TIMEOUT, |_| is_written.load(Ordering::Relaxed))?;
-        self.sim.spawn(absent, async move {
-            loop {
-                if let Ok(value) = reader.execute(&["GET", AFTER_LOSS]).await {
-                    return is_stale.store(value == Value::Null, Ordering::Relaxed);
-                }
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        });
-        Ok(())
+        })?;
+        let read = execute_until_ok(reader, &["GET", AFTER_LOSS], Duration::from_millis(2));
+        Ok(Some(self.spawn_task(absent, read)))
     }
 }

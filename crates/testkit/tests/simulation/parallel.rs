@@ -46,7 +46,7 @@ impl Tally {
         let speedup = millis as f64 / 1e3 / (uptime() - began);
         println!(
             "{seeds} seeds, {failed} failed: {hours:.2} simulated hours ({speedup:.0} an hour), {faults} faults, \
-             {entries} entries; {answered} requests answered, {refused} refused, {unknown} without an answer; \
+             {entries} entries; {answered} requests answered, {refused} refused, {unknown} without a reply; \
              {} seeds at level disk, {at_memory} at level memory, {memory_commits} memory commits, {losses} losses",
             seeds as u64 - at_memory
         );

@@ -176,13 +176,13 @@ fn takes_steps(fault: Fault) -> bool {
 
 /// Returns a fault that makes `fault` worse if it comes just before.
 fn prelude(seeds: &Seeds, nodes: u32, fault: Fault) -> Option<Fault> {
-    let any = 1 + seeds.below(u64::from(nodes)) as u32;
+    let any = seeds.node(nodes);
     match fault {
         // The old leader learns late of the new one, or the new one learns late what the old one committed.
         Fault::Transfer if seeds.below(2) == 0 => {
             Some(Fault::Lag { victim: victim(seeds, nodes), length: between(seeds, 100, 800) })
         }
-        // After resuming, the node hears from the followers before it hears from their new leader.
+        // After resuming, the node gets messages from the followers before any from their new leader.
         Fault::Pause { victim, length } if seeds.below(2) == 0 => {
             Some(Fault::Deafen { from: any, to: victim, length: length + between(seeds, 60, 200) })
         }
@@ -213,7 +213,7 @@ fn leader_change(seeds: &Seeds) -> Fault {
 fn fault(seeds: &Seeds, nodes: u32) -> Fault {
     let length = length(seeds);
     let victim = victim(seeds, nodes);
-    let one = 1 + seeds.below(u64::from(nodes)) as u32;
+    let one = seeds.node(nodes);
     let other = 1 + (one + seeds.below(u64::from(nodes - 1)) as u32) % nodes;
     let weighted = [
         (10, Fault::Crash { victim, death: death(seeds), down: length }),
@@ -270,7 +270,7 @@ fn short(seeds: &Seeds, from: u64, to: u64) -> Duration {
 pub(crate) fn victim(seeds: &Seeds, nodes: u32) -> Victim {
     match seeds.below(2) {
         0 => Victim::Leader,
-        _ => Victim::Node(1 + seeds.below(u64::from(nodes)) as u32),
+        _ => Victim::Node(seeds.node(nodes)),
     }
 }
 
@@ -284,5 +284,5 @@ pub(crate) fn death(seeds: &Seeds) -> Death {
 }
 
 fn operation(seeds: &Seeds) -> Operation {
-    [Operation::Write, Operation::Sync, Operation::Append, Operation::Name][seeds.below(4) as usize]
+    seeds.pick(&[Operation::Write, Operation::Sync, Operation::Append, Operation::Name])
 }

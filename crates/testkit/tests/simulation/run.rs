@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_chaos::{SharedState, Workload};
@@ -141,7 +141,7 @@ impl Run {
         let window_bytes = (4 << 10) << seeds.below(8);
         let mut sim = Sim::new(TICK, Network::new(seeds.draw(), latency_max, window_bytes));
         let record = Record::new(seed, nodes, keep_trace);
-        let skewed_node = 1 + seeds.below(u64::from(nodes)) as u32;
+        let skewed_node = seeds.node(nodes);
         // Liveness is a guarantee of the default timeouts, and the memory ceiling and level `memory` need the
         // newest feature level.
         let hold = scenario.is_none().then(|| between(&seeds, 300, 2_500));
@@ -249,13 +249,11 @@ impl Run {
                 self.inject(planned)?;
             }
         }
-        while !self.repairs.is_empty() {
-            self.step()?;
-        }
+        self.finish_repairs()?;
         self.is_over = true;
         self.hosts.values().for_each(|host| host.disk.clear_faults());
         *self.load.to_probe.lock() = (1..=self.nodes).collect();
-        self.until("all nodes serve again, and answer", RECOVERY_TIMEOUT, |run| {
+        self.until("all nodes serve their probes", RECOVERY_TIMEOUT, |run| {
             run.all_serve() && run.load.serving.load(Ordering::Relaxed) == run.nodes
         })?;
         self.until("no node is in doubt", RECOVERY_TIMEOUT, |run| {
@@ -269,10 +267,10 @@ impl Run {
         self.load.wake.notify_waiters();
         self.restore_membership()?;
         self.until("all clients end", FINISH_TIMEOUT, |run| run.load.running.load(Ordering::Relaxed) == 0)?;
-        self.until("all has arrived that clients sent", FINISH_TIMEOUT, |_| {
+        self.until("all requests have arrived", FINISH_TIMEOUT, |_| {
             !network::with(|network| network.has_in_flight(clients::HOST))
         })?;
-        self.until("all is back that nobody got", PENDING_DELIVERY_MAX, Run::all_settled)?;
+        self.until("all pending deliveries are settled", PENDING_DELIVERY_MAX, Run::all_settled)?;
         self.load.start_final_reads.store(true, Ordering::Relaxed);
         self.until("all is read", FINISH_TIMEOUT, |run| run.load.final_reads_done.load(Ordering::Relaxed))?;
         self.check_confirmation()?;
@@ -287,18 +285,14 @@ impl Run {
         let record = self.record.lock();
         let losses = self.invariants.losses.found();
         replies::check(&record.history, &self.invariants.time, self.nodes, self.bounded_hold, losses)?;
-        deliveries::check(
-            &record.history,
-            &record.written_to_clients,
-            record.redelivery_from.unwrap_or(u64::MAX),
-            losses,
-        )
+        let redelivery_from = record.redelivery_from.unwrap_or(u64::MAX);
+        deliveries::check(&record.history, &record.written_to_clients, redelivery_from, losses)
     }
 
     /// Adds a client of each workload and some more, or clients of only two workloads, which then interact more.
     fn add_clients(&mut self) {
         let mut kinds: Vec<Workload> = Workload::ALL.iter().map(|(_, load)| *load).collect();
-        let drawn = || kinds[self.seeds.below(kinds.len() as u64) as usize];
+        let drawn = || self.seeds.pick(&kinds);
         if self.seeds.below(3) > 0 {
             let pair = [drawn(), drawn()];
             kinds = pair.into_iter().cycle().take(CLIENTS).collect();
@@ -328,16 +322,13 @@ impl Run {
     }
 
     pub(crate) fn restore_membership(&mut self) -> Result<(), String> {
-        let (done, voters) = (Arc::new(AtomicU32::new(0)), self.nodes);
+        let voters = self.nodes;
+        let restore = |(number, node): (u32, Node)| {
+            self.spawn_task(number, async move { membership::restore(&node, voters).await })
+        };
         // Use two nodes, since one may be about to learn that it was removed.
-        for (number, node) in self.nodes().take(2) {
-            let done = Arc::clone(&done);
-            self.sim.spawn(number, async move {
-                membership::restore(&node, voters).await;
-                done.fetch_add(1, Ordering::Relaxed);
-            });
-        }
-        self.until("all nodes vote", RECOVERY_TIMEOUT, |_| done.load(Ordering::Relaxed) > 0)
+        let tasks: Vec<_> = self.nodes().take(2).map(restore).collect();
+        self.until("all nodes vote", RECOVERY_TIMEOUT, |_| tasks.iter().any(|task| task.lock().is_some()))
     }
 
     /// Makes the clients busy for a moment.
@@ -346,23 +337,6 @@ impl Run {
         if !self.load.is_busy.swap(true, Ordering::Relaxed) {
             self.load.wake.notify_waiters();
         }
-    }
-
-    pub(crate) fn until(
-        &mut self,
-        what: &str,
-        timeout: Duration,
-        reached: impl Fn(&Run) -> bool,
-    ) -> Result<(), String> {
-        let deadline = sim::now() + timeout;
-        while !reached(self) {
-            if sim::now() > deadline {
-                let nodes = self.describe_nodes();
-                return Err(format!("it did not come to pass within {timeout:?} that {what}{nodes}"));
-            }
-            self.step()?;
-        }
-        Ok(())
     }
 
     /// Returns a line for each running node, for a failure report.
@@ -478,10 +452,8 @@ impl Run {
             self.check_failures()?;
             self.hosts.iter().try_for_each(|(number, host)| host.readiness.check(*number))?;
             for (number, host) in &mut self.hosts {
-                host.check_files(
-                    *number,
-                    if self.sim.is_paused(*number) { Duration::ZERO } else { TICK * 16 },
-                )?;
+                let passed = if self.sim.is_paused(*number) { Duration::ZERO } else { TICK * 16 };
+                host.check_files(*number, passed)?;
             }
             self.supervise();
         }
@@ -523,6 +495,6 @@ impl Run {
     }
 
     pub(crate) fn note(&self, what: std::fmt::Arguments<'_>) {
-        self.record.lock().trace.note(sim::now().as_millis(), what);
+        self.record.lock().note_now(what);
     }
 }

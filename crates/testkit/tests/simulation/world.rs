@@ -97,6 +97,15 @@ impl Seeds {
     pub(crate) fn below(&self, bound: u64) -> u64 {
         self.draw() % bound.max(1)
     }
+
+    /// Returns the number of one of the nodes.
+    pub(crate) fn node(&self, nodes: u32) -> u32 {
+        1 + self.below(nodes.into()) as u32
+    }
+
+    pub(crate) fn pick<T: Clone>(&self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize].clone()
+    }
 }
 
 /// A wall clock that may be wrong, jump and drift.

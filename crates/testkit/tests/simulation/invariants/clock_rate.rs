@@ -59,7 +59,7 @@ impl ClockRate {
         if u128::from(counted + counted / DRIFT) + COARSE_MS < passed {
             let (from, to) = (before.entry.index, entry.index);
             return Err(format!(
-                "{passed} ms passed between the entries {from} and {to}, and {counted} of agreed time"
+                "{passed} ms passed between the entries {from} and {to}, and {counted} of cluster time"
             ));
         }
         Ok(())

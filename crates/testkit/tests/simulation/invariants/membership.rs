@@ -21,6 +21,7 @@ pub(crate) async fn restore(node: &Node, voters: u32) {
         }
         let is_alone = |number: u32| members().filter(|one| one.number == number).count() == 1;
         if let Some(learner) = members().find(|one| !one.voter && one.alive && is_alone(one.number)) {
+            // The next status shows the result.
             let _ = node.admin(Call::Promote { nodes: vec![learner.id], force: true }).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -71,7 +71,7 @@ impl Time {
         let ahead = clock - EPOCH - i64::try_from(sample.now).unwrap_or(i64::MAX);
         // Without a leader nothing corrects the rate of the monotonic clocks, which gain up to a sixteenth.
         if ahead > AHEAD_MAX.max(AHEAD_MAX / 2 + self.gap_max_ms / 16) {
-            return Err(format!("on node {number} the agreed time is {ahead} ms ahead at entry {index}"));
+            return Err(format!("on node {number} cluster time is {ahead} ms ahead at entry {index}"));
         }
         Ok(())
     }

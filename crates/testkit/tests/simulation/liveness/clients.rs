@@ -139,7 +139,7 @@ pub(super) async fn grow(mut client: Client, quota: u64, seeds: Arc<Seeds>) {
     const KEYS: [&str; 4] = ["big0", "big1", "big2", "big3"];
     const REPEAT: &str = "return redis.call('SET', KEYS[1], string.rep('x', ARGV[1]))";
     const SPREAD: &str = "for _, key in ipairs(KEYS) do redis.call('SETRANGE', key, ARGV[1], 'x') end";
-    let key = || KEYS[seeds.below(KEYS.len() as u64) as usize];
+    let key = || seeds.pick(&KEYS);
     for _ in 0..GROWTH_COMMANDS {
         let bytes = if seeds.below(3) == 0 { quota + seeds.below(quota) } else { seeds.below(quota / 16) };
         let (bits, bytes) = ((bytes * 8).to_string(), bytes.to_string());
@@ -153,6 +153,7 @@ pub(super) async fn grow(mut client: Client, quota: u64, seeds: Arc<Seeds>) {
             6 => &["EVAL", REPEAT, "1", key(), &bytes],
             _ => &["EVAL", SPREAD, "2", key(), key(), &bytes],
         };
+        // The command may be rejected.
         let _ = client.request(words, &["OOM", "ERR"]).await;
     }
     client.require(&[&["DEL"][..], &KEYS].concat()).await;

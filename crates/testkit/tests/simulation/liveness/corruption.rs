@@ -3,8 +3,7 @@
 //! One follower is down, so a write is acknowledged with two copies. Both hosts lose power, and one bit of the follower's copy
 //! flips. The two followers return first. If they elect a leader, the write is lost although the former leader has it intact.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::DRAIN;
@@ -21,20 +20,14 @@ impl Run {
     pub(super) fn corrupt_acknowledged_record(&mut self, scenario: &Scenario) -> Result<(), String> {
         let leader = self.number(Victim::Leader);
         let followers: Vec<u32> = (1..=self.nodes).filter(|number| *number != leader).collect();
-        let [absent, corrupt] = scenario.pick(&[[followers[0], followers[1]], [followers[1], followers[0]]]);
+        let [absent, corrupt] = scenario.seeds.pick(&[[0, 1], [1, 0]]).map(|i: usize| followers[i]);
         self.set_quiet(true);
         self.begin(Fault::Crash { victim: Victim::Node(absent), death: Death::Kill, down: FOREVER });
         self.pass(DRAIN)?;
 
-        let client = self.hosts[&leader].node.lock().as_ref().ok_or("the leader has ended")?.client();
-        let is_acknowledged = Arc::new(AtomicBool::new(false));
-        let result = Arc::clone(&is_acknowledged);
-        self.sim.spawn(leader, async move {
-            result.store(client.set("last", MARKER).await.is_ok(), Ordering::Relaxed);
-        });
-        self.until("two nodes acknowledge a write", WRITE_TIMEOUT, |_| {
-            is_acknowledged.load(Ordering::Relaxed)
-        })?;
+        let client = self.client(leader)?;
+        let write = self.spawn_task(leader, async move { client.set("last", MARKER).await.is_ok() });
+        self.until("two nodes acknowledge a write", WRITE_TIMEOUT, |_| *write.lock() == Some(true))?;
 
         self.begin(Fault::Crash { victim: Victim::Node(corrupt), death: Death::PowerCut, down: FOREVER });
         self.begin(Fault::Crash { victim: Victim::Node(leader), death: Death::PowerCut, down: FOREVER });

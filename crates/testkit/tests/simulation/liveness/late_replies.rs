@@ -36,9 +36,7 @@ impl Run {
             }
             self.pass(READ_INTERVAL)?;
         }
-        while !self.repairs.is_empty() {
-            self.step()?;
-        }
+        self.finish_repairs()?;
         self.set_quiet(false);
         Ok(())
     }

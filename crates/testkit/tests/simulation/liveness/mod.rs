@@ -79,11 +79,8 @@ impl Run {
         majority.iter().for_each(|number| self.hosts[number].disk.clear_faults());
 
         let may_fail_over = !is_calm || !minority.is_empty() || scenario.theme == Theme::CorruptRecord;
-        self.require_progress(
-            scenario,
-            &must_serve(&majority, &faults),
-            scenario.progress_timeout(may_fail_over),
-        )?;
+        let timeout = scenario.progress_timeout(may_fail_over);
+        self.require_progress(scenario, &must_serve(&majority, &faults), timeout)?;
         self.set_quiet(false);
         self.heal();
         Ok(())
@@ -104,11 +101,10 @@ impl Run {
             self.sim.spawn(HOST, clients::probe(progress.client(*node), pauses));
         }
         if let Some(quota) = scenario.quotas.memory_bytes {
-            self.sim
-                .spawn(HOST, clients::grow(progress.client(scenario.pick(majority)), quota, seeds.clone()));
+            self.sim.spawn(HOST, clients::grow(progress.client(seeds.pick(majority)), quota, seeds.clone()));
         }
         if let Some(quota) = scenario.quotas.disk_bytes {
-            self.sim.spawn(HOST, clients::fill(progress.client(scenario.pick(majority)), quota));
+            self.sim.spawn(HOST, clients::fill(progress.client(seeds.pick(majority)), quota));
         }
 
         let began = sim::now();
@@ -130,9 +126,8 @@ impl Run {
     /// after the final reads. The invariants check that all nodes evict the same keys.
     pub(crate) fn check_cache(&mut self, timeout: Duration) -> Result<(), String> {
         let Some(quota) = self.hosts[&1].quotas.memory_bytes else { return Ok(()) };
-        let policy = ["allkeys-lru", "allkeys-lfu", "allkeys-random"][self.seeds.below(3) as usize];
-        let (progress, node) =
-            (Arc::new(Progress::default()), 1 + self.seeds.below(self.nodes.into()) as u32);
+        let policy = self.seeds.pick(&["allkeys-lru", "allkeys-lfu", "allkeys-random"]);
+        let (progress, node) = (Arc::new(Progress::default()), self.seeds.node(self.nodes));
         self.sim.spawn(HOST, clients::overfill_cache(progress.client(node), quota, policy));
         self.pass(between(&self.seeds, 0, 300))?;
         let down = between(&self.seeds, 0, 2_000);
@@ -156,13 +151,5 @@ impl Run {
         if self.load.is_quiet.swap(is_quiet, Ordering::Relaxed) && !is_quiet {
             self.load.wake.notify_waiters();
         }
-    }
-
-    pub(crate) fn pass(&mut self, time: Duration) -> Result<(), String> {
-        let until = sim::now() + time;
-        while sim::now() < until {
-            self.step()?;
-        }
-        Ok(())
     }
 }

@@ -140,7 +140,7 @@ impl Scenario {
         faults.extend(self.fsync.map(|latency| Fault::SlowFsync { latency, length: FOREVER }));
         if let Some(round_trip) = self.round_trip {
             // All links, or those of one remote node.
-            let remote = (self.seeds.below(2) == 0).then(|| Victim::Node(self.pick(majority)));
+            let remote = (self.seeds.below(2) == 0).then(|| Victim::Node(self.seeds.pick(majority)));
             faults.push(Fault::Latency { victim: remote, round_trip, length: FOREVER });
         }
         if let Some(how) = self.lookups {
@@ -166,7 +166,7 @@ impl Scenario {
     /// Returns the faults of one node of the minority.
     fn outage(&self, number: u32, majority: &[u32]) -> Vec<Fault> {
         let (seeds, victim, length) = (&self.seeds, Victim::Node(number), FOREVER);
-        let other = self.pick(majority);
+        let other = self.seeds.pick(majority);
         let down = [
             vec![Fault::Crash { victim, death: Death::Kill, down: length }],
             vec![Fault::Crash { victim, death: Death::PowerCut, down: length }],
@@ -200,16 +200,12 @@ impl Scenario {
             Theme::Minority => [&down[..], &half_alive, &others].concat(),
             _ => down.to_vec(),
         };
-        self.pick(&choices)
-    }
-
-    pub(crate) fn pick<T: Clone>(&self, choices: &[T]) -> T {
-        choices[self.seeds.below(choices.len() as u64) as usize].clone()
+        self.seeds.pick(&choices)
     }
 }
 
 fn lookups(seeds: &Seeds) -> Lookups {
     // A resolver waits five seconds for a name server that is down.
-    let (latency, fail) = [(5, false), (0, true), (10, true)][seeds.below(3) as usize];
+    let (latency, fail) = seeds.pick(&[(5, false), (0, true), (10, true)]);
     Lookups { latency: Duration::from_secs(latency), fail }
 }

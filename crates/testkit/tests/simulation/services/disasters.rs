@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_engine::Value;
 
-use super::VOTERS_FILE;
 use super::operator::{self, Action};
 use super::store::Health;
+use super::{Site, VOTERS_FILE};
 use crate::invariants::Invariants;
 use crate::plan::{self, Fault, Planned};
 use crate::resolver::DRILL_HOST;
@@ -21,13 +21,9 @@ pub(super) type Data = Vec<(Value, Value)>;
 impl Run {
     /// In some service runs, forms the cluster with node 1 alone, and takes an image of its disk before the others join.
     pub(crate) fn grow_from_one_node(&mut self) -> Result<(), String> {
-        let Some(site) = self
-            .site
-            .clone()
-            .filter(|site| self.memory_level.is_none() && self.skewed_node != 1 && site.seeds.below(2) == 0)
-        else {
-            return Ok(());
-        };
+        let grows =
+            |site: &Site| self.memory_level.is_none() && self.skewed_node != 1 && site.seeds.below(2) == 0;
+        let Some(site) = self.site.clone().filter(|site| grows(site)) else { return Ok(()) };
         site.write_all(VOTERS_FILE, "1");
         (2..=self.nodes).for_each(|number| self.die(number, false, Duration::ZERO));
         self.repairs.clear();

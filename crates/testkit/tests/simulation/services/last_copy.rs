@@ -55,8 +55,7 @@ impl Run {
                 self.is_over = true;
             }
             self.write_many(10)?;
-            let next = sim::now() + Duration::from_secs(1);
-            self.until("a second passes", RECOVERY_TIMEOUT, |_| sim::now() >= next)?;
+            self.pass(Duration::from_secs(1))?;
         }
         let current = self.write_and_read_all()?;
         let branch = self.check_archived_states()?;
@@ -92,14 +91,12 @@ impl Run {
             *self.site().store.health.lock() = Health::Down;
         }
         let acknowledged = self.write_and_read_all()?;
-        let (survivor, applied) =
-            (1 + seeds.below(u64::from(self.nodes)) as u32, self.invariants.applied_anywhere());
+        let (survivor, applied) = (seeds.node(self.nodes), self.invariants.applied_anywhere());
         self.until("the survivor has applied all writes", RECOVERY_TIMEOUT, |run| {
             run.invariants.applied(survivor) >= applied
         })?;
         // An applied entry may not be on this node's disk yet.
-        let fsynced = sim::now() + Duration::from_secs(1);
-        self.until("the survivor has fsynced them", RECOVERY_TIMEOUT, |_| sim::now() >= fsynced)?;
+        self.pass(Duration::from_secs(1))?;
 
         self.note(format_args!("only the disk of node {survivor} survives"));
         self.stop_all();

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quorate_engine::Value;
 
 use super::store::Health;
 use super::{SETTING, SETTINGS_FILE, Site, VOTERS_FILE, settings};
 use crate::plan::{Death, Fault, Planned, Victim};
-use crate::run::{RECOVERY_TIMEOUT, Run};
+use crate::run::Run;
 use crate::world::{Seeds, between};
 
 /// The value that the operator declares last.
@@ -75,8 +74,7 @@ impl Run {
         .filter(|_| is_data_safe);
         let mut may_copy = true;
         for _ in 0..1 + seeds.below(4) {
-            let (number, length) =
-                (1 + seeds.below(u64::from(self.nodes)) as u32, between(seeds, 200, 5_000));
+            let (number, length) = (seeds.node(self.nodes), between(seeds, 200, 5_000));
             let action = match seeds.below(6) {
                 0 | 1 if let Some(voters) = fewer.take() => {
                     let stops_surplus = seeds.below(3) == 0;
@@ -162,21 +160,17 @@ impl Run {
         let running =
             self.hosts.iter().rev().find_map(|(number, host)| Some((*number, host.services.lock().clone()?)));
         let (number, services) = running.ok_or("no node runs")?;
-        let result = Arc::new(Mutex::new(None));
-        let found = result.clone();
-        self.sim.spawn(number, async move {
+        self.complete(what, number, async move {
             loop {
                 if let Some(value) = query(services.clone()).await {
-                    return *found.lock() = Some(value);
+                    return value;
                 }
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
-        });
-        self.until(what, RECOVERY_TIMEOUT, |_| result.lock().is_some())?;
-        Ok(result.lock().take().expect("it was just seen"))
+        })
     }
 }
 
 pub(super) fn unhealthy(seeds: &Seeds) -> Health {
-    [Health::Down, Health::Slow, Health::LosingReplies, Health::Lying][seeds.below(4) as usize]
+    seeds.pick(&[Health::Down, Health::Slow, Health::LosingReplies, Health::Lying])
 }

@@ -59,7 +59,7 @@ impl Run {
         };
         let files =
             SimFiles(Mutex::new([(VOTERS_FILE, "1".to_owned()), (SETTINGS_FILE, settings(1))].into()));
-        let clock_error_ms = CLOCK_ERRORS_MS[self.site().seeds.below(3) as usize];
+        let clock_error_ms = self.site().seeds.pick(&CLOCK_ERRORS_MS);
         let drill = self.start_spare(DRILL_HOST, options, Arc::new(files), clock_error_ms);
         self.until("the drill serves", FORMATION_TIMEOUT, |_| {
             drill.lock().as_ref().is_some_and(|services| services.node().readiness().is_ok())
@@ -80,10 +80,10 @@ impl Run {
         files: Arc<SimFiles>,
         clock_error_ms: i64,
     ) -> Arc<Mutex<Option<Arc<Services>>>> {
-        let (site, slot) = (self.site().clone(), Arc::new(Mutex::new(None)));
+        let (site, shared) = (self.site().clone(), Arc::new(Mutex::new(None)));
         let (disk, pace) = (SimDisk::new(site.seeds.draw()), DiskLatency::new(&site.seeds, self.disk_pause));
         let clock = SkewedClock { error_ms: Arc::new(AtomicI64::new(clock_error_ms)), drift_per_million: 0 };
-        let started = slot.clone();
+        let started = shared.clone();
         self.sim.add(host, 0, move || {
             let number = options.node.expect("it has a number");
             let mut node_options = world::options(number, number, Quotas::default());
@@ -101,6 +101,6 @@ impl Run {
                 std::future::pending().await
             }
         });
-        slot
+        shared
     }
 }

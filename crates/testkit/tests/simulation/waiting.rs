@@ -1,0 +1,93 @@
+//! Advances a run until a time has passed, a condition holds, or a task on a host has its result.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_engine::{Client, Value};
+
+use crate::run::{RECOVERY_TIMEOUT, Run};
+use crate::sim;
+
+/// Filled when the task completes.
+pub(crate) type TaskResult<T> = Arc<Mutex<Option<T>>>;
+
+impl Run {
+    pub(crate) fn pass(&mut self, time: Duration) -> Result<(), String> {
+        let until = sim::now() + time;
+        while sim::now() < until {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish_repairs(&mut self) -> Result<(), String> {
+        while !self.repairs.is_empty() {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn until(
+        &mut self,
+        what: &str,
+        timeout: Duration,
+        reached: impl Fn(&Run) -> bool,
+    ) -> Result<(), String> {
+        let deadline = sim::now() + timeout;
+        while !reached(self) {
+            if sim::now() > deadline {
+                return Err(format!(
+                    "timed out after {timeout:?} waiting until {what}{}",
+                    self.describe_nodes()
+                ));
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn client(&self, number: u32) -> Result<Client, String> {
+        Ok(self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.client())
+    }
+
+    pub(crate) fn spawn_task<T: Send + 'static>(
+        &self,
+        host: u32,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> TaskResult<T> {
+        let result = Arc::new(Mutex::new(None));
+        let filled = Arc::clone(&result);
+        self.sim.spawn(host, async move {
+            let value = task.await;
+            *filled.lock() = Some(value);
+        });
+        result
+    }
+
+    /// Runs a task on a host, and waits for its result.
+    pub(crate) fn complete<T: Send + 'static>(
+        &mut self,
+        what: &str,
+        host: u32,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, String> {
+        let result = self.spawn_task(host, task);
+        self.until(what, RECOVERY_TIMEOUT, |_| result.lock().is_some())?;
+        Ok(result.lock().take().expect("it was just seen"))
+    }
+}
+
+/// Repeats a command until it succeeds.
+pub(crate) async fn execute_until_ok(
+    client: Client,
+    command: &'static [&'static str],
+    backoff: Duration,
+) -> Value {
+    loop {
+        if let Ok(value) = client.execute(command).await {
+            return value;
+        }
+        tokio::time::sleep(backoff).await;
+    }
+}
