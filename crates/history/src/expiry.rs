@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::verdict::{AnomalyKind, Verdict};
+use crate::verdict::{AnomalyKind, Subject, Verdict};
 use crate::{Action, Operation, Reply, Tolerances};
 
 /// A gap between successful replies that is longer than this, in microseconds, counts as time without a leader.
@@ -75,38 +75,28 @@ pub(crate) fn check(operations: &[Operation], rules: &Tolerances, verdict: &mut 
     let bounds = ExpiryBounds::new(if keys.is_empty() { &[] } else { operations }, rules);
     for (key, mut history) in keys {
         history.reads.sort_by_key(|at| operations[*at].called);
-        check_key(operations, &bounds, key, &history, verdict);
+        check_key(operations, &bounds, &history, &mut verdict.about(key));
     }
 }
 
 fn check_key(
     operations: &[Operation],
     bounds: &ExpiryBounds,
-    key: &str,
     history: &ExpiringKey,
-    verdict: &mut Verdict,
+    subject: &mut Subject<'_>,
 ) {
     let is_there = |at: &usize| !matches!(operations[*at].reply(), Some(Reply::Nil));
     let seen = history.reads.iter().find(|at| is_there(at));
     let Some((set, ttl_ms)) = history.set else {
         if let Some(seen) = seen {
-            verdict.add(
-                AnomalyKind::NeverWritten,
-                key,
-                format!("{key}: the key was read but never set"),
-                &[*seen],
-            );
+            subject.report(AnomalyKind::NeverWritten, "the key was read but never set", &[*seen]);
         }
         return;
     };
     if operations[set].is_rejected() {
         if let Some(seen) = seen {
-            verdict.add(
-                AnomalyKind::AbortedRead,
-                key,
-                format!("{key}: the key was read, but its write was rejected"),
-                &[set, *seen],
-            );
+            let text = "the key was read, but its write was rejected";
+            subject.report(AnomalyKind::AbortedRead, text, &[set, *seen]);
         }
         return;
     }
@@ -119,23 +109,19 @@ fn check_key(
         let read = &operations[*at];
         if is_there(at) {
             if read.called > bounds.latest(over, ttl_ms, read.called) {
-                let text = format!("{key}: the key still existed long after its TTL of {ttl_ms} ms");
-                verdict.add(AnomalyKind::Late, key, text, &[set, *at]);
+                let text = format!("the key still existed long after its TTL of {ttl_ms} ms");
+                subject.report(AnomalyKind::Late, text, &[set, *at]);
                 return;
             }
             if let Some(gone) = gone.filter(|gone| operations[*gone].completed() < read.called) {
-                verdict.add(
-                    AnomalyKind::Late,
-                    key,
-                    format!("{key}: the key reappeared after it had expired"),
-                    &[set, gone, *at],
-                );
+                let text = "the key reappeared after it had expired";
+                subject.report(AnomalyKind::Late, text, &[set, gone, *at]);
                 return;
             }
         } else if read.called > over {
             if read.completed() < bounds.earliest(called, ttl_ms) {
-                let text = format!("{key}: the key disappeared before its TTL of {ttl_ms} ms elapsed");
-                verdict.add(AnomalyKind::Early, key, text, &[set, *at]);
+                let text = format!("the key disappeared before its TTL of {ttl_ms} ms elapsed");
+                subject.report(AnomalyKind::Early, text, &[set, *at]);
                 return;
             }
             if gone.is_none_or(|gone| read.completed() < operations[gone].completed()) {

@@ -6,7 +6,7 @@ use crate::{Tolerances, check_history, read, write};
 pub fn history(bytes: &[u8]) -> bool {
     let Ok(history) = read(bytes) else { return false };
     let mut written = Vec::new();
-    write(&history, &mut written).expect("memory takes everything");
+    write(&history, &mut written).expect("writing to memory cannot fail");
     assert_eq!(read(&written[..]).expect("what was just written"), history);
     let _ = check_history(&history, &Tolerances::default());
     true
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn any_history() {
         let mut valid = Vec::new();
-        write(&sample(), &mut valid).expect("memory takes everything");
+        write(&sample(), &mut valid).expect("writing to memory cannot fail");
         let words = ["null", "18446744073709551615", "{\"unknown\":7}", "\"refused\"", "[]", "\\u0000", "-1"];
         Parser::new("history-history", history, vec![valid])
             .words(words)

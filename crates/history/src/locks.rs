@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::expiry::ExpiryBounds;
-use crate::verdict::{AnomalyKind, Verdict};
+use crate::verdict::{AnomalyKind, Subject, Verdict};
 use crate::{Action, Operation, Reply, Tolerances};
 
 #[derive(Default)]
@@ -41,8 +41,8 @@ pub(crate) fn check(operations: &[Operation], rules: &Tolerances, verdict: &mut 
     }
     let bounds = ExpiryBounds::new(if locks.is_empty() { &[] } else { operations }, rules);
     for (name, lock) in &locks {
-        check_exclusion(operations, &bounds, name, lock, verdict);
-        check_availability(operations, &bounds, name, lock, verdict);
+        check_exclusion(operations, &bounds, lock, &mut verdict.about(name));
+        check_availability(operations, &bounds, lock, &mut verdict.about(name));
     }
 }
 
@@ -50,9 +50,8 @@ pub(crate) fn check(operations: &[Operation], rules: &Tolerances, verdict: &mut 
 fn check_exclusion(
     operations: &[Operation],
     bounds: &ExpiryBounds,
-    name: &str,
     lock: &Lock<'_>,
-    verdict: &mut Verdict,
+    subject: &mut Subject<'_>,
 ) {
     for (number, (at, token, ttl_ms)) in lock.taken.iter().enumerate() {
         let holder = &operations[*at];
@@ -66,8 +65,8 @@ fn check_exclusion(
             lock.taken[number + 1..].iter().take_while(|(other, ..)| operations[*other].called < until);
         for (other, ..) in others {
             if operations[*other].called > holder.completed() && operations[*other].completed() < until {
-                let text = format!("{name}: the lock was acquired while another client held it");
-                verdict.add(AnomalyKind::HeldByTwo, name, text, &[*at, *other]);
+                let text = "the lock was acquired while another client held it";
+                subject.report(AnomalyKind::HeldByTwo, text, &[*at, *other]);
                 break;
             }
         }
@@ -78,8 +77,8 @@ fn check_exclusion(
             let was_gone = operation.reply() == Some(&Reply::Integer(0))
                 && others.first().is_none_or(|other| operations[*other].called > operation.completed());
             if was_gone && operation.called > holder.completed() && operation.completed() < end {
-                let text = format!("{name}: the holder lost the lock before its TTL elapsed");
-                verdict.add(AnomalyKind::Early, name, text, &[*at, release]);
+                let text = "the holder lost the lock before its TTL elapsed";
+                subject.report(AnomalyKind::Early, text, &[*at, release]);
             }
         }
     }
@@ -89,9 +88,8 @@ fn check_exclusion(
 fn check_availability(
     operations: &[Operation],
     bounds: &ExpiryBounds,
-    name: &str,
     lock: &Lock<'_>,
-    verdict: &mut Verdict,
+    subject: &mut Subject<'_>,
 ) {
     for failed in &lock.failed {
         let attempt = &operations[*failed];
@@ -112,9 +110,8 @@ fn check_availability(
         // The latest acquisitions are the most likely holders.
         if !lock.taken[..begun].iter().rev().any(|taken| may_have(&taken)) {
             let last: Vec<usize> = lock.taken[..begun].last().map(|(at, ..)| *at).into_iter().collect();
-            let text =
-                format!("{name}: the lock could not be acquired, although it was released or had expired");
-            verdict.add(AnomalyKind::Late, name, text, &[last, vec![*failed]].concat());
+            let text = "the lock could not be acquired, although it was released or had expired";
+            subject.report(AnomalyKind::Late, text, &[last, vec![*failed]].concat());
         }
     }
 }

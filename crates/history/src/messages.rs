@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::verdict::{AnomalyKind, Verdict};
+use crate::verdict::{AnomalyKind, Subject, Verdict};
 use crate::{Action, Operation, Reply};
 
 #[derive(Default)]
@@ -41,22 +41,16 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     for ((channel, _), mut subscription) in subscriptions {
         // The sort is stable, so messages with equal arrival times keep their order in the history.
         subscription.received.sort_by_key(|at| operations[*at].called);
-        check_subscription(
-            operations,
-            channel,
-            &subscription,
-            published.get(channel).unwrap_or(&none),
-            verdict,
-        );
+        let published = published.get(channel).unwrap_or(&none);
+        check_subscription(operations, &subscription, published, &mut verdict.about(channel));
     }
 }
 
 fn check_subscription(
     operations: &[Operation],
-    channel: &str,
     subscription: &Subscription,
     published: &Published<'_>,
-    verdict: &mut Verdict,
+    subject: &mut Subject<'_>,
 ) {
     let mut arrived: HashMap<&str, usize> = HashMap::new();
     // The latest call among the publishes whose messages have arrived.
@@ -66,27 +60,26 @@ fn check_subscription(
     for at in &subscription.received {
         let message = operations[*at].reply().and_then(Reply::as_text).unwrap_or_default();
         let Some((publish, position)) = published.get(message) else {
-            let text = format!("{channel}: {message} was received but never published");
-            verdict.add(AnomalyKind::NeverWritten, channel, text, &[*at]);
+            let text = format!("{message} was received but never published");
+            subject.report(AnomalyKind::NeverWritten, text, &[*at]);
             continue;
         };
         if operations[*publish].is_rejected() {
-            let text = format!("{channel}: {message} was received, but its PUBLISH was rejected");
-            verdict.add(AnomalyKind::AbortedRead, channel, text, &[*publish, *at]);
+            let text = format!("{message} was received, but its PUBLISH was rejected");
+            subject.report(AnomalyKind::AbortedRead, text, &[*publish, *at]);
         }
         if let Some(first) = arrived.insert(message, *at) {
-            let text = format!("{channel}: {message} was received twice on one connection");
-            verdict.add(AnomalyKind::HandedOutTwice, channel, text, &[*publish, first, *at]);
+            let text = format!("{message} was received twice on one connection");
+            subject.report(AnomalyKind::HandedOutTwice, text, &[*publish, first, *at]);
             continue;
         }
         if let Some((_, later)) = last.filter(|(called, _)| *called > operations[*publish].completed()) {
-            let text = format!("{channel}: {message} was received after a message that was published later");
-            verdict.add(AnomalyKind::OutOfOrder, channel, text, &[*publish, later, *at]);
+            let text = format!("{message} was received after a message that was published later");
+            subject.report(AnomalyKind::OutOfOrder, text, &[*publish, later, *at]);
         }
         if positions.insert(*publish, *position).is_some_and(|before| before > *position) {
-            let text =
-                format!("{channel}: {message} was received after a later message of the same transaction");
-            verdict.add(AnomalyKind::OutOfOrder, channel, text, &[*publish, *at]);
+            let text = format!("{message} was received after a later message of the same transaction");
+            subject.report(AnomalyKind::OutOfOrder, text, &[*publish, *at]);
         }
         last = last.max(Some((operations[*publish].called, *publish)));
     }
@@ -105,7 +98,7 @@ fn check_subscription(
     missed.sort_unstable();
     missed.dedup();
     for publish in missed {
-        let text = format!("{channel}: a message was skipped, but a later one was received");
-        verdict.add(AnomalyKind::Lost, channel, text, &[begun, publish, later]);
+        let text = "a message was skipped, but a later one was received";
+        subject.report(AnomalyKind::Lost, text, &[begun, publish, later]);
     }
 }

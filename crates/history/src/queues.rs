@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::redelivery::{NODE_TIMEOUT_MIN, ReplyTimes};
-use crate::verdict::{AnomalyKind, Verdict};
+use crate::verdict::{AnomalyKind, Subject, Verdict};
 use crate::{Action, Operation, Outcome, Reply};
 
 #[derive(Default)]
@@ -57,17 +57,16 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     for (name, queue) in &mut queues {
         queue.unanswered.sort_unstable();
         queue.long.sort_unstable();
-        check_deliveries(operations, name, queue, &replies, verdict);
-        check_missing(operations, name, queue, verdict);
+        check_deliveries(operations, queue, &replies, &mut verdict.about(name));
+        check_missing(operations, queue, &mut verdict.about(name));
     }
 }
 
 fn check_deliveries(
     operations: &[Operation],
-    name: &str,
     queue: &mut Queue<'_>,
     replies: &ReplyTimes,
-    verdict: &mut Verdict,
+    subject: &mut Subject<'_>,
 ) {
     let mut popped: Vec<_> = queue.popped.iter_mut().collect();
     popped.sort_by_key(|(_, pops)| operations[pops[0]].called);
@@ -75,12 +74,12 @@ fn check_deliveries(
         pops.sort_by_key(|at| operations[*at].completed());
         match queue.pushed.get(element) {
             None => {
-                let text = format!("{name}: {element} was popped but never pushed");
-                verdict.add(AnomalyKind::NeverWritten, name, text, pops);
+                let text = format!("{element} was popped but never pushed");
+                subject.report(AnomalyKind::NeverWritten, text, pops);
             }
             Some((push, _)) if operations[*push].is_rejected() => {
-                let text = format!("{name}: {element} was popped, but its push was rejected");
-                verdict.add(AnomalyKind::AbortedRead, name, text, &[*push, pops[0]]);
+                let text = format!("{element} was popped, but its push was rejected");
+                subject.report(AnomalyKind::AbortedRead, text, &[*push, pops[0]]);
             }
             Some((push, _)) => {
                 let is_wrong = |pair: &&[usize]| {
@@ -89,8 +88,8 @@ fn check_deliveries(
                         && replies.may_redeliver(first, second))
                 };
                 if let Some(pair) = pops.windows(2).find(is_wrong) {
-                    let text = format!("{name}: {element} was delivered twice");
-                    verdict.add(AnomalyKind::HandedOutTwice, name, text, &[*push, pair[0], pair[1]]);
+                    let text = format!("{element} was delivered twice");
+                    subject.report(AnomalyKind::HandedOutTwice, text, &[*push, pair[0], pair[1]]);
                 }
             }
         }
@@ -120,7 +119,7 @@ impl EarliestCompletion {
     }
 }
 
-fn check_missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdict: &mut Verdict) {
+fn check_missing(operations: &[Operation], queue: &Queue<'_>, subject: &mut Subject<'_>) {
     let empty = queue.empty.iter().map(|at| (operations[*at].called, operations[*at].completed(), *at));
     let empty = EarliestCompletion::new(empty.collect());
     let first_pop = |element: &&str| queue.popped.get(element).map(|pops| pops[0]);
@@ -164,12 +163,12 @@ fn check_missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdic
         }
         match pop {
             None => {
-                let text = format!("{name}: {element} was pushed but never delivered");
-                verdict.add(AnomalyKind::Lost, name, text, &[push, shown_by]);
+                let text = format!("{element} was pushed but never delivered");
+                subject.report(AnomalyKind::Lost, text, &[push, shown_by]);
             }
             Some(pop) => {
-                let text = format!("{name}: {element} was delivered after an element that was pushed later");
-                verdict.add(AnomalyKind::OutOfOrder, name, text, &[push, shown_by, pop]);
+                let text = format!("{element} was delivered after an element that was pushed later");
+                subject.report(AnomalyKind::OutOfOrder, text, &[push, shown_by, pop]);
             }
         }
     }

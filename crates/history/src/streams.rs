@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::redelivery::ReplyTimes;
-use crate::verdict::{AnomalyKind, Verdict};
+use crate::verdict::{AnomalyKind, Subject, Verdict};
 use crate::{Action, Operation, Reply};
 
 /// How long entries may be held for a consumer that got no reply, until the store notices it is gone. In microseconds.
@@ -62,12 +62,12 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     }
     let replies = if streams.is_empty() { ReplyTimes::default() } else { ReplyTimes::of(operations) };
     for (name, stream) in &streams {
-        check_ids(operations, name, stream, verdict);
-        check_entries(operations, name, stream, verdict);
+        check_ids(operations, stream, &mut verdict.about(name));
+        check_entries(operations, stream, &mut verdict.about(name));
         for group in stream.groups.values() {
-            check_deliveries(operations, name, group, &replies, verdict);
-            check_acks(operations, name, group, verdict);
-            check_missing(operations, name, stream, group, verdict);
+            check_deliveries(operations, group, &replies, &mut verdict.about(name));
+            check_acks(operations, group, &mut verdict.about(name));
+            check_missing(operations, stream, group, &mut verdict.about(name));
         }
     }
 }
@@ -87,7 +87,7 @@ pub(crate) fn pairs(operation: &Operation) -> impl Iterator<Item = (&str, &str)>
 }
 
 /// Checks that an entry added after another was acknowledged has a greater id.
-fn check_ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
+fn check_ids(operations: &[Operation], stream: &Stream<'_>, subject: &mut Subject<'_>) {
     let mut added: Vec<(Id, usize)> = stream
         .added
         .values()
@@ -105,14 +105,14 @@ fn check_ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict:
             highest = highest.max(Some(over));
         }
         if let Some((_, earlier)) = highest.filter(|(highest, _)| *highest >= id) {
-            let text = format!("{name}: an entry's id is not greater than that of an earlier entry");
-            verdict.add(AnomalyKind::OutOfOrder, name, text, &[earlier, at]);
+            let text = "an entry's id is not greater than that of an earlier entry";
+            subject.report(AnomalyKind::OutOfOrder, text, &[earlier, at]);
         }
     }
 }
 
 /// Checks that a read of the stream returns every acknowledged entry, and none that was not added.
-fn check_entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
+fn check_entries(operations: &[Operation], stream: &Stream<'_>, subject: &mut Subject<'_>) {
     for read in &stream.read {
         let seen: HashMap<&str, &str> = pairs(&operations[*read]).map(|(id, value)| (value, id)).collect();
         for (value, add) in &stream.added {
@@ -121,23 +121,23 @@ fn check_entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verd
                 None if add_operation.completed() < operations[*read].called
                     && !add_operation.is_rejected() =>
                 {
-                    let text = format!("{name}: {value} was added but is missing");
-                    verdict.add(AnomalyKind::Lost, name, text, &[*add, *read]);
+                    let text = format!("{value} was added but is missing");
+                    subject.report(AnomalyKind::Lost, text, &[*add, *read]);
                 }
                 Some(_) if add_operation.is_rejected() => {
-                    let text = format!("{name}: {value} is present, but its XADD was rejected");
-                    verdict.add(AnomalyKind::AbortedRead, name, text, &[*add, *read]);
+                    let text = format!("{value} is present, but its XADD was rejected");
+                    subject.report(AnomalyKind::AbortedRead, text, &[*add, *read]);
                 }
                 Some(id) if add_operation.reply().is_some_and(|reply| reply.as_text() != Some(id)) => {
-                    let text = format!("{name}: {value} has a different id than XADD returned");
-                    verdict.add(AnomalyKind::Duplicate, name, text, &[*add, *read]);
+                    let text = format!("{value} has a different id than XADD returned");
+                    subject.report(AnomalyKind::Duplicate, text, &[*add, *read]);
                 }
                 _ => {}
             }
         }
         if let Some(value) = seen.keys().find(|value| !stream.added.contains_key(*value)) {
-            let text = format!("{name}: {value} is present but was never added");
-            verdict.add(AnomalyKind::NeverWritten, name, text, &[*read]);
+            let text = format!("{value} is present but was never added");
+            subject.report(AnomalyKind::NeverWritten, text, &[*read]);
         }
     }
 }
@@ -145,10 +145,9 @@ fn check_entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verd
 /// Checks that an entry is delivered as new only once, unless the store cannot know that the first reply arrived.
 fn check_deliveries(
     operations: &[Operation],
-    name: &str,
     group: &Group,
     replies: &ReplyTimes,
-    verdict: &mut Verdict,
+    subject: &mut Subject<'_>,
 ) {
     let mut first: HashMap<&str, usize> = HashMap::new();
     let mut delivered = group.delivered.clone();
@@ -159,15 +158,15 @@ fn check_deliveries(
             let operation = &operations[earlier];
             let waits = matches!(operation.action, Action::Deliver { waits: true, .. });
             if !(waits && replies.may_redeliver(operation, &operations[at])) {
-                let text = format!("{name}: {id} was delivered as a new entry twice");
-                verdict.add(AnomalyKind::HandedOutTwice, name, text, &[earlier, at]);
+                let text = format!("{id} was delivered as a new entry twice");
+                subject.report(AnomalyKind::HandedOutTwice, text, &[earlier, at]);
             }
         }
     }
 }
 
 /// Checks that an entry is neither pending nor claimed after its `XACK`.
-fn check_acks(operations: &[Operation], name: &str, group: &Group, verdict: &mut Verdict) {
+fn check_acks(operations: &[Operation], group: &Group, subject: &mut Subject<'_>) {
     let mut confirmed: HashMap<&str, usize> = HashMap::new();
     for at in &group.acked {
         if let (Action::Confirm { id, .. }, Some(Reply::Integer(1))) =
@@ -184,20 +183,14 @@ fn check_acks(operations: &[Operation], name: &str, group: &Group, verdict: &mut
     for (id, at) in pending.chain(claimed) {
         let before = |confirm: &&usize| operations[**confirm].completed() < operations[at].called;
         if let Some(confirm) = confirmed.get(id).filter(before) {
-            let text = format!("{name}: {id} was acknowledged but is pending again");
-            verdict.add(AnomalyKind::HandedOutTwice, name, text, &[*confirm, at]);
+            let text = format!("{id} was acknowledged but is pending again");
+            subject.report(AnomalyKind::HandedOutTwice, text, &[*confirm, at]);
         }
     }
 }
 
 /// Checks that an entry that no consumer received is pending, or still to be delivered.
-fn check_missing(
-    operations: &[Operation],
-    name: &str,
-    stream: &Stream<'_>,
-    group: &Group,
-    verdict: &mut Verdict,
-) {
+fn check_missing(operations: &[Operation], stream: &Stream<'_>, group: &Group, subject: &mut Subject<'_>) {
     // This needs a list of pending entries, followed by a read that found nothing new.
     let empty = group.delivered.iter().filter(|at| pairs(&operations[**at]).next().is_none());
     let Some(empty) = empty.max_by_key(|at| operations[**at].called) else { return };
@@ -221,8 +214,8 @@ fn check_missing(
     {
         let id = operations[*add].reply().and_then(Reply::as_text);
         if let Some(id) = id.filter(|id| !known.contains(id)) {
-            let text = format!("{name}: {id} was never delivered and is not pending");
-            verdict.add(AnomalyKind::Lost, name, text, &[*add, *pending, *empty]);
+            let text = format!("{id} was never delivered and is not pending");
+            subject.report(AnomalyKind::Lost, text, &[*add, *pending, *empty]);
         }
     }
 }

@@ -98,7 +98,22 @@ pub struct Verdict {
     pub power_cuts: Option<PowerCuts>,
 }
 
+/// Reports the anomalies of one key, queue, lock, stream or channel.
+pub(crate) struct Subject<'a> {
+    name: &'a str,
+    verdict: &'a mut Verdict,
+}
+
+impl Subject<'_> {
+    pub(crate) fn report(&mut self, kind: AnomalyKind, text: impl fmt::Display, operations: &[usize]) {
+        self.verdict.add(kind, self.name, format!("{}: {text}", self.name), operations);
+    }
+}
+
 impl Verdict {
+    pub(crate) fn about<'a>(&'a mut self, name: &'a str) -> Subject<'a> {
+        Subject { name, verdict: self }
+    }
     pub(crate) fn of(history: &History) -> Self {
         let mut verdict = Self::default();
         for operation in &history.operations {

@@ -46,16 +46,12 @@ fn remove_unnecessary<'a>(kept: &mut Vec<Entry<'a>>, steps: &mut u64, which: imp
                 from = to;
                 continue;
             }
-            let without: Vec<_> = kept
-                .iter()
-                .enumerate()
-                .map(
-                    |(at, entry)| {
-                        if (from..to).contains(&at) && which(entry) { unknown(*entry) } else { *entry }
-                    },
-                )
-                .filter(is_informative)
-                .collect();
+            let mut without = kept.clone();
+            without[from..to]
+                .iter_mut()
+                .filter(|entry| which(entry))
+                .for_each(|entry| *entry = unknown(*entry));
+            without.retain(is_informative);
             let mut left = STEPS_EACH_MAX.min(*steps);
             let before = left;
             let is_stuck = matches!(search(&without, &mut left), Outcome::Stuck(_));

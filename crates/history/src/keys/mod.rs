@@ -10,7 +10,6 @@ mod search;
 
 use std::collections::BTreeMap;
 
-use self::model::Value;
 use self::search::{Entry, Outcome, search};
 use crate::verdict::{AnomalyKind, Undecided, Verdict};
 use crate::{Action, KeyOp, Operation, Reply};
@@ -75,9 +74,4 @@ impl KeyOp {
 /// Returns whether the observed reply, if any, equals the one that the model gives.
 fn reply_matches(reply: Option<&Reply>, expected: impl FnOnce() -> Reply) -> bool {
     reply.is_none_or(|reply| *reply == expected())
-}
-
-/// Returns the value after an operation, or `None` if the model would not give the observed reply.
-fn step(value: &Value, op: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
-    value.after(op, reply)
 }

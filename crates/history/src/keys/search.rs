@@ -12,7 +12,6 @@
 use std::collections::HashMap;
 
 use super::model::Value;
-use super::step;
 use crate::{KeyOp, Reply};
 
 /// The maximum number of concurrent operations on one key.
@@ -61,7 +60,7 @@ impl Stuck {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Case {
     value: Value,
-    /// Bit set of the slots of those operations.
+    /// Bit set of the lanes of those operations.
     linearized: u64,
 }
 
@@ -94,9 +93,9 @@ impl Cases {
 
 struct Search<'a> {
     entries: &'a [Entry<'a>],
-    /// The entry in each slot.
+    /// The open entries. Each keeps its index, its *lane*, until its reply.
     open: [Option<usize>; OPEN_MAX],
-    /// Bit set of the slots whose operations changed nothing.
+    /// Bit set of the lanes whose operations changed nothing.
     no_ops: u64,
     /// The kinds of unanswered operations, and how many have been called.
     unanswered: Vec<(&'a KeyOp, u16)>,
@@ -158,8 +157,8 @@ impl<'a> Search<'a> {
                 }
                 called += 1;
             }
-            let slot = self.open.iter().position(|open| *open == Some(at)).expect("it was called");
-            let Some(next) = self.linearize(slot) else { return Outcome::Undecided };
+            let lane = self.open.iter().position(|open| *open == Some(at)).expect("it was called");
+            let Some(next) = self.linearize(lane) else { return Outcome::Undecided };
             if next.0.is_empty() {
                 let mut values: Vec<_> = self.cases.0.keys().map(|case| case.value.to_string()).collect();
                 values.sort_unstable();
@@ -167,8 +166,8 @@ impl<'a> Search<'a> {
                 return Outcome::Stuck(Stuck { completed: over, values });
             }
             self.cases = next;
-            self.open[slot] = None;
-            self.no_ops &= !(1 << slot);
+            self.open[lane] = None;
+            self.no_ops &= !(1 << lane);
         }
         Outcome::Linearizable
     }
@@ -183,12 +182,12 @@ impl<'a> Search<'a> {
             }
             return true;
         }
-        let Some(slot) = self.open.iter().position(Option::is_none) else { return false };
-        self.open[slot] = Some(at);
+        let Some(lane) = self.open.iter().position(Option::is_none) else { return false };
+        self.open[lane] = Some(at);
         if !entry.op.changed_nothing(entry.reply) {
             return true;
         }
-        self.no_ops |= 1 << slot;
+        self.no_ops |= 1 << lane;
         for (case, useds) in std::mem::take(&mut self.cases).0 {
             let case = self.linearize_no_ops(case);
             for used in useds {
@@ -198,9 +197,9 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Returns all cases in which the operation in `slot` is linearized, or `None` if the step budget runs out.
-    fn linearize(&mut self, slot: usize) -> Option<Cases> {
-        let bit = 1 << slot;
+    /// Returns all cases in which the operation in `lane` is linearized, or `None` if the step budget runs out.
+    fn linearize(&mut self, lane: usize) -> Option<Cases> {
+        let bit = 1 << lane;
         let mut next = Cases::default();
         let mut visited = Cases::default();
         // Search breadth-first, so that cases with few unanswered operations come first and prune the others.
@@ -220,7 +219,7 @@ impl<'a> Search<'a> {
                 };
                 *self.steps = self.steps.checked_sub(1)?;
                 let entry = self.entries[at];
-                if let Some(value) = step(&case.value, entry.op, entry.reply) {
+                if let Some(value) = case.value.after(entry.op, entry.reply) {
                     let case =
                         self.linearize_no_ops(Case { value, linearized: case.linearized | 1 << other });
                     if visited.insert(&case, &used, self.steps) {
@@ -234,7 +233,7 @@ impl<'a> Search<'a> {
                     continue;
                 }
                 *self.steps = self.steps.checked_sub(1)?;
-                let Some(value) = step(&case.value, op, None).filter(|value| *value != case.value) else {
+                let Some(value) = case.value.after(op, None).filter(|value| *value != case.value) else {
                     continue;
                 };
                 let mut used = used.clone();
@@ -253,11 +252,11 @@ impl<'a> Search<'a> {
     fn linearize_no_ops(&self, mut case: Case) -> Case {
         let mut left = self.no_ops & !case.linearized;
         while left != 0 {
-            let slot = left.trailing_zeros() as usize;
+            let lane = left.trailing_zeros() as usize;
             left &= left - 1;
-            let entry = self.open[slot].map(|at| self.entries[at]);
-            if entry.is_some_and(|entry| step(&case.value, entry.op, entry.reply).is_some()) {
-                case.linearized |= 1 << slot;
+            let entry = self.open[lane].map(|at| self.entries[at]);
+            if entry.is_some_and(|entry| case.value.after(entry.op, entry.reply).is_some()) {
+                case.linearized |= 1 << lane;
             }
         }
         case

@@ -119,7 +119,7 @@ fn run_seed(seed: u64) -> ExitCode {
     if let (Some(file), Some(text)) = (trace_file, &outcome.text) {
         std::fs::write(&file, text).expect("QUORATE_TRACE is a file that can be written");
         let mut history = Vec::new();
-        quorate_history::write(&outcome.history, &mut history).expect("memory takes everything");
+        quorate_history::write(&outcome.history, &mut history).expect("writing to memory cannot fail");
         std::fs::write(Path::new(&file).with_added_extension("history"), history)
             .expect("so is its neighbour");
     }
