@@ -63,7 +63,7 @@ pub(super) enum Resync<T> {
     /// A full resync, with the snapshot that follows.
     Full(T),
     /// A partial resync.
-    Continue(Link),
+    Continue(Box<Link>),
 }
 
 /// How the end of the snapshot is recognized.
@@ -150,7 +150,12 @@ pub(super) fn psync(
             let position = from.ok_or_else(|| unexpected(&line))?;
             let id = id.unwrap_or(&position.id).to_owned();
             let (stream, ahead) = connection.into_parts(POLL_TIMEOUT)?;
-            Link::new(stream, ahead, Position { id, ..position.clone() }, name).map(Resync::Continue)
+            Ok(Resync::Continue(Box::new(Link::new(
+                stream,
+                ahead,
+                Position { id, ..position.clone() },
+                name,
+            )?)))
         }
         _ if line.starts_with('-') => {
             Err(Error::Rejected { who: name.clone(), request: "PSYNC".into(), text: line[1..].to_owned() })

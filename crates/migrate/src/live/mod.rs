@@ -227,7 +227,7 @@ impl Import<'_> {
                                     cutover verifies every key, even with --no-verify";
                         observer.event(Event::Warning(what.into()));
                     }
-                    return Ok((link, applier));
+                    return Ok((*link, applier));
                 }
                 Resync::Full(dump) => dump,
             };
