@@ -1,0 +1,98 @@
+#!/usr/bin/env python3
+"""Counts the instructions per SET and GET on three nodes, with callgrind.
+
+    benches/cost/instructions.py [--rounds 5] BINARY...
+
+One connection to the leader sends single requests, and pipelines of 100, with 128-byte values and lease reads. Prints
+the median of the rounds for each binary, and its ratio to the first one. Needs valgrind.
+
+Periodic work follows the clock, and not the requests. So the allocator's statistics are not counted, and the rate of the
+idle cluster is subtracted. The data is in /dev/shm, to keep the rounds short. Use a quiet machine.
+"""
+
+import argparse
+import pathlib
+import re
+import shlex
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
+from harness import Cluster, Servers
+from servers import table
+
+KEYS = 1000
+# The command, the requests per pipeline, and the pipelines per round.
+WORK = {
+    "SET": ("SET", 1, 200),
+    "SET, pipeline 100": ("SET", 100, 40),
+    "GET": ("GET", 1, 2000),
+    "GET, pipeline 100": ("GET", 100, 100),
+}
+IDLE_SECONDS = 5
+FLAGS = ("--read-mode=lease", "--heartbeat=1s", "--election=5s")
+CALLGRIND = ("valgrind", "--tool=callgrind", "--toggle-collect=_rjem_mallctl*", "--collect-atstart=yes")
+
+
+class Counter:
+    """Reads the instructions of all nodes."""
+
+    def __init__(self, cluster: Cluster):
+        self.cluster, self.since = cluster, time.monotonic()
+
+    def take(self) -> tuple[int, float]:
+        """Returns the instructions and the seconds since the last call."""
+        dumps = [["vgdb", f"--pid={node.pid}", "dump"] for node in self.cluster]
+        for process in [subprocess.Popen(dump, stderr=subprocess.DEVNULL) for dump in dumps]:
+            process.wait()
+        total, before, self.since = 0, self.since, time.monotonic()
+        for node in self.cluster:
+            (dump,) = self.cluster.servers.directory.glob(f"callgrind.{node.pid}.*")
+            total += sum(map(int, re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)))
+            dump.unlink()
+        return total, self.since - before
+
+
+def measure(binary: pathlib.Path, rounds: int) -> dict[str, float]:
+    counts: dict[str, list[float]] = {work: [] for work in WORK}
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, Servers(directory) as servers:
+        # /dev/shm may be mounted with noexec.
+        wrapper = pathlib.Path(servers.cleanup.enter_context(tempfile.TemporaryDirectory()), "quorate")
+        valgrind = [*CALLGRIND, f"--callgrind-out-file={directory}/callgrind.%p", str(binary.resolve())]
+        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join(valgrind)} "$@"\n')
+        wrapper.chmod(0o755)
+        cluster = Cluster(servers, wrapper, *FLAGS)
+        cluster.wait_until_ready()
+        counter = Counter(cluster)
+        with cluster.leader().client() as client:
+            client.pipeline([("SET", f"key:{key}", "v" * 128) for key in range(KEYS)])
+            counter.take()
+            time.sleep(IDLE_SECONDS)
+            idle_count, idle_seconds = counter.take()
+            for _ in range(rounds):
+                for work, (command, depth, pipelines) in WORK.items():
+                    value = ["v" * 128] if command == "SET" else []
+                    for first in range(0, depth * pipelines, depth):
+                        client.pipeline([(command, f"key:{(first + n) % KEYS}", *value) for n in range(depth)])
+                    count, seconds = counter.take()
+                    counts[work].append((count - idle_count * seconds / idle_seconds) / (depth * pipelines))
+    return {work: statistics.median(values) for work, values in counts.items()}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binaries", nargs="+", type=pathlib.Path, metavar="BINARY")
+    parser.add_argument("--rounds", type=int, default=5)
+    options = parser.parse_args()
+    results = [measure(binary, options.rounds) for binary in options.binaries]
+    rows = [
+        [binary.name, *(f"{result[work]:,.0f} ({result[work] / results[0][work]:.3f})" for work in WORK)]
+        for binary, result in zip(options.binaries, results, strict=True)
+    ]
+    print(table(["instructions per request", *WORK], rows))
+
+
+main()
