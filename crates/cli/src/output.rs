@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use quorate_settings::printable;
 
-/// Returns to the start of the line and clears it. A progress line begins with this, or with its first character.
-const CLEAR_LINE: &str = "\r\x1b[K";
+/// Returns to the start of the line and clears it. A progress line begins with this.
+pub(crate) const CLEAR_LINE: &str = "\r\x1b[K";
 
 const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Escapes all control characters except those that begin a progress line.
 pub(crate) fn escaped(text: &str) -> String {
-    let start = [CLEAR_LINE, "\r"].into_iter().find(|start| text.starts_with(start)).unwrap_or_default();
+    let start = if text.starts_with(CLEAR_LINE) { CLEAR_LINE } else { "" };
     format!("{start}{}", printable(&text[start.len()..]))
 }
 
@@ -25,9 +25,9 @@ pub(crate) fn final_error(line: String) {
     let (done, is_done) = mpsc::channel();
     std::thread::spawn(move || {
         note(&format!("{line}\n"));
-        let _late = done.send(());
+        let _ = done.send(());
     });
-    let _in_time = is_done.recv_timeout(FINAL_ERROR_TIMEOUT);
+    let _ = is_done.recv_timeout(FINAL_ERROR_TIMEOUT);
 }
 
 /// Writes text.
@@ -42,7 +42,7 @@ pub(crate) fn line(line: &str) {
 
 /// Writes to standard error. A failed write affects neither the command nor its exit status.
 pub(crate) fn note(text: &str) {
-    let _nobody_reads = std::io::stderr().lock().write_all(escaped(text).as_bytes());
+    let _ = std::io::stderr().lock().write_all(escaped(text).as_bytes());
 }
 
 /// Warns a user at a terminal that this is a debug build, whose speed is not representative.

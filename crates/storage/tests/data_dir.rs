@@ -6,16 +6,13 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use quorate_storage::{
-    DataDir, DataDirOptions, Error, Executor, Identity, LedgerCheck, NodeId, RealDisk, disk::sim::SimDisk,
+    DataDir, DataDirOptions, Error, Identity, LedgerCheck, NodeId, RealDisk, disk::sim::SimDisk,
 };
 use support::*;
 
-fn options() -> DataDirOptions {
-    DataDirOptions { log: small(), ..DataDirOptions::new(NodeId(7)) }
-}
-
 fn open(root: &Path) -> Result<DataDir, Error> {
-    DataDir::open(Arc::new(RealDisk::new(root).unwrap()), options())
+    let options = DataDirOptions { log: small(), ..DataDirOptions::new(NodeId(7)) };
+    DataDir::open(Arc::new(RealDisk::new(root).unwrap()), options)
 }
 
 fn copy_dir(from: &Path, to: &Path) {
@@ -44,7 +41,7 @@ fn used_dir() -> tempfile::TempDir {
 }
 
 #[test]
-fn only_one_process_has_it_open() {
+fn only_one_process_can_open_a_data_directory() {
     let root = tempfile::tempdir().unwrap();
     let dir = open(root.path()).unwrap();
     let error = open(root.path()).unwrap_err();
@@ -53,8 +50,7 @@ fn only_one_process_has_it_open() {
     drop(dir);
     open(root.path()).unwrap();
     let disk = SimDisk::new(1);
-    let sim =
-        || DataDir::open(Arc::new(disk.clone()), DataDirOptions { executor: Executor::Inline, ..options() });
+    let sim = || open_sim_dir(&disk, 7);
     let dir = sim().unwrap();
     assert!(matches!(sim(), Err(Error::Locked { .. })));
     disk.restart();
@@ -65,10 +61,7 @@ fn only_one_process_has_it_open() {
 #[test]
 fn incarnations_only_go_up_and_identities_do_not_mix() {
     let disk = SimDisk::new(3);
-    let sim = |node| {
-        let options = DataDirOptions { executor: Executor::Inline, node_id: NodeId(node), ..options() };
-        DataDir::open(Arc::new(disk.clone()), options)
-    };
+    let sim = |node| open_sim_dir(&disk, node);
     let mut last = 0;
     for round in 0..30 {
         disk.cut_power_after(round);
@@ -98,10 +91,7 @@ fn incarnations_only_go_up_and_identities_do_not_mix() {
 #[test]
 fn a_directory_without_a_cluster_takes_another_node_id() {
     let disk = SimDisk::new(1);
-    let open = |node| {
-        let options = DataDirOptions { executor: Executor::Inline, node_id: NodeId(node), ..options() };
-        DataDir::open(Arc::new(disk.clone()), options)
-    };
+    let open = |node| open_sim_dir(&disk, node);
     // The identity takes four changes; the power goes in the middle of the log's first segment.
     disk.cut_power_after(5);
     assert!(open(4).is_err());
@@ -122,11 +112,7 @@ fn a_power_cut_during_quarantine_is_recoverable() {
     for seed in 0..4 {
         for changes in 0.. {
             let disk = SimDisk::new(seed);
-            let open = |node| {
-                let options =
-                    DataDirOptions { executor: Executor::Inline, node_id: NodeId(node), ..options() };
-                DataDir::open(Arc::new(disk.clone()), options)
-            };
+            let open = |node| open_sim_dir(&disk, node);
             let mut dir = open(7).unwrap();
             dir.set_cluster_id(5).unwrap();
             append(&dir.log, entries(1, 0..300)).unwrap();
@@ -159,7 +145,7 @@ fn a_power_cut_during_quarantine_is_recoverable() {
 }
 
 #[test]
-fn an_unchanged_directory_is_fine() {
+fn an_unchanged_directory_is_consistent() {
     let root = used_dir();
     let dir = open(root.path()).unwrap();
     assert_eq!(dir.verdict, LedgerCheck::Consistent);
@@ -227,9 +213,9 @@ fn a_lost_or_corrupt_ledger_is_recreated() {
     assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "{:?}", dir.verdict);
     drop(dir);
     assert_eq!(open(root.path()).unwrap().verdict, LedgerCheck::Consistent);
-    for damage in [0, 1, 2] {
+    for corruption in [0, 1, 2] {
         let db = root.path().join("ledger").join("db");
-        match damage {
+        match corruption {
             0 => fs::write(&db, b"").unwrap(),
             1 => fs::write(&db, vec![0xaa; 1 << 20]).unwrap(),
             _ => {
@@ -239,11 +225,11 @@ fn a_lost_or_corrupt_ledger_is_recreated() {
             }
         }
         let dir = open(root.path()).unwrap();
-        assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "damage {damage}: {:?}", dir.verdict);
+        assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "corruption {corruption}: {:?}", dir.verdict);
         dir.ledger.record_vote(vote(2)).unwrap();
         drop(dir);
         let dir = open(root.path()).unwrap();
-        assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)), "damage {damage}");
+        assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)), "corruption {corruption}");
     }
 }
 

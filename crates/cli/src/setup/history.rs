@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -26,7 +27,7 @@ pub(super) enum Changed {
 }
 
 pub(super) fn digest(text: &str) -> String {
-    Sha256::digest(text.trim()).iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&Sha256::digest(text.trim()))
 }
 
 impl History {
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_belongs_to_the_side_that_has_left_the_base() {
+    fn a_change_is_attributed_to_the_side_that_differs_from_the_base() {
         for (bundles, base, host, expected) in [
             ("ab", Some("a"), "a", Changed::Bundle),
             ("a-", Some("a"), "a", Changed::Bundle),

@@ -69,7 +69,7 @@ pub(super) fn run(
     }
     if is_guarded {
         // Otherwise it ends by itself.
-        let _harmless = set_guard(cluster, 0);
+        let _ = set_guard(cluster, 0);
     }
     Ok(())
 }
@@ -106,6 +106,6 @@ fn send_batch(
 
 fn set_guard(cluster: &ClusterSource, until: i64) -> Result<(), Failure> {
     let change = json!({ "undo-until": until });
-    cluster.retry(|client| client.send::<_, Done>("PATCH", "/v1/settings", Some(&change)))?;
+    cluster.retry(|client| client.send::<Done>("PATCH", "/v1/settings", Some(&change)))?;
     Ok(())
 }

@@ -16,17 +16,14 @@ const SETUP: &[&str] = &[
 ];
 
 fn check(key: &str, line: &str, changes: bool) {
-    let mut node = Node::new();
-    for line in SETUP {
-        node.run(line);
-    }
+    let mut node = Node::with(SETUP);
     let before = node.version(key);
     node.run(line);
     assert_eq!(node.version(key) != before, changes, "{line}: {key}");
 }
 
 #[test]
-fn changes_count() {
+fn writes_change_the_key_version() {
     for (key, line) in [
         ("s", "DEL s"),
         ("s", "EXPIRE s 10"),
@@ -81,7 +78,7 @@ fn changes_count() {
 }
 
 #[test]
-fn no_ops_do_not_count() {
+fn no_ops_keep_the_key_version() {
     for (key, line) in [
         ("s", "TOUCH s"),
         ("s", "EXPIRE s 10 XX"),

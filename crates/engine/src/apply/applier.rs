@@ -20,7 +20,7 @@ use super::reclaim::Reclaimer;
 use super::shared::SharedState;
 use crate::clients::blocked::BlockedClients;
 use crate::clients::context::ServerContext;
-use crate::clients::node_memory::Counted;
+use crate::clients::memory::Counted;
 use crate::clients::notifications::Notification;
 use crate::requests::batcher::Batcher;
 use quorate_machine::level::LEVEL;
@@ -79,7 +79,11 @@ impl Applier {
 
     fn apply_entry(&self, Committed { id, payload }: Committed) -> Result<(), ApplyError> {
         if let Some(observe) = self.shared.entry_observer.get() {
-            observe(id, &payload);
+            let voters = match &payload {
+                Payload::Members(members) => Some(members.voter_ids().iter().map(|voter| voter.0).collect()),
+                Payload::Blank | Payload::Data(_) => None,
+            };
+            observe(id, voters);
         }
         match payload {
             Payload::Blank => self.shared.publish_index(id, false),
@@ -195,9 +199,9 @@ impl StateMachine for Applier {
             self.shared.durability.publish(&replicated.state.settings);
             // Sessions use a copy of the settings and users.
             self.context.refresh(&replicated.state);
-            let State { waiters, hand_overs, keyspace, .. } = &mut replicated.state;
+            let State { waiters, deliveries, keyspace, .. } = &mut replicated.state;
             self.blocked.on_snapshot_installed(self.batcher.origin(), waiters, keyspace);
-            self.batcher.acks().on_snapshot_installed(hand_overs.iter());
+            self.batcher.acks().on_snapshot_installed(deliveries.iter());
             self.context.replicas.mark_all_dirty(old_dbs.into_iter().chain(keyspace.indexes_to_flush()));
         })?;
         self.batcher.on_snapshot_installed(last_own_batch);

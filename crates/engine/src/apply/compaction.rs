@@ -135,14 +135,13 @@ impl Compactor {
 mod tests {
     use super::*;
 
+    fn fragmented() -> ProcessMemory {
+        ProcessMemory { allocated_bytes: 800 << 20, active_bytes: 1000 << 20, ..ProcessMemory::default() }
+    }
+
     #[test]
-    fn a_pass_that_writes_have_undone_does_not_keep_a_full_node_from_compacting() {
-        let stats = ProcessMemory {
-            allocated_bytes: 800 << 20,
-            active_bytes: 1000 << 20,
-            ..ProcessMemory::default()
-        };
-        let mut progress = Progress::default();
+    fn a_full_node_compacts_again_after_writes_have_fragmented_it() {
+        let (stats, mut progress) = (fragmented(), Progress::default());
         assert!(progress.is_worthwhile(stats, 1, Urgency::Soon));
         progress.finish(stats.fragmented_bytes(), 5000);
         assert!(!progress.is_worthwhile(stats, 5000, Urgency::Soon));
@@ -153,13 +152,8 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_that_writes_have_undone_is_repeated_once_they_end() {
-        let stats = ProcessMemory {
-            allocated_bytes: 800 << 20,
-            active_bytes: 1000 << 20,
-            ..ProcessMemory::default()
-        };
-        let mut progress = Progress::default();
+    fn compaction_is_repeated_once_fragmenting_writes_end() {
+        let (stats, mut progress) = (fragmented(), Progress::default());
         assert!(progress.is_worthwhile(stats, 1, Urgency::Busy));
         progress.finish(stats.fragmented_bytes(), 5000);
         assert!(!progress.is_worthwhile(stats, 6000, Urgency::Busy));

@@ -1,6 +1,7 @@
 //! The tasks that keep the cluster informed of this node's clients, and that clean up after the clients of dead nodes.
 
 mod access_reports;
+mod backlogs;
 mod departures;
 mod relay;
 mod stalls;
@@ -108,14 +109,14 @@ async fn propose_node_timeouts(replication: Arc<Replication>, stop: Cancellation
             leading_since = None;
             continue;
         }
-        // A new leader needs time to hear from its peers.
+        // A new leader needs time for the replies of its peers.
         if leading_since.get_or_insert_with(Instant::now).elapsed() < LIVENESS_TIMEOUT {
             continue;
         }
         // For each origin: whether it has blocked clients, or only pending deliveries.
         let origins = |replicated: &Replicated| -> BTreeMap<Origin, bool> {
-            let State { waiters, hand_overs, .. } = &replicated.state;
-            let pending = hand_overs.iter().map(|one| ((one.node, one.incarnation), false));
+            let State { waiters, deliveries, .. } = &replicated.state;
+            let pending = deliveries.iter().map(|one| ((one.node, one.incarnation), false));
             let waiting = waiters.iter().map(|(_, waiter)| ((waiter.node, waiter.incarnation), true));
             let all = pending.chain(waiting);
             all.map(|((node, incarnation), waits)| (Origin { node: NodeId(node), incarnation }, waits))

@@ -25,7 +25,7 @@ pub struct Transaction {
     pub watched: Vec<Watched>,
     /// The data commands, in order.
     pub commands: Vec<Queued>,
-    /// The length of the reply array: `commands` plus those that the session answers itself.
+    /// The length of the reply array: `commands` plus those that the session handles itself.
     pub elements: usize,
     /// How the reply is written.
     pub style: Style,
@@ -54,7 +54,7 @@ impl Transaction {
 
     /// Returns the calling user, if this command checks permissions.
     pub(crate) fn user_of(&self, queued: &Queued) -> Option<&User> {
-        self.caller.as_deref().filter(|_| queued.command.asks_user)
+        self.caller.as_deref().filter(|_| queued.command.needs_user)
     }
 
     /// Whether it may change settings.

@@ -27,7 +27,7 @@ use quorate_keyspace::{DbIndex, DrainOrder, Entry, Millis, Value};
 use quorate_resp::encode_request;
 use tokio::time::{Instant, timeout};
 
-use crate::clients::node_memory::Counted;
+use crate::clients::memory::Counted;
 use crate::clients::replicas::changes::Changed;
 use crate::clients::replicas::rdb_encoder::{CHUNK_BYTES, RdbEncoder, RdbParts, RdbSource};
 use crate::clients::replicas::replica::{Replica, ReplicaState};
@@ -217,7 +217,7 @@ impl<B: Backend> Feed<B> {
         loop {
             // An entry that changes nothing sends nothing, so pings are timed separately.
             tokio::select! {
-                _arrived = timeout(PING_INTERVAL, self.stream.changes.arrived()) => {}
+                _ = timeout(PING_INTERVAL, self.stream.changes.arrived()) => {}
                 // Exit at once, because a new connection of the replica may be waiting for the stream.
                 () = self.client.killed() => return Disconnected,
             }
@@ -482,7 +482,7 @@ impl<B: Backend> Feed<B> {
     async fn send(&mut self, mut bytes: Bytes) -> Result<(), Disconnected> {
         // A large value stays in memory until its last piece is queued.
         let memory = &self.backend.context().clients.memory;
-        let _charge = (bytes.len() > WINDOW_BYTES).then(|| memory.charge_common(bytes.len()));
+        let _guard = (bytes.len() > WINDOW_BYTES).then(|| memory.charge_common(bytes.len()));
         while !bytes.is_empty() {
             while self.client.unread_bytes() >= WINDOW_BYTES && !self.is_gone() {
                 if matches!(self.capture, Capture::Brief) {

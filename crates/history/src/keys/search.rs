@@ -12,7 +12,6 @@
 use std::collections::HashMap;
 
 use super::model::Value;
-use super::step;
 use crate::{KeyOp, Reply};
 
 /// The maximum number of concurrent operations on one key.
@@ -23,7 +22,7 @@ const OPEN_MAX: usize = 64;
 pub(super) struct Entry<'a> {
     /// The operation's index in the history.
     pub(super) index: usize,
-    pub(super) ask: &'a KeyOp,
+    pub(super) op: &'a KeyOp,
     /// `None` if its outcome is unknown.
     pub(super) reply: Option<&'a Reply>,
     pub(super) called: u64,
@@ -61,7 +60,7 @@ impl Stuck {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Case {
     value: Value,
-    /// Bit set of the slots of those operations.
+    /// Bit set of the lanes of those operations.
     linearized: u64,
 }
 
@@ -94,9 +93,9 @@ impl Cases {
 
 struct Search<'a> {
     entries: &'a [Entry<'a>],
-    /// The entry in each slot.
+    /// The open entries. Each keeps its index, its *lane*, until its reply.
     open: [Option<usize>; OPEN_MAX],
-    /// Bit set of the slots whose operations changed nothing.
+    /// Bit set of the lanes whose operations changed nothing.
     no_ops: u64,
     /// The kinds of unanswered operations, and how many have been called.
     unanswered: Vec<(&'a KeyOp, u16)>,
@@ -106,12 +105,9 @@ struct Search<'a> {
 
 /// Searches for a linearization of `entries`, which are sorted by call time. Subtracts the steps taken from `steps`.
 pub(super) fn search(entries: &[Entry<'_>], steps: &mut u64) -> Outcome {
-    let asks = merge_unobserved(entries);
-    let entries: Vec<Entry<'_>> = entries
-        .iter()
-        .zip(&asks)
-        .map(|(entry, ask)| Entry { ask: ask.unwrap_or(entry.ask), ..*entry })
-        .collect();
+    let ops = merge_unobserved(entries);
+    let entries: Vec<Entry<'_>> =
+        entries.iter().zip(&ops).map(|(entry, op)| Entry { op: op.unwrap_or(entry.op), ..*entry }).collect();
     let mut search = Search {
         entries: &entries,
         open: [None; OPEN_MAX],
@@ -130,7 +126,7 @@ fn merge_unobserved<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a KeyOp>> {
     let none = vec![None; entries.len()];
     let mut seen = std::collections::HashSet::new();
     for entry in entries {
-        match entry.ask {
+        match entry.op {
             KeyOp::Get | KeyOp::Set(_) | KeyOp::Delete | KeyOp::Swap(_) => {}
             KeyOp::Compare(old, new) => seen.extend(old.iter().chain([new]).map(String::as_str)),
             _ => return none,
@@ -138,9 +134,9 @@ fn merge_unobserved<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a KeyOp>> {
         seen.extend(entry.reply.and_then(Reply::as_text));
     }
     let mut first = None;
-    let unseen = |entry: &Entry<'a>| match entry.ask {
+    let unseen = |entry: &Entry<'a>| match entry.op {
         KeyOp::Set(value) if entry.reply.is_none() && !seen.contains(value.as_str()) => {
-            Some(*first.get_or_insert(entry.ask))
+            Some(*first.get_or_insert(entry.op))
         }
         _ => None,
     };
@@ -161,8 +157,8 @@ impl<'a> Search<'a> {
                 }
                 called += 1;
             }
-            let slot = self.open.iter().position(|open| *open == Some(at)).expect("it was called");
-            let Some(next) = self.linearize(slot) else { return Outcome::Undecided };
+            let lane = self.open.iter().position(|open| *open == Some(at)).expect("it was called");
+            let Some(next) = self.linearize(lane) else { return Outcome::Undecided };
             if next.0.is_empty() {
                 let mut values: Vec<_> = self.cases.0.keys().map(|case| case.value.to_string()).collect();
                 values.sort_unstable();
@@ -170,8 +166,8 @@ impl<'a> Search<'a> {
                 return Outcome::Stuck(Stuck { completed: over, values });
             }
             self.cases = next;
-            self.open[slot] = None;
-            self.no_ops &= !(1 << slot);
+            self.open[lane] = None;
+            self.no_ops &= !(1 << lane);
         }
         Outcome::Linearizable
     }
@@ -180,18 +176,18 @@ impl<'a> Search<'a> {
     fn call(&mut self, at: usize) -> bool {
         let entry = self.entries[at];
         if entry.reply.is_none() {
-            match self.unanswered.iter_mut().find(|(ask, _)| *ask == entry.ask) {
+            match self.unanswered.iter_mut().find(|(op, _)| *op == entry.op) {
                 Some((_, count)) => *count = count.saturating_add(1),
-                None => self.unanswered.push((entry.ask, 1)),
+                None => self.unanswered.push((entry.op, 1)),
             }
             return true;
         }
-        let Some(slot) = self.open.iter().position(Option::is_none) else { return false };
-        self.open[slot] = Some(at);
-        if !entry.ask.changed_nothing(entry.reply) {
+        let Some(lane) = self.open.iter().position(Option::is_none) else { return false };
+        self.open[lane] = Some(at);
+        if !entry.op.changed_nothing(entry.reply) {
             return true;
         }
-        self.no_ops |= 1 << slot;
+        self.no_ops |= 1 << lane;
         for (case, useds) in std::mem::take(&mut self.cases).0 {
             let case = self.linearize_no_ops(case);
             for used in useds {
@@ -201,9 +197,9 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// Returns all cases in which the operation in `slot` is linearized, or `None` if the step budget runs out.
-    fn linearize(&mut self, slot: usize) -> Option<Cases> {
-        let bit = 1 << slot;
+    /// Returns all cases in which the operation in `lane` is linearized, or `None` if the step budget runs out.
+    fn linearize(&mut self, lane: usize) -> Option<Cases> {
+        let bit = 1 << lane;
         let mut next = Cases::default();
         let mut visited = Cases::default();
         // Search breadth-first, so that cases with few unanswered operations come first and prune the others.
@@ -223,7 +219,7 @@ impl<'a> Search<'a> {
                 };
                 *self.steps = self.steps.checked_sub(1)?;
                 let entry = self.entries[at];
-                if let Some(value) = step(&case.value, entry.ask, entry.reply) {
+                if let Some(value) = case.value.after(entry.op, entry.reply) {
                     let case =
                         self.linearize_no_ops(Case { value, linearized: case.linearized | 1 << other });
                     if visited.insert(&case, &used, self.steps) {
@@ -231,13 +227,13 @@ impl<'a> Search<'a> {
                     }
                 }
             }
-            for (kind, (ask, count)) in self.unanswered.iter().enumerate() {
+            for (kind, (op, count)) in self.unanswered.iter().enumerate() {
                 let taken = used.get(kind).copied().unwrap_or_default();
                 if taken == *count {
                     continue;
                 }
                 *self.steps = self.steps.checked_sub(1)?;
-                let Some(value) = step(&case.value, ask, None).filter(|value| *value != case.value) else {
+                let Some(value) = case.value.after(op, None).filter(|value| *value != case.value) else {
                     continue;
                 };
                 let mut used = used.clone();
@@ -256,11 +252,11 @@ impl<'a> Search<'a> {
     fn linearize_no_ops(&self, mut case: Case) -> Case {
         let mut left = self.no_ops & !case.linearized;
         while left != 0 {
-            let slot = left.trailing_zeros() as usize;
+            let lane = left.trailing_zeros() as usize;
             left &= left - 1;
-            let entry = self.open[slot].map(|at| self.entries[at]);
-            if entry.is_some_and(|entry| step(&case.value, entry.ask, entry.reply).is_some()) {
-                case.linearized |= 1 << slot;
+            let entry = self.open[lane].map(|at| self.entries[at]);
+            if entry.is_some_and(|entry| case.value.after(entry.op, entry.reply).is_some()) {
+                case.linearized |= 1 << lane;
             }
         }
         case

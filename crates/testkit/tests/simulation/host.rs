@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_engine::{Extensions, Node, Phase};
+use quorate_engine::{Node, NodeConfig, Phase};
 use quorate_server::services::Services;
 use quorate_storage::Identity;
 use quorate_storage::disk::sim::SimDisk;
@@ -20,7 +20,7 @@ use crate::invariants::origins::AppliedBatch;
 use crate::invariants::readiness::Readiness;
 use crate::port;
 use crate::services::Site;
-use crate::sim::{self, Sim};
+use crate::sim::Sim;
 use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
 
 /// A node reports deleted files within this time.
@@ -122,10 +122,10 @@ impl Host {
         host.disk.set_capacity(config.quotas.disk_bytes);
         let drift_per_million = config.drift_per_million;
         let clock = SkewedClock { error_ms: host.clock_error_ms.clone(), drift_per_million };
-        let (disk, slot, stop) = (host.disk.clone(), host.node.clone(), host.stop.clone());
+        let (disk, shared, stop) = (host.disk.clone(), host.node.clone(), host.stop.clone());
         let (net, pace, is_decayed) = (host.net.clone(), host.pace, host.may_be_corrupt.clone());
         let (seeds, record, readiness) = (seeds.clone(), record.clone(), host.readiness.clone());
-        let (lives, services_slot) = (AtomicU64::new(0), host.services.clone());
+        let (lives, shared_services) = (AtomicU64::new(0), host.services.clone());
         sim.add(config.number, config.gain_per_thousand, move || {
             let is_first = lives.fetch_add(1, Ordering::Relaxed) == 0;
             let mut options = world::options(config.number, config.nodes, config.quotas);
@@ -133,31 +133,27 @@ impl Host {
             if is_first {
                 options.feature_level -= config.levels_behind;
             }
-            let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
+            let (shared, stop, record) = (shared.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
             let (is_decayed, readiness) = (is_decayed.clone(), readiness.clone());
-            let (site, services_slot) = (site.clone(), services_slot.clone());
+            let (site, shared_services) = (site.clone(), shared_services.clone());
             let HostOptions { number, leader_priority, records_entries, .. } = config;
             async move {
                 let (node, services) = loop {
-                    let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
+                    let mut config =
+                        world::config(options.clone(), &disk, clock.clone(), &seeds, pace, net.clone());
+                    config.settings.leader_priority = leader_priority;
+                    record_applied(&mut config, number, &record, records_entries);
                     let started = if let Some(site) = &site {
-                        let started = site.start(number, options.clone(), components, leader_priority).await;
+                        let started = site.start(number, config).await;
                         started.map(|services| (services.node().clone(), Some(Arc::new(services))))
                     } else {
-                        let mut extensions = Extensions::default();
-                        extensions.settings.leader_priority = leader_priority;
-                        let started = Node::start_with(options.clone(), components, extensions).await;
-                        started.map(|node| (node, None)).map_err(|error| error.to_string())
+                        Node::start(config).await.map(|node| (node, None)).map_err(|error| error.to_string())
                     };
                     match started {
                         Ok(started) => break started,
                         Err(error) => {
-                            let now = sim::now().as_millis();
-                            record
-                                .lock()
-                                .trace
-                                .note(now, format_args!("node {number} does not start: {error}"));
+                            record.lock().note_now(format_args!("node {number} does not start: {error}"));
                             if is_decayed.swap(false, Ordering::Relaxed) {
                                 disk.restore_image(&BTreeMap::new());
                             }
@@ -166,22 +162,11 @@ impl Host {
                         }
                     }
                 };
-                let observed = record.clone();
-                node.observe_batches(move |index, origin, sequence| {
-                    let batch = AppliedBatch { index, origin, number: sequence };
-                    observed.lock().applied.push((number, Applied::Batch(batch)));
-                });
-                if records_entries {
-                    let observed = record.clone();
-                    node.observe_entries(move |id, voters| {
-                        observed.lock().applied.push((number, Applied::Entry(id, voters)));
-                    });
-                }
-                *slot.lock() = Some(node.clone());
+                *shared.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));
                 tokio::spawn(readiness.watch(node.clone()));
-                services_slot.lock().clone_from(&services);
+                shared_services.lock().clone_from(&services);
                 let Some(services) = services else {
                     stop.notified().await;
                     drain.cancel();
@@ -196,7 +181,8 @@ impl Host {
                 services.stop(!is_starting).await;
                 node.stop().await;
                 if let Some(restart) = restart {
-                    let _disk_fault = services.prepare_restart(restart).await;
+                    // A disk fault can make this fail.
+                    let _ = services.prepare_restart(restart).await;
                 }
             }
         });
@@ -233,5 +219,19 @@ impl Host {
         let node = self.node.lock().clone()?;
         let phase = node.phase().borrow().clone();
         (!matches!(phase, Phase::Starting(_) | Phase::Serving)).then_some(phase)
+    }
+}
+
+/// Makes a node record the batches that it applies, and optionally all entries.
+fn record_applied(config: &mut NodeConfig, number: u32, record: &SharedRecord, records_entries: bool) {
+    let (batches, entries) = (record.clone(), record.clone());
+    config.batch_observer = Some(Arc::new(move |index, origin, sequence| {
+        let batch = AppliedBatch { index, origin, number: sequence };
+        batches.lock().applied.push((number, Applied::Batch(batch)));
+    }));
+    if records_entries {
+        config.entry_observer = Some(Arc::new(move |id, voters| {
+            entries.lock().applied.push((number, Applied::Entry(id, voters)));
+        }));
     }
 }

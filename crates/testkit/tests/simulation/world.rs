@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_engine::clock::WallClock;
-use quorate_engine::{Components, Membership, NodeOptions};
+use quorate_engine::{Membership, NodeConfig, NodeOptions};
 use quorate_keyspace::Millis;
 use quorate_raft::Net;
 use quorate_raft::transport::{Connection, Listener};
@@ -60,22 +60,23 @@ pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
     options
 }
 
-/// Returns the components for one start of a node.
-pub(crate) fn components(
+/// Returns the configuration for one start of a node.
+pub(crate) fn config(
+    options: NodeOptions,
     disk: &SimDisk,
     clock: SkewedClock,
     seeds: &Arc<Seeds>,
     pace: &'static DiskLatency,
     net: SimNet,
-) -> Components {
+) -> NodeConfig {
     let seeds = seeds.clone();
-    Components {
-        clock: Box::new(clock),
+    NodeConfig {
+        clock: Arc::new(clock),
         net: Arc::new(net),
         disk: Some(Arc::new(disk.clone())),
         executor: Executor::Later(pace),
         seeds: Arc::new(move || seeds.draw()),
-        tls: None,
+        ..options.into()
     }
 }
 
@@ -95,6 +96,15 @@ impl Seeds {
     /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&self, bound: u64) -> u64 {
         self.draw() % bound.max(1)
+    }
+
+    /// Returns the number of one of the nodes.
+    pub(crate) fn node(&self, nodes: u32) -> u32 {
+        1 + self.below(nodes.into()) as u32
+    }
+
+    pub(crate) fn pick<T: Clone>(&self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize].clone()
     }
 }
 

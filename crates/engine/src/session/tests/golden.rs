@@ -70,12 +70,12 @@ fn scripts_of_the_connection_group() {
         let path = script.expect("a script").path();
         let script = fs::read_to_string(&path).expect("a readable script");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let solo: Arc<InMemoryBackend> = Arc::default();
-        let mut client = Client { runtime, session: TestClient::to(&solo).session };
+        let node: Arc<InMemoryBackend> = Arc::default();
+        let mut client = Client { runtime, session: TestClient::to(&node).session };
         client.must(&["hello", "3"]);
-        let answered = replay(&script, &mut client).expect("a valid script");
+        let actual = replay(&script, &mut client).expect("a valid script");
         let (mut request, mut differences) = ("", Vec::new());
-        for (number, (expected, got)) in script.lines().zip(answered.lines()).enumerate() {
+        for (number, (expected, got)) in script.lines().zip(actual.lines()).enumerate() {
             if expected.starts_with('>') {
                 request = expected;
             }
@@ -85,7 +85,7 @@ fn scripts_of_the_connection_group() {
             }
         }
         assert!(differences.is_empty(), "{}:\n{}", path.display(), differences.join("\n"));
-        assert_eq!(answered.lines().count(), script.lines().count(), "{}", path.display());
+        assert_eq!(actual.lines().count(), script.lines().count(), "{}", path.display());
         scripts += 1;
     }
     assert!(scripts > 0);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_engine::Value;
 
-use super::VOTERS_FILE;
 use super::operator::{self, Action};
 use super::store::Health;
+use super::{Site, VOTERS_FILE};
 use crate::invariants::Invariants;
 use crate::plan::{self, Fault, Planned};
 use crate::resolver::DRILL_HOST;
@@ -21,13 +21,9 @@ pub(super) type Data = Vec<(Value, Value)>;
 impl Run {
     /// In some service runs, forms the cluster with node 1 alone, and takes an image of its disk before the others join.
     pub(crate) fn grow_from_one_node(&mut self) -> Result<(), String> {
-        let Some(site) = self
-            .site
-            .clone()
-            .filter(|site| self.memory_level.is_none() && self.skewed_node != 1 && site.seeds.below(2) == 0)
-        else {
-            return Ok(());
-        };
+        let grows =
+            |site: &Site| self.memory_level.is_none() && self.skewed_node != 1 && site.seeds.below(2) == 0;
+        let Some(site) = self.site.clone().filter(|site| grows(site)) else { return Ok(()) };
         site.write_all(VOTERS_FILE, "1");
         (2..=self.nodes).for_each(|number| self.die(number, false, Duration::ZERO));
         self.repairs.clear();
@@ -43,7 +39,7 @@ impl Run {
 
     pub(super) fn wait_for_voters(&mut self) -> Result<(), String> {
         let voters = self.nodes as usize;
-        self.until_answer("all nodes vote", move |services| async move {
+        self.poll_node("all nodes vote", move |services| async move {
             let status = services.node().status().await;
             let all_vote = status.nodes.values().all(|node| node.voter && node.alive);
             (!status.joint && all_vote && status.nodes.len() == voters).then_some(())
@@ -66,7 +62,7 @@ impl Run {
         })?;
         // Its log may become the longer one.
         let writes = seeds.below(2 * self.invariants.applied_anywhere()).min(1_000);
-        self.until_answer("node 1 accepts writes", move |services| async move {
+        self.poll_node("node 1 accepts writes", move |services| async move {
             for _ in 0..writes {
                 services.node().client().incr("forked", 1).await.ok()?;
             }
@@ -152,7 +148,7 @@ impl Run {
     /// Writes a key that no earlier state has, and returns the data.
     pub(super) fn write_and_read_all(&mut self) -> Result<Data, String> {
         let marker = format!("marker-{}", self.site().seeds.draw());
-        self.until_answer("a write is served", move |services| {
+        self.poll_node("a write is served", move |services| {
             let marker = marker.clone();
             async move { services.node().client().set(marker, "1").await.ok() }
         })?;
@@ -160,7 +156,7 @@ impl Run {
     }
 
     fn read_all(&mut self) -> Result<Data, String> {
-        self.until_answer("all data is read", |services| async move {
+        self.poll_node("all data is read", |services| async move {
             let client = services.node().client();
             let Value::Array(keys) = client.execute(&["KEYS", "*"]).await.ok()? else { return None };
             let mut data = BTreeMap::new();

@@ -55,8 +55,7 @@ impl Run {
                 self.is_over = true;
             }
             self.write_many(10)?;
-            let next = sim::now() + Duration::from_secs(1);
-            self.until("a second passes", RECOVERY_TIMEOUT, |_| sim::now() >= next)?;
+            self.pass(Duration::from_secs(1))?;
         }
         let current = self.write_and_read_all()?;
         let branch = self.check_archived_states()?;
@@ -92,14 +91,12 @@ impl Run {
             *self.site().store.health.lock() = Health::Down;
         }
         let acknowledged = self.write_and_read_all()?;
-        let (survivor, applied) =
-            (1 + seeds.below(u64::from(self.nodes)) as u32, self.invariants.applied_anywhere());
+        let (survivor, applied) = (seeds.node(self.nodes), self.invariants.applied_anywhere());
         self.until("the survivor has applied all writes", RECOVERY_TIMEOUT, |run| {
             run.invariants.applied(survivor) >= applied
         })?;
         // An applied entry may not be on this node's disk yet.
-        let fsynced = sim::now() + Duration::from_secs(1);
-        self.until("the survivor has fsynced them", RECOVERY_TIMEOUT, |_| sim::now() >= fsynced)?;
+        self.pass(Duration::from_secs(1))?;
 
         self.note(format_args!("only the disk of node {survivor} survives"));
         self.stop_all();
@@ -121,7 +118,7 @@ impl Run {
     }
 
     fn write_many(&mut self, writes: u64) -> Result<(), String> {
-        self.until_answer("writes are served", move |services| async move {
+        self.poll_node("writes are served", move |services| async move {
             for _ in 0..writes {
                 services.node().client().incr("visits", 1).await.ok()?;
             }
@@ -139,7 +136,7 @@ impl Run {
 
     fn until_finding(&mut self, is_expected: bool) -> Result<(), String> {
         let what = format!("the finding {FINDING} {}", if is_expected { "is reported" } else { "ends" });
-        self.until_answer(&what, move |services| async move {
+        self.poll_node(&what, move |services| async move {
             let findings = services.diagnose().await.findings;
             (findings.iter().any(|finding| finding.id == FINDING) == is_expected).then_some(())
         })
