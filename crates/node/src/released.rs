@@ -86,6 +86,7 @@ impl InMemoryBackend {
     }
 }
 
+#[doc(hidden)]
 impl BackendWrapper for InMemoryBackend {
     type Wrapped = engine::InMemoryBackend;
 
@@ -94,6 +95,7 @@ impl BackendWrapper for InMemoryBackend {
     }
 }
 
+#[doc(hidden)]
 impl BackendWrapper for NodeInternals {
     type Wrapped = quorate_engine::Node;
 
@@ -102,6 +104,7 @@ impl BackendWrapper for NodeInternals {
     }
 }
 
+#[doc(hidden)]
 impl BackendWrapper for Node {
     type Wrapped = quorate_engine::Node;
 
