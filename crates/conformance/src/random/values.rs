@@ -64,109 +64,22 @@ pub const WORDS: &[&[u8]] = &[
     b"a text that is longer than the sixty-four bytes that fit into a small one",
 ];
 
-const INTEGERS: &[&[u8]] = &[
-    b"9223372036854775807",
-    b"-9223372036854775808",
-    b"-9223372036854775807",
-    b"9223372036854775808",
-    b"18446744073709551615",
-    b"18446744073709551616",
-    b"4294967296",
-    b"2147483647",
-    b"2147483648",
-    b"-2147483649",
-    b"1000000",
-    b"abc",
-    b"",
-    b" 1",
-    b"1 ",
-    b"+1",
-    b"01",
-    b"-0",
-    b"1.0",
-    b"1e2",
-    b"0x1",
-    b"1\0",
-    b"\xff",
-    b"-",
-];
+/// Alternatives, separated by `|`. They may be empty, or begin or end with a space.
+type Pool = &'static [u8];
 
-const DOUBLES: &[&[u8]] = &[
-    b"0",
-    b"-0",
-    b"1",
-    b"2",
-    b"3",
-    b"-1",
-    b"1.5",
-    b"-1.5",
-    b"0.1",
-    b"3.14159",
-    b"100",
-    b"1e3",
-    b"1e308",
-    b"1.7e308",
-    b"-1e308",
-    b"1e-320",
-    b"17179869184",
-    b"9007199254740993",
-    b"123456789012345678",
-    b"1e21",
-    b"0.00001",
-    b"inf",
-    b"-inf",
-    b"+inf",
-    b"nan",
-    b"Infinity",
-    b"0x10",
-    b"1e400",
-    b"abc",
-    b"",
-    b" 1",
-    b"1 ",
-    b".5",
-    b"5.",
-    b"+3",
-    b"1e",
-];
+const INTEGERS: Pool = b"9223372036854775807|-9223372036854775808|-9223372036854775807|9223372036854775808\
+    |18446744073709551615|18446744073709551616|4294967296|2147483647|2147483648|-2147483649\
+    |1000000|abc|| 1|1 |+1|01|-0|1.0|1e2|0x1|1\0|\xff|-";
 
-const LEX: &[&[u8]] =
-    &[b"-", b"+", b"[a", b"(a", b"[c", b"(c", b"[", b"(", b"[foo", b"[~", b"a", b"", b"[\xff"];
+const DOUBLES: Pool = b"0|-0|1|2|3|-1|1.5|-1.5|0.1|3.14159|100|1e3|1e308|1.7e308|-1e308|1e-320|17179869184\
+    |9007199254740993|123456789012345678|1e21|0.00001|inf|-inf|+inf|nan|Infinity|0x10|1e400\
+    |abc|| 1|1 |.5|5.|+3|1e";
 
-const IDS: &[&[u8]] = &[
-    b"0",
-    b"0-0",
-    b"1",
-    b"1-1",
-    b"1-2",
-    b"2-0",
-    b"2-1",
-    b"3",
-    b"5-5",
-    b"9",
-    b"-",
-    b"+",
-    b"$",
-    b">",
-    b"*",
-    b"1-*",
-    b"3-*",
-    b"(1",
-    b"(1-1",
-    b"(0-0",
-    b"7000000000000-1",
-    b"18446744073709551615-18446744073709551615",
-    b"(18446744073709551615-18446744073709551615",
-    b"18446744073709551615",
-    b"18446744073709551616",
-    b"abc",
-    b"1-",
-    b"-1",
-    b"1-1-1",
-    b"",
-    b"01-02",
-    b"1-+2",
-];
+const LEX: Pool = b"-|+|[a|(a|[c|(c|[|(|[foo|[~|a||[\xff";
+
+const IDS: Pool = b"0|0-0|1|1-1|1-2|2-0|2-1|3|5-5|9|-|+|$|>|*|1-*|3-*|(1|(1-1|(0-0|7000000000000-1\
+    |18446744073709551615-18446744073709551615|(18446744073709551615-18446744073709551615\
+    |18446744073709551615|18446744073709551616|abc|1-|-1|1-1-1||01-02|1-+2";
 
 /// `DUMP` payloads from Redis 7.0 for all types, then invalid ones.
 const PAYLOADS: &[&[u8]] = &[
@@ -184,10 +97,12 @@ const PAYLOADS: &[&[u8]] = &[
     b"",
 ];
 
-const PATTERNS: &[&[u8]] = &[
-    b"*", b"?1", b"t*", b"[a-l]*", b"w_*", b"#", b"h1->f1", b"h*->f1", b"*->f1", b"w_*->", b"nosort", b"",
-    b"[", b"\\*", b"[^a]*", b"*1", b"a*", b"f?", b"k*",
-];
+const PATTERNS: Pool = b"*|?1|t*|[a-l]*|w_*|#|h1->f1|h*->f1|*->f1|w_*->|nosort||[|\\*|[^a]*|*1|a*|f?|k*";
+
+fn one_of(pool: Pool, rng: &mut Rng) -> Vec<u8> {
+    let choices: Vec<&[u8]> = pool.split(|byte| *byte == b'|').collect();
+    rng.pick(&choices).to_vec()
+}
 
 /// Picks a key family, usually the one of the command's type.
 pub(crate) fn family(command: &Command, rng: &mut Rng) -> usize {
@@ -218,7 +133,7 @@ pub(crate) fn key(family: usize, rng: &mut Rng) -> Vec<u8> {
 /// Picks an integer, usually a small one.
 pub(crate) fn integer(rng: &mut Rng) -> Vec<u8> {
     match rng.index(20) {
-        0..=2 => rng.pick(INTEGERS).to_vec(),
+        0..=2 => one_of(INTEGERS, rng),
         3 | 4 => rng.pick(&[10, 7, 20, 64, 100, 150, -10, -100]).to_string().into_bytes(),
         5..=8 => (-(rng.index(4) as i64)).to_string().into_bytes(),
         _ => rng.index(6).to_string().into_bytes(),
@@ -231,7 +146,7 @@ pub(crate) fn value(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
         ArgumentKind::Integer => integer_for(leaf, rng),
         ArgumentKind::UnixTime => unix_time(leaf.name.ends_with("milliseconds"), rng),
         ArgumentKind::Double => double_for(leaf, rng),
-        ArgumentKind::Pattern => rng.pick(PATTERNS).to_vec(),
+        ArgumentKind::Pattern => one_of(PATTERNS, rng),
         _ => string_for(leaf, rng),
     }
 }
@@ -248,11 +163,9 @@ fn integer_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
             (1_000_000 + rng.index(1_000_000_000)).to_string().into_bytes()
         }
         ("ttl", _) => b"0".to_vec(),
-        ("ms", _) if rng.percent(80) => rng.pick(&["0", "500000000"]).as_bytes().to_vec(),
+        ("ms", _) if rng.percent(80) => one_of(b"0|500000000", rng),
         ("min-idle-time", _) => idle(rng),
-        ("db" | "destination-db", _) => {
-            rng.pick(&["0", "1", "1", "15", "16", "-1", "abc"]).as_bytes().to_vec()
-        }
+        ("db" | "destination-db", _) => one_of(b"0|1|1|15|16|-1|abc", rng),
         ("weight", _) => double_for(leaf, rng),
         ("increment" | "decrement", _) if rng.percent(20) => rng.pick(WORDS).to_vec(),
         _ => integer(rng),
@@ -260,15 +173,14 @@ fn integer_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
 }
 
 fn idle(rng: &mut Rng) -> Vec<u8> {
-    rng.pick(&["0", "0", "0", "1000000", "1000000000", "-1", "abc", "1.5"]).as_bytes().to_vec()
+    one_of(b"0|0|0|1000000|1000000000|-1|abc|1.5", rng)
 }
 
 /// Picks an offset within a small string, or an invalid one.
 fn offset(command: &str, rng: &mut Rng) -> Vec<u8> {
-    let beyond: &[&str] =
-        &["-1", "4294967296", "9223372036854775807", "abc", "#-1", "#", "#1x", "18446744073709551616"];
+    let beyond = b"-1|4294967296|9223372036854775807|abc|#-1|#|#1x|18446744073709551616";
     match rng.index(12) {
-        0 => rng.pick(beyond).as_bytes().to_vec(),
+        0 => one_of(beyond, rng),
         1..=6 if command.starts_with("bitfield") => format!("#{}", rng.index(20)).into_bytes(),
         7 => rng.index(2000).to_string().into_bytes(),
         _ => rng.index(100).to_string().into_bytes(),
@@ -280,50 +192,20 @@ fn unix_time(milliseconds: bool, rng: &mut Rng) -> Vec<u8> {
     let unit = if milliseconds { 1000 } else { 1 };
     match rng.index(10) {
         0 => b"1".to_vec(),
-        1 => rng
-            .pick(&["0", "-1", "9223372036854775807", "-9223372036854775808", "9223372036854776", "abc"])
-            .as_bytes()
-            .to_vec(),
+        1 => one_of(b"0|-1|9223372036854775807|-9223372036854775808|9223372036854776|abc", rng),
         _ => ((4_102_444_800 + rng.index(1000)) * unit).to_string().into_bytes(),
     }
 }
 
 fn double_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
-    let pool: &[&[u8]] = match leaf.name {
-        "longitude" => {
-            &[b"13.361389", b"15.087269", b"2.35", b"0", b"-122.4", b"180", b"-180", b"179.9", b"181", b"x"]
-        }
-        "latitude" => &[
-            b"38.115556",
-            b"37.502669",
-            b"48.85",
-            b"0",
-            b"37.7",
-            b"85",
-            b"-85",
-            b"85.05112878",
-            b"-85.05112879",
-            b"86",
-        ],
-        "radius" | "width" | "height" => &[
-            b"0",
-            b"1",
-            b"100",
-            b"1000",
-            b"5000",
-            b"200000",
-            b"0.5",
-            b"40000000",
-            b"1e10",
-            b"-1",
-            b"abc",
-            b"nan",
-            b"inf",
-        ],
+    let pool: Pool = match leaf.name {
+        "longitude" => b"13.361389|15.087269|2.35|0|-122.4|180|-180|179.9|181|x",
+        "latitude" => b"38.115556|37.502669|48.85|0|37.7|85|-85|85.05112878|-85.05112879|86",
+        "radius" | "width" | "height" => b"0|1|100|1000|5000|200000|0.5|40000000|1e10|-1|abc|nan|inf",
         "min" | "max" => {
             return match rng.index(10) {
-                0 => rng.pick(DOUBLES).to_vec(),
-                1 => [b"(", *rng.pick(DOUBLES)].concat(),
+                0 => one_of(DOUBLES, rng),
+                1 => [b"(".to_vec(), one_of(DOUBLES, rng)].concat(),
                 2 | 3 => b"-inf".to_vec(),
                 4 | 5 => b"+inf".to_vec(),
                 6 => format!("({}", rng.index(5)).into_bytes(),
@@ -333,17 +215,15 @@ fn double_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
         _ if rng.percent(60) => return (rng.index(8) as i64 - 2).to_string().into_bytes(),
         _ => DOUBLES,
     };
-    rng.pick(pool).to_vec()
+    one_of(pool, rng)
 }
 
 fn string_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
     let is_stream = leaf.group == Group::Stream;
-    let pool: &[&[u8]] = match leaf.name {
+    let pool: Pool = match leaf.name {
         // These ids are greater than most existing ones, so that streams get entries.
-        "id" if leaf.command == "xadd" && rng.percent(60) => {
-            &[b"5-*", b"20-*", b"40-*", b"59-*", b"60-*", b"60-*", b"7000000000000-*"]
-        }
-        "ID" if leaf.command == "xreadgroup" && rng.percent(60) => &[b">"],
+        "id" if leaf.command == "xadd" && rng.percent(60) => b"5-*|20-*|40-*|59-*|60-*|60-*|7000000000000-*",
+        "ID" if leaf.command == "xreadgroup" && rng.percent(60) => b">",
         "ID" | "id" | "last-id" | "lastid" | "max-deleted-id" => return id(rng),
         "start" | "end" if is_stream => {
             return match rng.index(4) {
@@ -353,42 +233,37 @@ fn string_for(leaf: Leaf, rng: &mut Rng) -> Vec<u8> {
             };
         }
         "threshold" => return if rng.percent(50) { integer(rng) } else { id(rng) },
-        "group" if rng.percent(75) => &[b"one", b"two"],
-        "group" => &[b"one", b"two", b"none", b""],
-        "consumer" => &[b"alice", b"bob", b"alice", b"bob", b"carol", b""],
+        "group" if rng.percent(75) => b"one|two",
+        "group" => b"one|two|none|",
+        "consumer" => b"alice|bob|alice|bob|carol|",
         "min-idle-time" => return idle(rng),
-        "encoding" => &[
-            b"i8", b"u8", b"i64", b"u63", b"i1", b"u1", b"i5", b"u16", b"i33", b"u64", b"i65", b"i0", b"u0",
-            b"x8", b"i", b"", b"u8x", b"I8",
-        ],
+        "encoding" => b"i8|u8|i64|u63|i1|u1|i5|u16|i33|u64|i65|i0|u0|x8|i||u8x|I8",
         "min" | "max" | "start" | "stop" => {
             // ZRANGE takes positions, scores or members, as its options say.
             return match (leaf.command.contains("lex"), rng.index(10)) {
-                (true, _) | (false, 0 | 1) => rng.pick(LEX).to_vec(),
+                (true, _) | (false, 0 | 1) => one_of(LEX, rng),
                 (false, 2) => double_for(Leaf { name: "min", ..leaf }, rng),
-                (false, 3) => rng.pick(&["-inf", "+inf", "(1", "(2"]).as_bytes().to_vec(),
+                (false, 3) => one_of(b"-inf|+inf|(1|(2", rng),
                 _ => integer(rng),
             };
         }
-        "serialized-value" => PAYLOADS,
-        "type" => &[b"string", b"list", b"set", b"zset", b"hash", b"stream", b"STRING", b"none", b""],
-        "subcommand" => &[b"ENCODING", b"decode", b"TODENSE", b"GETREG", b"foo"],
+        "serialized-value" => return rng.pick(PAYLOADS).to_vec(),
+        "type" => b"string|list|set|zset|hash|stream|STRING|none|",
+        "subcommand" => b"ENCODING|decode|TODENSE|GETREG|foo",
         // Integers keep a set an intset, and a small pool of words causes collisions.
         "member" | "element" | "field" if rng.percent(40) => {
             return rng.index(20).to_string().into_bytes();
         }
-        "member" | "element" | "field" | "pivot" if rng.percent(50) => &WORDS[..8],
-        _ => WORDS,
+        "member" | "element" | "field" | "pivot" if rng.percent(50) => return rng.pick(&WORDS[..8]).to_vec(),
+        _ => return rng.pick(WORDS).to_vec(),
     };
-    rng.pick(pool).to_vec()
+    one_of(pool, rng)
 }
 
 fn id(rng: &mut Rng) -> Vec<u8> {
     match rng.index(10) {
-        0 | 1 => rng.pick(IDS).to_vec(),
-        2..=4 => {
-            rng.pick(&["1-1", "1-2", "2-0", "3-0", "5-5", "8-1", "10-3", "2-1", "4-0"]).as_bytes().to_vec()
-        }
+        0 | 1 => one_of(IDS, rng),
+        2..=4 => one_of(b"1-1|1-2|2-0|3-0|5-5|8-1|10-3|2-1|4-0", rng),
         5 | 6 => rng.index(60).to_string().into_bytes(),
         _ => format!("{}-{}", rng.index(60), rng.index(4)).into_bytes(),
     }
