@@ -1,11 +1,15 @@
 //! Small fixed histories: valid ones pass, and the verdict of an invalid one names the operations that prove it.
 
+use quorate_history::AnomalyKind::*;
 use quorate_history::{
     Action, AnomalyKind, History, KeyOp, Operation, Outcome, Reply, Step, Tolerances, check_history,
 };
 
+/// The time of a call, its action and its outcome.
+type Call = (u64, Action, Outcome);
+
 /// Builds a history in which each operation has its own client.
-fn history(operations: Vec<(u64, Action, Outcome)>) -> History {
+fn history(operations: Vec<Call>) -> History {
     let each = |(at, (called, action, outcome))| Operation {
         client: at as u32,
         connection: at as u32,
@@ -18,7 +22,7 @@ fn history(operations: Vec<(u64, Action, Outcome)>) -> History {
 }
 
 /// Asserts the kinds of the anomalies and their operations.
-fn check(what: &str, operations: Vec<(u64, Action, Outcome)>, expected: &[(AnomalyKind, &[usize])]) {
+fn check(what: &str, operations: Vec<Call>, expected: &[(AnomalyKind, &[usize])]) {
     let history = history(operations);
     let verdict = check_history(&history, &Tolerances::default());
     let found: Vec<(AnomalyKind, &[usize])> =
@@ -26,44 +30,43 @@ fn check(what: &str, operations: Vec<(u64, Action, Outcome)>, expected: &[(Anoma
     assert_eq!(found, expected, "{what}: {}", verdict.describe(&history));
 }
 
-fn key(called: u64, over: u64, op: KeyOp, reply: Reply) -> (u64, Action, Outcome) {
+fn key(called: u64, over: u64, op: KeyOp, reply: Reply) -> Call {
     let outcome = if over == 0 { Outcome::Unknown(called) } else { Outcome::Answered(over, reply) };
     (called, Action::Key { key: "k".into(), op }, outcome)
 }
 
-fn set(called: u64, over: u64, value: &str) -> (u64, Action, Outcome) {
+fn set(called: u64, over: u64, value: &str) -> Call {
     key(called, over, KeyOp::Set(value.into()), Reply::text("OK"))
 }
 
-fn get(called: u64, over: u64, value: &str) -> (u64, Action, Outcome) {
+fn get(called: u64, over: u64, value: &str) -> Call {
     key(called, over, KeyOp::Get, if value.is_empty() { Reply::Nil } else { Reply::text(value) })
 }
 
-fn increment(called: u64, over: u64, sum: i64) -> (u64, Action, Outcome) {
+fn increment(called: u64, over: u64, sum: i64) -> Call {
     key(called, over, KeyOp::Increment(1), Reply::Integer(sum))
 }
 
 #[test]
 fn keys_are_linearizable() {
-    let wrong = AnomalyKind::NotLinearizable;
     check("concurrent with a write", vec![set(1, 9, "a"), get(2, 3, ""), get(4, 5, "a")], &[]);
     check("no reply, and late", vec![set(1, 0, "a"), get(2, 3, ""), set(4, 5, "b"), get(6, 7, "a")], &[]);
     check(
         "a read that goes back",
         vec![set(1, 9, "a"), get(2, 3, "a"), get(4, 5, "")],
-        &[(wrong, &[0, 1, 2])],
+        &[(NotLinearizable, &[0, 1, 2])],
     );
     let lost = vec![get(1, 2, ""), set(3, 4, "a"), get(5, 6, "a"), set(7, 8, "b"), get(9, 10, "a")];
-    check("a lost write", lost, &[(wrong, &[1, 3, 4])]);
+    check("a lost write", lost, &[(NotLinearizable, &[1, 3, 4])]);
     let mut stale = vec![get(1, 2, ""), set(3, 4, "a"), set(5, 6, "b"), get(7, 8, "a")];
     stale.extend((0..4).map(|_| get(7, 100, "b")));
-    check("a stale read beside others that are not over", stale, &[(wrong, &[1, 2, 3])]);
+    check("a stale read beside others that are not over", stale, &[(NotLinearizable, &[1, 2, 3])]);
     let counts = vec![increment(1, 2, 1), increment(3, 4, 2), increment(5, 6, 2), increment(7, 8, 3)];
-    check("an increment lost", counts, &[(wrong, &[1, 2])]);
+    check("an increment lost", counts, &[(NotLinearizable, &[1, 2])]);
     let unknown = vec![increment(1, 0, 0), increment(2, 0, 0), increment(3, 4, 3), increment(5, 6, 4)];
     check("increments without a reply", unknown, &[]);
     let once = vec![increment(1, 0, 0), increment(3, 4, 3)];
-    check("one without a reply that counts twice", once, &[(wrong, &[1])]);
+    check("one without a reply that counts twice", once, &[(NotLinearizable, &[1])]);
     // Only the unanswered write explains why the comparison fails.
     let compare = |old: &str, done| KeyOp::Compare(Some(old.into()), format!("{done}"));
     let compared = vec![set(1, 2, "a"), set(3, 0, "b"), key(5, 6, compare("a", 0), Reply::Integer(0))];
@@ -71,7 +74,7 @@ fn keys_are_linearizable() {
 }
 
 /// Parses a transaction: `a1` appends 1 to list `a`, and `a?12` is a read of `a` that returned 1 and 2.
-fn transaction(called: u64, over: u64, steps: &str) -> (u64, Action, Outcome) {
+fn transaction(called: u64, over: u64, steps: &str) -> Call {
     let (mut parsed, mut replies) = (Vec::new(), Vec::new());
     for step in steps.split_whitespace() {
         let (list, rest) = step.split_at(1);
@@ -103,53 +106,38 @@ fn transactions_are_strictly_serialisable() {
         ("one after the other", &[(2, 3, "a1 b?"), (4, 5, "a?1 b2"), (6, 7, "a?1 b?2")], &[]),
         ("no reply, and seen", &[(2, 0, "a1 b2"), (4, 5, "a?1 b?2")], &[]),
         ("no reply, and not seen", &[(2, 0, "a1 b2"), (4, 5, "a? b?")], &[]),
-        (
-            "two writers",
-            &[(2, 90, "a1 b1"), (3, 90, "a2 b2"), (4, 90, "a?12 b?21")],
-            &[(AnomalyKind::G0, &[0, 1])],
-        ),
-        ("a refused one", &[(2, 1, "a1"), (4, 5, "a?1")], &[(AnomalyKind::AbortedRead, &[0, 1])]),
+        ("two writers", &[(2, 90, "a1 b1"), (3, 90, "a2 b2"), (4, 90, "a?12 b?21")], &[(G0, &[0, 1])]),
+        ("a refused one", &[(2, 1, "a1"), (4, 5, "a?1")], &[(AbortedRead, &[0, 1])]),
         (
             "half of one",
             &[(2, 90, "a1 a2"), (3, 90, "a?1"), (91, 92, "a?12")],
-            &[(AnomalyKind::IntermediateRead, &[0, 1]), (AnomalyKind::GSingle, &[0, 1])],
+            &[(IntermediateRead, &[0, 1]), (GSingle, &[0, 1])],
         ),
-        ("two that saw each other", &[(2, 90, "a1 b?1"), (3, 90, "b1 a?1")], &[(AnomalyKind::G1c, &[0, 1])]),
-        (
-            "read skew",
-            &[(2, 90, "a1 b1"), (3, 90, "a?1 b?"), (91, 92, "a?1 b?1")],
-            &[(AnomalyKind::GSingle, &[0, 1])],
-        ),
-        (
-            "write skew",
-            &[(2, 90, "a? b1"), (3, 90, "b? a1"), (91, 92, "a?1 b?1")],
-            &[(AnomalyKind::G2, &[0, 1])],
-        ),
-        ("a stale read", &[(2, 3, "a1"), (4, 5, "a?"), (6, 7, "a?1")], &[(AnomalyKind::GSingle, &[0, 1])]),
-        ("a lost append", &[(2, 3, "a1"), (4, 5, "a?")], &[(AnomalyKind::GSingle, &[0, 1])]),
-        ("an append twice", &[(2, 3, "a1"), (4, 5, "a?11")], &[(AnomalyKind::Duplicate, &[0, 1])]),
+        ("two that saw each other", &[(2, 90, "a1 b?1"), (3, 90, "b1 a?1")], &[(G1c, &[0, 1])]),
+        ("read skew", &[(2, 90, "a1 b1"), (3, 90, "a?1 b?"), (91, 92, "a?1 b?1")], &[(GSingle, &[0, 1])]),
+        ("write skew", &[(2, 90, "a? b1"), (3, 90, "b? a1"), (91, 92, "a?1 b?1")], &[(G2, &[0, 1])]),
+        ("a stale read", &[(2, 3, "a1"), (4, 5, "a?"), (6, 7, "a?1")], &[(GSingle, &[0, 1])]),
+        ("a lost append", &[(2, 3, "a1"), (4, 5, "a?")], &[(GSingle, &[0, 1])]),
+        ("an append twice", &[(2, 3, "a1"), (4, 5, "a?11")], &[(Duplicate, &[0, 1])]),
         (
             "another list",
             &[(2, 3, "a1"), (4, 90, "a2"), (5, 90, "a?12"), (91, 92, "a?2")],
-            &[(AnomalyKind::IncompatibleOrder, &[0, 1, 2, 3])],
+            &[(IncompatibleOrder, &[0, 1, 2, 3])],
         ),
     ];
     for (what, transactions, expected) in cases {
-        check(
-            what,
-            transactions.iter().map(|(called, over, steps)| transaction(*called, *over, steps)).collect(),
-            expected,
-        );
+        let calls = transactions.iter().map(|&(called, over, steps)| transaction(called, over, steps));
+        check(what, calls.collect(), expected);
     }
 }
 
-fn push(called: u64, elements: &str) -> (u64, Action, Outcome) {
+fn push(called: u64, elements: &str) -> Call {
     let elements = elements.chars().map(|element| element.to_string()).collect();
     (called, Action::Push { queue: "q".into(), elements }, Outcome::Answered(called + 1, Reply::Integer(1)))
 }
 
 /// A blocking pop. `-` found nothing, and `?` got no reply.
-fn pop(called: u64, element: &str) -> (u64, Action, Outcome) {
+fn pop(called: u64, element: &str) -> Call {
     let outcome = match element {
         "-" => Outcome::Answered(called + 1, Reply::Nil),
         "?" => Outcome::Unknown(called + 1),
@@ -161,30 +149,26 @@ fn pop(called: u64, element: &str) -> (u64, Action, Outcome) {
 #[test]
 fn queues_deliver_each_element_once() {
     check("in order", vec![push(1, "ab"), pop(3, "a"), pop(5, "b"), pop(7, "-")], &[]);
-    check("lost", vec![push(1, "ab"), pop(3, "b"), pop(5, "-")], &[(AnomalyKind::Lost, &[0, 1])]);
+    check("lost", vec![push(1, "ab"), pop(3, "b"), pop(5, "-")], &[(Lost, &[0, 1])]);
     check("with a reply that was lost", vec![push(1, "ab"), pop(3, "?"), pop(5, "b"), pop(7, "-")], &[]);
     let two = vec![push(1, "abc"), pop(3, "?"), pop(5, "c"), pop(7, "-")];
-    check("one lost reply explains one element", two, &[(AnomalyKind::Lost, &[0, 2])]);
+    check("one lost reply explains one element", two, &[(Lost, &[0, 2])]);
     check(
         "overtaken",
         vec![push(1, "a"), push(3, "b"), pop(5, "b"), pop(7, "a")],
-        &[(AnomalyKind::OutOfOrder, &[0, 2, 3])],
+        &[(OutOfOrder, &[0, 2, 3])],
     );
     let back = vec![push(1, "a"), push(3, "b"), pop(5, "?"), pop(7, "b"), pop(9, "a")];
     check("put back after its client had gone", back, &[]);
-    check(
-        "passed over",
-        vec![push(1, "a"), pop(3, "-"), pop(5, "a")],
-        &[(AnomalyKind::OutOfOrder, &[0, 1, 2])],
-    );
-    check("nobody pushed it", vec![pop(3, "a")], &[(AnomalyKind::NeverWritten, &[0])]);
+    check("passed over", vec![push(1, "a"), pop(3, "-"), pop(5, "a")], &[(OutOfOrder, &[0, 1, 2])]);
+    check("nobody pushed it", vec![pop(3, "a")], &[(NeverWritten, &[0])]);
     check("twice, and the first reply may have been lost", vec![push(1, "a"), pop(3, "a"), pop(5, "a")], &[]);
 
     // The first client got another reply on the same connection, so the server knows that the element arrived.
     let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(5, "a"), pop(7, "-")]);
     twice.operations[3].connection = 1;
     let verdict = check_history(&twice, &Tolerances::default());
-    assert_eq!(verdict.counts.keys().copied().collect::<Vec<_>>(), [AnomalyKind::HandedOutTwice]);
+    assert_eq!(verdict.counts.keys().copied().collect::<Vec<_>>(), [HandedOutTwice]);
 }
 
 #[test]
@@ -201,10 +185,10 @@ fn redelivery_requires_a_possible_node_timeout() {
     let slow = |over| (3, pop(3, "c").1, Outcome::Answered(over, Reply::text("c")));
     check("it got another", vec![push(1, "abc"), slow(4_000_000), pop(5, "b"), pop(7, "a")], &[]);
     let quick = vec![push(1, "abc"), slow(20), pop(5, "b"), pop(7, "a")];
-    check("too soon for that", quick, &[(AnomalyKind::OutOfOrder, &[0, 2, 3])]);
+    check("too soon for that", quick, &[(OutOfOrder, &[0, 2, 3])]);
     let after =
         vec![push(1, "c"), slow(4_000_000), push(5_000_000, "ab"), pop(6_000_000, "b"), pop(7_000_000, "a")];
-    check("it was over by then", after, &[(AnomalyKind::OutOfOrder, &[2, 3, 4])]);
+    check("it was over by then", after, &[(OutOfOrder, &[2, 3, 4])]);
     check("and lost that one", vec![push(1, "abc"), pop(3, "?"), pop(5, "b"), pop(7, "a"), pop(9, "-")], &[]);
 }
 
@@ -232,14 +216,10 @@ fn locks_and_keys_respect_their_ttl() {
         vec![acquire(1, "a", true), acquire(3, "b", false), release(50, "a", 1), acquire(52, "b", true)];
     check("in turns", turns, &[]);
     check("after its time", vec![acquire(1, "a", true), acquire(102, "b", true), release(104, "a", 0)], &[]);
-    check(
-        "held by two",
-        vec![acquire(1, "a", true), acquire(50, "b", true)],
-        &[(AnomalyKind::HeldByTwo, &[0, 1])],
-    );
-    check("taken away", vec![acquire(1, "a", true), release(50, "a", 0)], &[(AnomalyKind::Early, &[0, 1])]);
+    check("held by two", vec![acquire(1, "a", true), acquire(50, "b", true)], &[(HeldByTwo, &[0, 1])]);
+    check("taken away", vec![acquire(1, "a", true), release(50, "a", 0)], &[(Early, &[0, 1])]);
     let free = vec![acquire(1, "a", true), release(50, "a", 1), acquire(60, "b", false)];
-    check("free, and refused", free, &[(AnomalyKind::Late, &[0, 2])]);
+    check("free, and refused", free, &[(Late, &[0, 2])]);
 
     let set_with_ttl = |called: u64| {
         let action = Action::Lend { key: "k".into(), ttl_ms: 100 };
@@ -254,17 +234,13 @@ fn locks_and_keys_respect_their_ttl() {
         vec![set_with_ttl(1), read(3, true), read(92, true), read(103, false)],
         &[],
     );
-    check("gone early", vec![set_with_ttl(1), read(50, false)], &[(AnomalyKind::Early, &[0, 1])]);
-    check(
-        "back again",
-        vec![set_with_ttl(1), read(101, false), read(103, true)],
-        &[(AnomalyKind::Late, &[0, 1, 2])],
-    );
+    check("gone early", vec![set_with_ttl(1), read(50, false)], &[(Early, &[0, 1])]);
+    check("back again", vec![set_with_ttl(1), read(101, false), read(103, true)], &[(Late, &[0, 1, 2])]);
     let mut late = vec![set_with_ttl(1)];
     // Requests succeed throughout, so there is a leader.
     late.extend((0..40).map(|i| get(50 * ms * i + 1, 50 * ms * i + 2, "")));
     late.push(read(1900, true));
-    check("there long after", late, &[(AnomalyKind::Late, &[0, 41])]);
+    check("there long after", late, &[(Late, &[0, 41])]);
     check("there as long as no client gets a reply", vec![set_with_ttl(1), read(1900, true)], &[]);
 }
 
@@ -288,12 +264,8 @@ fn messages_arrive_in_their_order() {
     };
     assert_eq!(found(&["a", "b", "c"]), []);
     assert_eq!(found(&["a"]), [], "the others may be on their way");
-    assert_eq!(found(&["a", "c"]), [AnomalyKind::Lost]);
-    assert_eq!(
-        found(&["a", "c", "b"]),
-        [AnomalyKind::OutOfOrder],
-        "those that were sent as one have an order"
-    );
+    assert_eq!(found(&["a", "c"]), [Lost]);
+    assert_eq!(found(&["a", "c", "b"]), [OutOfOrder], "those that were sent as one have an order");
 }
 
 #[test]
@@ -313,8 +285,7 @@ fn an_abandoned_write_takes_effect_within_the_bound() {
             entries("old", id),
             entries("new", "5-0"),
         ];
-        let expected: &[(AnomalyKind, &[usize])] =
-            if is_late { &[(AnomalyKind::LateWrite, &[0, 1])] } else { &[] };
+        let expected: &[(AnomalyKind, &[usize])] = if is_late { &[(LateWrite, &[0, 1])] } else { &[] };
         check(&format!("{id} after a call at {called}"), operations, expected);
     }
 }

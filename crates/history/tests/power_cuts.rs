@@ -1,5 +1,6 @@
 //! The power cut checker accepts a short, reported loss of a suffix, and finds each planted violation.
 
+use quorate_history::AnomalyKind::*;
 use quorate_history::{
     Action, AnomalyKind, Fault, History, Operation, Outcome, POWER_CUT, Reply, Tolerances, Verdict,
     check_history,
@@ -72,13 +73,13 @@ fn a_short_reported_suffix_is_accepted_and_counted() {
 #[test]
 fn a_hole_is_found() {
     let verdict = three_appends().cut(920).report(2000, 10, 1900).check("a c");
-    assert!(kinds(&verdict).contains(&AnomalyKind::LossNotSuffix), "{verdict}");
+    assert!(kinds(&verdict).contains(&LossNotSuffix), "{verdict}");
 }
 
 #[test]
 fn a_hole_before_an_unanswered_write_is_found() {
     let history = || three_appends().add(915, append("x"), Outcome::Unknown(921_000)).cut(920);
-    assert_eq!(kinds(&history().report(2000, 10, 1900).check("a b x")), [AnomalyKind::LossNotSuffix]);
+    assert_eq!(kinds(&history().report(2000, 10, 1900).check("a b x")), [LossNotSuffix]);
     assert!(history().check("a b c x").is_valid());
     assert!(history().check("a b c").is_valid());
 }
@@ -86,19 +87,19 @@ fn a_hole_before_an_unanswered_write_is_found() {
 #[test]
 fn a_write_that_was_overwritten_before_the_cut_is_found() {
     let verdict = three_appends().append(915, "d", 3).cut(920).report(2000, 10, 1900).check("a b d");
-    assert_eq!(kinds(&verdict), [AnomalyKind::LossNotSuffix]);
+    assert_eq!(kinds(&verdict), [LossNotSuffix]);
 }
 
 #[test]
 fn the_span_runs_from_the_first_reply_to_the_last_call() {
     let last_at = |at_ms| three_appends().append(at_ms, "d", 4).cut(1500).report(2000, 10, 1900).check("a");
     assert!(last_at(1001).is_valid());
-    assert_eq!(kinds(&last_at(1002)), [AnomalyKind::LossTooLong]);
+    assert_eq!(kinds(&last_at(1002)), [LossTooLong]);
 }
 
 #[test]
 fn a_missing_report_is_found() {
-    let unreported = [AnomalyKind::LossUnreported];
+    let unreported = [LossUnreported];
     assert_eq!(kinds(&three_appends().cut(920).check("a")), unreported);
     assert_eq!(kinds(&three_appends().cut(920).report(2000, 0, 0).check("a")), unreported);
     let earlier = three_appends().report(20, 5, 8).cut(920).report(2000, 5, 8);
@@ -111,27 +112,24 @@ fn a_missing_report_is_found() {
 fn a_report_that_starts_after_a_lost_write_is_found() {
     let reported = |after_ms| three_appends().cut(920).report(2000, after_ms, 1900).check("a");
     assert!(reported(900).is_valid());
-    assert_eq!(kinds(&reported(901)), [AnomalyKind::LossUnreported]);
+    assert_eq!(kinds(&reported(901)), [LossUnreported]);
 }
 
 #[test]
 fn only_a_later_power_cut_excuses_a_loss() {
     let killed = three_appends().fault("kill 2", 920).report(2000, 10, 1900);
-    assert_eq!(kinds(&killed.check("a b")), [AnomalyKind::Lost]);
-    assert_eq!(kinds(&three_appends().cut(500).check("a b")), [AnomalyKind::Lost]);
+    assert_eq!(kinds(&killed.check("a b")), [Lost]);
+    assert_eq!(kinds(&three_appends().cut(500).check("a b")), [Lost]);
 }
 
 #[test]
 fn the_surviving_writes_are_checked() {
-    assert_eq!(kinds(&three_appends().check("a b c b")), [AnomalyKind::Duplicate]);
-    assert_eq!(kinds(&three_appends().check("a b c x")), [AnomalyKind::NeverWritten]);
+    assert_eq!(kinds(&three_appends().check("a b c b")), [Duplicate]);
+    assert_eq!(kinds(&three_appends().check("a b c x")), [NeverWritten]);
     let rejected = three_appends().add(950, append("x"), Outcome::Refused(951_000, "CLUSTERDOWN".into()));
-    assert_eq!(kinds(&rejected.check("a b c x")), [AnomalyKind::AbortedRead]);
-    assert_eq!(
-        kinds(&three_appends().append(950, "d", 9).check("a b c d")),
-        [AnomalyKind::IncompatibleOrder]
-    );
-    assert_eq!(kinds(&three_appends().append(500, "d", 4).check("a b c d")), [AnomalyKind::OutOfOrder]);
+    assert_eq!(kinds(&rejected.check("a b c x")), [AbortedRead]);
+    assert_eq!(kinds(&three_appends().append(950, "d", 9).check("a b c d")), [IncompatibleOrder]);
+    assert_eq!(kinds(&three_appends().append(500, "d", 4).check("a b c d")), [OutOfOrder]);
 }
 
 #[test]

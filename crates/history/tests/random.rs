@@ -25,7 +25,7 @@ fn correct_store_always_passes() {
 
 #[test]
 fn every_injected_bug_is_found() {
-    let faults: [(Bug, &[AnomalyKind]); 18] = [
+    let bugs: [(Bug, &[AnomalyKind]); 18] = [
         (Bug::StaleRead, &[AnomalyKind::NotLinearizable]),
         (Bug::LostWrite, &[AnomalyKind::NotLinearizable]),
         (Bug::IncrementTwice, &[AnomalyKind::NotLinearizable]),
@@ -45,14 +45,14 @@ fn every_injected_bug_is_found() {
         (Bug::MessageTwice, &[AnomalyKind::HandedOutTwice]),
         (Bug::MessagesSwapped, &[AnomalyKind::OutOfOrder]),
     ];
-    for (fault, kinds) in faults {
-        let history = run(1, 6_000, Some(fault));
+    for (bug, kinds) in bugs {
+        let history = run(1, 6_000, Some(bug));
         let verdict = check_history(&history, &RULES);
         for kind in kinds {
-            println!("{fault:?}: {verdict}");
+            println!("{bug:?}: {verdict}");
             let shown = verdict.anomalies.iter().find(|anomaly| anomaly.kind == *kind);
-            let shown = shown.unwrap_or_else(|| panic!("{fault:?} is not found as {kind:?}: {verdict}"));
-            assert!((1..=12).contains(&shown.operations.len()), "{fault:?}: {}", verdict.describe(&history));
+            let shown = shown.unwrap_or_else(|| panic!("{bug:?} is not found as {kind:?}: {verdict}"));
+            assert!((1..=12).contains(&shown.operations.len()), "{bug:?}: {}", verdict.describe(&history));
         }
     }
 }

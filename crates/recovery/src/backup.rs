@@ -30,6 +30,12 @@ pub struct Counts {
     pub users: u64,
 }
 
+impl Counts {
+    pub(crate) fn of(state: &State) -> Counts {
+        Counts { keys: state.capture().len() as u64, users: state.users.len() as u64 }
+    }
+}
+
 /// Why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -78,14 +84,12 @@ impl BackupError {
 
 /// Summarises a snapshot, with the counts of its `state` if that was decoded.
 pub fn contents(info: &SnapshotInfo, state: Option<&State>) -> Contents {
-    let counts =
-        |state: &State| Counts { keys: state.capture().len() as u64, users: state.users.len() as u64 };
     Contents {
         id: info.id.to_string(),
         index: info.manifest.last_log_id.map_or(0, |last| last.index),
         time_ms: info.manifest.created_ms,
         bytes: info.file_bytes,
-        state: state.map(counts),
+        state: state.map(Counts::of),
     }
 }
 

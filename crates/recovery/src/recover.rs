@@ -119,12 +119,12 @@ impl Recovery {
     /// See [`RecoverError`].
     pub fn write(mut self, before: Option<u64>) -> Result<Recovered, RecoverError> {
         let (log, before) = (self.directory.indexes(), before.unwrap_or(u64::MAX));
-        let damage = self.directory.corruption.take();
-        let has_corrupt_end = damage.is_some() || self.directory.corrupt_tail.is_some();
+        let corruption = self.directory.corruption.take();
+        let has_corrupt_end = corruption.is_some() || self.directory.corrupt_tail.is_some();
         let snapshots = self.directory.snapshots().map_err(RecoverError::storage)?;
         let newest = snapshots.first().and_then(position).map_or(0, |id| id.index);
         let readable = newest.max(log.end.saturating_sub(1));
-        if let Some(damage) = damage.filter(|_| before > readable + 1) {
+        if let Some(damage) = corruption.filter(|_| before > readable + 1) {
             return Err(RecoverError::CorruptLog { damage, end: readable + 1 });
         }
         let is_usable = |snapshot: &SnapshotReader| {

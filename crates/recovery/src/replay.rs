@@ -167,8 +167,7 @@ impl Replay {
     /// Counts the keys and users.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        let state = &self.replicated.state;
-        Counts { keys: state.capture().len() as u64, users: state.users.len() as u64 }
+        Counts::of(&self.replicated.state)
     }
 
     /// Computes the digest that the nodes compute at a state check. It reads all data.

@@ -69,9 +69,7 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
         let names: Vec<_> = cycle.edges.iter().map(|edge| edge.text()).collect();
         let why = if names.is_empty() { "too many edges to list".to_owned() } else { names.join(", ") };
         let text = format!("dependency cycle, in which each transaction must precede the next: {why}");
-        let members: Vec<usize> = cycle.members;
-        let about = format!("{} transactions", members.len());
-        verdict.add(cycle.kind, &about, text, &members);
+        verdict.add(cycle.kind, &format!("{} transactions", cycle.members.len()), text, &cycle.members);
     }
 }
 

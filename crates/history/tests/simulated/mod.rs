@@ -34,10 +34,10 @@ struct Run {
 }
 
 /// Returns a history of `count` operations on a store that has the given bug, if any.
-pub(crate) fn run(seed: u64, count: u64, fault: Option<Bug>) -> History {
+pub(crate) fn run(seed: u64, count: u64, bug: Option<Bug>) -> History {
     let mut run = Run {
         rng: StdRng::seed_from_u64(seed),
-        store: Store::new(fault),
+        store: Store::new(bug),
         history: History { servers: vec!["simulated".into()], ..History::default() },
         effects: BinaryHeap::new(),
         clients: (0..CLIENTS).map(|client| (0, client)).collect(),

@@ -53,9 +53,13 @@ pub(crate) struct Store {
     pub(crate) messages: Vec<(String, String, u64)>,
 }
 
+fn flat_pairs<'a>(pairs: impl Iterator<Item = (&'a String, &'a i64)>) -> Reply {
+    Reply::List(pairs.flat_map(|(name, value)| [name.clone(), value.to_string()]).map(Reply::text).collect())
+}
+
 impl Store {
-    pub(crate) fn new(fault: Option<Bug>) -> Self {
-        Self { bug: fault, ..Self::default() }
+    pub(crate) fn new(bug: Option<Bug>) -> Self {
+        Self { bug, ..Self::default() }
     }
 
     pub(crate) fn applies_rejected(&self) -> bool {
@@ -84,8 +88,8 @@ impl Store {
     }
 
     /// Returns whether the bug triggers now.
-    fn triggers(&mut self, fault: Bug) -> bool {
-        if self.bug != Some(fault) {
+    fn triggers(&mut self, bug: Bug) -> bool {
+        if self.bug != Some(bug) {
             return false;
         }
         self.opportunities += 1;
@@ -154,7 +158,7 @@ impl Store {
     fn pop(&mut self, queue: &str, is_answered: bool) -> Reply {
         // An unanswered pop could legitimately explain these bugs, so spare it.
         let [twice, overtaken] =
-            [Bug::ElementTwice, Bug::ElementOvertaken].map(|fault| is_answered && self.triggers(fault));
+            [Bug::ElementTwice, Bug::ElementOvertaken].map(|bug| is_answered && self.triggers(bug));
         let queue = self.queues.entry(queue.to_owned()).or_default();
         if overtaken && let Some(last) = queue.pop_back() {
             return Reply::text(last);
@@ -187,7 +191,7 @@ impl Store {
 
     fn stream(&mut self, action: &Action, is_answered: bool) -> Reply {
         let [lost, twice, again] = [Bug::LostEntry, Bug::EntryTwice, Bug::ConfirmationLost]
-            .map(|fault| is_answered && self.triggers(fault));
+            .map(|bug| is_answered && self.triggers(bug));
         let pairs = |entries: &[(String, String)]| {
             let pair =
                 |(id, value): &(String, String)| Reply::List(vec![Reply::text(id), Reply::text(value)]);
@@ -229,7 +233,7 @@ impl Store {
 
     fn key(&mut self, key: &str, op: &KeyOp, is_answered: bool) -> Reply {
         let [stale, lost, twice] = [Bug::StaleRead, Bug::LostWrite, Bug::IncrementTwice]
-            .map(|fault| is_answered && self.triggers(fault));
+            .map(|bug| is_answered && self.triggers(bug));
         let now = self.texts.get(key).cloned();
         let seen = now.as_ref().map_or(Reply::Nil, |(now, _)| Reply::text(now));
         let before = now.as_ref().map(|(now, _)| now.clone()).unwrap_or_default();
@@ -291,15 +295,7 @@ impl Store {
                     _ => Reply::Integer(*sum),
                 }
             }
-            KeyOp::Fields => {
-                let pairs = fields.iter().rev();
-                Reply::List(
-                    pairs
-                        .flat_map(|(name, value)| [name.clone(), value.to_string()])
-                        .map(Reply::text)
-                        .collect(),
-                )
-            }
+            KeyOp::Fields => flat_pairs(fields.iter().rev()),
             KeyOp::PopLowest | KeyOp::Ranking => {
                 let mut ranked: Vec<_> = fields.iter().map(|(name, score)| (*score, name.clone())).collect();
                 ranked.sort();
@@ -307,13 +303,7 @@ impl Store {
                     ranked.truncate(1);
                     fields.retain(|name, _| ranked.iter().all(|(_, lowest)| lowest != name));
                 }
-                Reply::List(
-                    ranked
-                        .into_iter()
-                        .flat_map(|(score, name)| [name, score.to_string()])
-                        .map(Reply::text)
-                        .collect(),
-                )
+                flat_pairs(ranked.iter().map(|(score, name)| (name, score)))
             }
         }
     }

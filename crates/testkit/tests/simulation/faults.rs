@@ -90,29 +90,29 @@ impl Run {
             Fault::Hold { victim, length } => {
                 let number = self.number(victim);
                 let is_hit = |ends: [u32; 2]| ends.contains(&number);
-                self.degrade_links(length, is_hit, |way, until| way.held_until = until);
+                self.degrade_links(length, is_hit, |link, until| link.held_until = until);
             }
             Fault::Slow { latency_max, length } => {
-                self.degrade_links(length, |_| true, |way, until| way.slow = (until, latency_max));
+                self.degrade_links(length, |_| true, |link, until| link.slow = (until, latency_max));
             }
             Fault::Far { victim, latency_max, length } => {
                 let number = self.number(victim);
                 let is_hit = |ends: [u32; 2]| is_peer_link(ends) && ends.contains(&number);
-                self.degrade_links(length, is_hit, |way, until| way.slow = (until, latency_max));
+                self.degrade_links(length, is_hit, |link, until| link.slow = (until, latency_max));
             }
             Fault::Break { victim } => {
                 let number = self.number(victim);
                 network::with(|network| network.break_connections(number));
             }
             Fault::Lag { victim, length } => {
-                let (to, only_made) = (self.number(victim), self.seeds.below(2) == 0);
+                let (to, only_opened) = (self.number(victim), self.seeds.below(2) == 0);
                 network::with(|network| {
-                    (1..=self.nodes).for_each(|from| network.lag(from, to, length, only_made))
+                    (1..=self.nodes).for_each(|from| network.lag(from, to, length, only_opened))
                 });
                 self.schedule(length, Repair::Over);
             }
             Fault::Lossy { thousandths, length } => {
-                self.degrade_links(length, |_| true, |way, until| way.lossy = (until, thousandths));
+                self.degrade_links(length, |_| true, |link, until| link.lossy = (until, thousandths));
             }
             Fault::BadDisk { victim, .. } | Fault::FullDisk { victim, .. }
                 if self.is_behind(self.number(victim)) => {}
@@ -186,13 +186,13 @@ impl Run {
                 let is_hit = |ends: [u32; 2]| {
                     is_peer_link(ends) && ((outbound && ends[0] == number) || (inbound && ends[1] == number))
                 };
-                self.degrade_links(length, is_hit, |way, until| way.drops_large_until = until);
+                self.degrade_links(length, is_hit, |link, until| link.drops_large_until = until);
             }
             Fault::Latency { victim, round_trip, length } => {
                 let remote = self.numbers(victim);
                 let is_hit =
                     |ends: [u32; 2]| is_peer_link(ends) && ends.iter().any(|end| remote.contains(end));
-                self.degrade_links(length, is_hit, |way, until| way.latency = (until, round_trip / 2));
+                self.degrade_links(length, is_hit, |link, until| link.latency = (until, round_trip / 2));
             }
             Fault::Lookups { victim, how, length } => {
                 for number in self.numbers(victim) {
@@ -274,7 +274,7 @@ impl Run {
     }
 
     fn cut(&mut self, length: Duration, is_hit: impl Fn([u32; 2]) -> bool) {
-        self.degrade_links(length, is_hit, |way, until| way.cut_until = way.cut_until.max(until));
+        self.degrade_links(length, is_hit, |link, until| link.cut_until = link.cut_until.max(until));
     }
 
     fn delay_replies(&mut self, number: u32, length: Duration) {
@@ -282,9 +282,9 @@ impl Run {
             // One peer after another, so that the node sends more between their replies.
             let (is_inbound, late) =
                 (|ends| ends == [other, number], ONLY_REPLIES * other / (self.nodes + 1));
-            self.degrade_links(length + late, is_inbound, |way, until| way.held_until = until);
-            self.degrade_links(length + ONLY_REPLIES, is_inbound, |way, until| {
-                way.requests_held_until = until
+            self.degrade_links(length + late, is_inbound, |link, until| link.held_until = until);
+            self.degrade_links(length + ONLY_REPLIES, is_inbound, |link, until| {
+                link.requests_held_until = until
             });
             let cut = Fault::Deafen { from: number, to: Victim::Node(other), length: length + ONLY_REPLIES };
             self.schedule(LAST_REQUESTS, Repair::Then(cut));
@@ -441,7 +441,7 @@ impl Run {
         let is_far = |other: u32| {
             let healthy_from = |(from, to)| network::with(|network| network.link(from, to).healthy_from());
             let is_spoilt =
-                [(number, other), (other, number)].into_iter().any(|way| healthy_from(way) > sim::now());
+                [(number, other), (other, number)].into_iter().any(|link| healthy_from(link) > sim::now());
             is_spoilt || self.sim.is_paused(other)
         };
         self.hosts.iter().find_map(|(other, host)| {

@@ -26,7 +26,7 @@ enum End {
 
 /// A connection, and what its client believes.
 struct Library {
-    line: SimConnection,
+    connection: SimConnection,
     db: u64,
     is_subscribed: bool,
     /// The databases in which it watches a key.
@@ -41,9 +41,9 @@ pub(crate) async fn run(load: Arc<Clients>, checks_writes: bool) {
     let is_over = || load.should_stop.load(Ordering::Relaxed);
     while !is_over() {
         sleep(RETRY_BACKOFF).await;
-        let Ok(line) = connect(node).await else { continue };
+        let Ok(connection) = connect(node).await else { continue };
         let mut library =
-            Library { line, db: 0, is_subscribed: false, watched: BTreeSet::new(), is_tracking: false };
+            Library { connection, db: 0, is_subscribed: false, watched: BTreeSet::new(), is_tracking: false };
         let mut result = library.send(&[&["HELLO", "3"]], 1).await.map(drop);
         while result.is_ok() && !is_over() {
             result = library.step(&load, checks_writes).await;
@@ -58,10 +58,10 @@ pub(crate) async fn run(load: Arc<Clients>, checks_writes: bool) {
 impl Library {
     /// Sends requests, and returns this many replies. An error reply is `None`.
     async fn send(&mut self, requests: &[&[&str]], count: usize) -> Result<Vec<Option<Value>>, End> {
-        self.line.send(requests).await.map_err(|_| End::Closed)?;
+        self.connection.send(requests).await.map_err(|_| End::Closed)?;
         let mut replies = Vec::new();
         while replies.len() < count {
-            match timeout(STEP_TIMEOUT, self.line.reply()).await {
+            match timeout(STEP_TIMEOUT, self.connection.reply()).await {
                 // A node that has loaded a snapshot invalidates all keys.
                 Ok(Ok(Value::Push(items))) if items[0].as_str() == Some("invalidate") => {}
                 Ok(Ok(value)) => replies.push(Some(value)),

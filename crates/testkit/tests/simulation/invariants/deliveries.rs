@@ -75,11 +75,8 @@ pub(crate) fn check(history: &History, written: &[u8], from: u64, losses: &[Loss
                 let queue = queues.entry(queue).or_default();
                 match &operation.outcome {
                     Outcome::Answered(_, Reply::Text(element)) => drop(queue.popped.insert(element)),
-                    Outcome::Answered(..) => {}
-                    Outcome::Unknown(_) => {
-                        queue.takers += usize::from(!waits || operation.called < from);
-                    }
-                    Outcome::Refused(..) => {}
+                    Outcome::Unknown(_) => queue.takers += usize::from(!waits || operation.called < from),
+                    Outcome::Answered(..) | Outcome::Refused(..) => {}
                 }
                 queue.is_empty = operation.reply() == Some(&Reply::Nil);
             }

@@ -77,7 +77,7 @@ impl Readiness {
     async fn ready_for(&self, node: &Node, mut left: Duration) {
         while !left.is_zero() {
             sleep(POLL_INTERVAL).await;
-            let is_ready = is_ready(node);
+            let is_ready = node.readiness().is_ok();
             self.0.lock().is_unready = !is_ready;
             if is_ready {
                 left = left.saturating_sub(POLL_INTERVAL);
@@ -86,16 +86,11 @@ impl Readiness {
     }
 }
 
-/// Returns the result that `/readyz` would report.
-fn is_ready(node: &Node) -> bool {
-    node.readiness().is_ok()
-}
-
 /// Repeats a read and a write until both are served, and returns when that attempt began. `DEL` needs no free memory.
 async fn request(node: &Node, client: &Client) -> Duration {
     loop {
         let began = sim::now();
-        if is_ready(node)
+        if node.readiness().is_ok()
             && client.get("ready").await.is_ok()
             && client.execute(&["DEL", "ready"]).await.is_ok()
         {

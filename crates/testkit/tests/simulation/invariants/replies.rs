@@ -31,8 +31,7 @@ pub(crate) fn check(
         check(&before(history, loss.from.as_micros() as u64), time, nodes, None, &[])?;
     }
     let is_exposed = |operation: &&Operation| {
-        !matches!(operation.outcome, Outcome::Refused(..))
-            && losses.iter().any(|loss| loss.overlaps(operation))
+        !operation.is_rejected() && losses.iter().any(|loss| loss.overlaps(operation))
     };
     let exposed: BTreeSet<&str> = history.operations.iter().filter(is_exposed).map(subject).collect();
     let is_allowed = |anomaly: &Anomaly| {

@@ -90,26 +90,26 @@ impl Sim {
 
     /// Pauses a computer. Its sockets still receive, and its clocks keep running.
     pub(crate) fn pause(&mut self, number: u32, length: Duration) {
-        if let Some(life) = &mut self.computer(number).process {
-            life.paused_until = life.paused_until.max(Some(now() + length));
+        if let Some(process) = &mut self.computer(number).process {
+            process.paused_until = process.paused_until.max(Some(now() + length));
         }
     }
 
     /// Ends all pauses now.
     pub(crate) fn resume_all(&mut self) {
-        for life in self.computers.values_mut().filter_map(|computer| computer.process.as_mut()) {
-            life.paused_until = life.paused_until.min(Some(now()));
+        for process in self.computers.values_mut().filter_map(|computer| computer.process.as_mut()) {
+            process.paused_until = process.paused_until.min(Some(now()));
         }
     }
 
     pub(crate) fn is_paused(&self, number: u32) -> bool {
-        self.computers[&number].process.as_ref().is_some_and(|life| life.paused_until.is_some())
+        self.computers[&number].process.as_ref().is_some_and(|process| process.paused_until.is_some())
     }
 
     /// Spawns a task on a computer, if its process is running.
     pub(crate) fn spawn(&self, number: u32, task: impl Future<Output = ()> + Send + 'static) {
-        if let Some(life) = &self.computers[&number].process {
-            life.runtime.spawn(task);
+        if let Some(process) = &self.computers[&number].process {
+            process.runtime.spawn(task);
         }
     }
 
@@ -117,15 +117,17 @@ impl Sim {
     pub(crate) fn step(&mut self) {
         let (from, until) = (now(), now() + self.tick);
         network::with(Network::deliver);
-        for (number, Computer { gain_per_thousand, process: life, .. }) in &mut self.computers {
-            let Some(life) = life.as_mut().filter(|life| life.paused_until <= Some(from)) else { continue };
-            let (began, was_paused) = (life.began, life.paused_until.take().is_some());
+        for (number, Computer { gain_per_thousand, process, .. }) in &mut self.computers {
+            let Some(process) = process.as_mut().filter(|process| process.paused_until <= Some(from)) else {
+                continue;
+            };
+            let (began, was_paused) = (process.began, process.paused_until.take().is_some());
             let shown = |time: Duration| {
                 let millis = (time - began.0).as_millis() as u64;
                 began.1 + Duration::from_millis(millis + millis * u64::from(*gain_per_thousand) / 1_000)
             };
             RUNNING.set(*number);
-            life.runtime.block_on(async {
+            process.runtime.block_on(async {
                 if was_paused {
                     advance(shown(from) - Instant::now()).await;
                 }

@@ -180,11 +180,11 @@ impl Network {
     }
 
     /// Stalls connections on a link for up to `length` each: those that the sender opened, or a random half.
-    pub(crate) fn lag(&mut self, from: u32, to: u32, length: Duration, only_made: bool) {
-        let way = self.link(from, to);
-        way.lags_until = way.lags_until.max(now() + length);
+    pub(crate) fn lag(&mut self, from: u32, to: u32, length: Duration, only_opened: bool) {
+        let link = self.link(from, to);
+        link.lags_until = link.lags_until.max(now() + length);
         for (number, pipe) in self.pipes.iter_mut().enumerate() {
-            let is_hit = || if only_made { number.is_multiple_of(2) } else { self.seeds.below(2) == 0 };
+            let is_hit = || if only_opened { number.is_multiple_of(2) } else { self.seeds.below(2) == 0 };
             if (pipe.from, pipe.to) == (from, to) && is_hit() {
                 pipe.stalled_until = now() + length * self.seeds.below(1_000) as u32 / 1_000;
             }
@@ -202,8 +202,8 @@ impl Network {
 
     /// Ends the faults of all links.
     pub(crate) fn heal(&mut self) {
-        for way in self.links.as_flattened_mut() {
-            *way = Link { latency_max: way.latency_max, ..Link::default() };
+        for link in self.links.as_flattened_mut() {
+            *link = Link { latency_max: link.latency_max, ..Link::default() };
         }
     }
 
@@ -247,15 +247,15 @@ impl Network {
     fn next_arrival(&mut self, pipe: usize) -> Option<Segment> {
         let (now, is_request, pipe) = (now(), pipe.is_multiple_of(2), &mut self.pipes[pipe]);
         let (due, segment) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
-        let way = &self.links[pipe.from as usize][pipe.to as usize];
-        if now < way.held_until.max(pipe.stalled_until) || (is_request && now < way.requests_held_until) {
+        let link = &self.links[pipe.from as usize][pipe.to as usize];
+        if now < link.held_until.max(pipe.stalled_until) || (is_request && now < link.requests_held_until) {
             return None;
         }
         let is_large = matches!(segment, Segment::Data(bytes) if bytes.len() > SMALL_PACKET_BYTES_MAX);
-        let is_lost = now < way.cut_until
-            || (is_large && now < way.drops_large_until)
+        let is_lost = now < link.cut_until
+            || (is_large && now < link.drops_large_until)
             || matches!(self.power[pipe.to as usize], Power::Off)
-            || (now < way.lossy.0 && self.seeds.below(1_000) < way.lossy.1);
+            || (now < link.lossy.0 && self.seeds.below(1_000) < link.lossy.1);
         if is_lost {
             pipe.resend = (pipe.resend * 2).clamp(RESEND_MIN, RESEND_MAX);
             *due = now + pipe.resend;
@@ -307,9 +307,9 @@ impl Network {
 
     /// Returns the arrival time of a message that is sent now. Low latencies are more likely.
     fn arrival(&self, end: usize) -> Duration {
-        let way = &self.links[self.pipes[end].from as usize][self.pipes[end].to as usize];
-        let most = if now() < way.slow.0 { way.slow.1 } else { way.latency_max };
-        let least = if now() < way.latency.0 { way.latency.1.saturating_sub(most) } else { Duration::ZERO };
+        let link = &self.links[self.pipes[end].from as usize][self.pipes[end].to as usize];
+        let most = if now() < link.slow.0 { link.slow.1 } else { link.latency_max };
+        let least = if now() < link.latency.0 { link.latency.1.saturating_sub(most) } else { Duration::ZERO };
         now() + least + Duration::from_micros(1 + self.seeds.below(self.seeds.below(most.as_micros() as u64)))
     }
 
