@@ -83,6 +83,10 @@ impl RaftLogStorage<TypeConfig> for ScriptedLog {
         self.log.save_vote(vote).await
     }
 
+    async fn save_committed(&mut self, committed: Option<OLogId>) -> Result<(), io::Error> {
+        self.log.save_committed(committed).await
+    }
+
     async fn append<I>(&mut self, entries: I, mut callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = OEntry> + OptionalSend,
