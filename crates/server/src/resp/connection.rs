@@ -64,16 +64,19 @@ pub(super) struct Stop {
 }
 
 /// Serves a client until one side ends.
-pub(super) async fn serve<B: Backend>(
+pub(super) fn serve<B: Backend>(
     session: Session<B>,
     reader: impl AsyncRead + Unpin,
     writer: impl Writer,
     stop: Stop,
-) {
+) -> impl Future<Output = ()> {
+    // The future of an `async fn` would hold the session twice: as its argument, and in the connection.
     let mut connection = Connection::new(session, reader, writer);
-    if connection.run(stop).await {
-        // Boxed, to keep the future of a running connection small.
-        Box::pin(connection.linger()).await;
+    async move {
+        if connection.run(stop).await {
+            // Boxed, to keep the future of a running connection small.
+            Box::pin(connection.linger()).await;
+        }
     }
 }
 
