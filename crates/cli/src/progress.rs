@@ -118,6 +118,13 @@ impl Progress {
         }
     }
 
+    /// Ends the progress line, so that it stays on the terminal.
+    pub(crate) fn keep(&mut self) {
+        if std::mem::take(&mut self.is_shown) {
+            output::note("\n");
+        }
+    }
+
     fn line(&self) -> String {
         let Progress { label, done, total, unit, .. } = self;
         match (u128::from(*done.min(total)) * 100).checked_div(u128::from(*total)) {

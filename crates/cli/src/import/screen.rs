@@ -90,13 +90,13 @@ impl Screen {
     }
 
     pub(crate) fn done(&mut self, text: &str, event: &Value) {
-        self.display.clear();
+        self.display.keep();
         output::line(&if self.json { event.to_string() } else { printable(text).into_owned() });
     }
 
     /// Finishes the output, and prints an error as JSON with `--json`.
     pub(crate) fn end(&mut self, result: Result<(), Failure>) -> Result<(), Failure> {
-        self.display.clear();
+        self.display.keep();
         result.map_err(|failure| {
             if self.json {
                 output::line(&json!({ "event": "failed", "text": failure.to_string() }).to_string());
@@ -175,7 +175,7 @@ impl Observer for Screen {
     }
 
     fn event(&mut self, event: Event) {
-        self.display.clear();
+        self.display.keep();
         let (name, text) = match event {
             Event::Note(text) => ("note", text),
             Event::Warning(text) => ("warning", text),
