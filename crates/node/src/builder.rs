@@ -86,6 +86,13 @@ impl NodeBuilder {
                 "election: {election:?} is less than three heartbeats of {heartbeat:?}; raise election or lower heartbeat"
             )));
         }
+        if let Membership::Static { number, peers } = &self.options.membership
+            && !peers.contains_key(number)
+        {
+            return Err(invalid(format!(
+                "peers: this node (node {number}) is not in the list; give every node the same complete list"
+            )));
+        }
         let mut config = node_config(self.options, components, Extensions::default());
         config.settings = self.settings;
         quorate_engine::Node::start(config).await.map(|node| Node(NodeInternals(node)))

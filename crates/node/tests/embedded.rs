@@ -57,7 +57,10 @@ async fn the_builder_sets_options_and_engine_settings() {
 async fn the_builder_rejects_what_the_server_rejects() {
     let options = single_node("bounds");
     let builder = || NodeBuilder::from(options.clone());
+    let mut unlisted = options.clone();
+    unlisted.membership = Membership::Static { number: 4, peers: [(1, "127.0.0.1:1".into())].into() };
     for (builder, expected) in [
+        (unlisted.into(), "peers: this node (node 4) is not in the list"),
         (builder().leader_priority(101), "leader-priority: 101 is out of range: must be from 0 to 100"),
         (
             builder().heartbeat(Duration::from_millis(4)),
