@@ -100,50 +100,50 @@ impl Call {
     }
 }
 
-/// Where a node listens, as `host:port`; empty where it does not.
+/// A node's addresses, each as `host:port`. An address is empty if that listener is disabled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Addresses {
-    /// Peer protocol.
+    /// The address for other nodes.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub peer: String,
-    /// RESP, as announced to clients.
+    /// The address announced to Redis clients.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub resp: String,
-    /// The admin HTTP API.
+    /// The address of the admin API.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub admin: String,
-    /// The Sentinel façade.
+    /// The address of the Sentinel port.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub sentinel: String,
 }
 
-/// The result of a successful call.
+/// The result of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Done {
-    /// Whether anything changed.
+    /// Whether anything changed. False if the cluster was already in the requested state.
     pub changed: bool,
-    /// A human-readable summary.
+    /// A one-line, human-readable summary.
     pub message: String,
-    /// The nodes that the call was about, for example the id given to an added node.
+    /// The ids of the affected nodes, such as the id assigned to a new node.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub nodes: Vec<u64>,
 }
 
-/// A backup that a node has created and serves for a limited time.
+/// A backup. It can be downloaded until the node has taken two newer snapshots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Backup {
-    /// Its name.
+    /// The backup id.
     pub id: String,
-    /// The last entry of the log that it includes.
+    /// The index of the last log entry included.
     pub index: u64,
-    /// The cluster time of that entry, in milliseconds since the Unix epoch.
+    /// The timestamp of that entry in cluster time, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Bytes of its file.
+    /// The file size in bytes.
     pub bytes: u64,
 }
 
@@ -198,21 +198,21 @@ pub enum Role {
 #[derive(Debug, Clone, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterStatus {
-    /// The cluster's id in hexadecimal; empty before it has formed.
+    /// The cluster id in hexadecimal. Empty until the cluster has formed.
     pub cluster: String,
-    /// The node that replied.
+    /// The id of the node that produced this response.
     pub answered_by: u64,
-    /// The current term.
+    /// The current Raft term.
     pub term: u64,
-    /// The leader, if one is known.
+    /// The id of the leader, if known.
     pub leader: Option<u64>,
-    /// The last committed log index that the replying node knows of.
+    /// The commit index known to the responding node.
     pub committed: u64,
-    /// Whether a majority of voters replied.
+    /// Whether a majority of voters responded.
     pub quorum: bool,
-    /// Whether the cluster is in a joint configuration.
+    /// Whether a membership change is in progress (joint consensus).
     pub joint: bool,
-    /// The cluster's feature level, which all members support.
+    /// The cluster's feature level, which determines the log entry formats in use. All members support it.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub feature_level: u32,
@@ -263,67 +263,67 @@ impl Serialize for ClusterStatus {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeStatus {
-    /// Its id in the cluster; a node that lost its disk comes back under a new one.
+    /// The member id. A node that loses its disk rejoins with a new id.
     pub id: u64,
-    /// Its number in the configuration, which never changes.
+    /// The node number from the configuration. It never changes.
     pub number: u32,
-    /// Its Raft role.
+    /// The node's Raft role.
     pub role: Role,
-    /// Whether it votes.
+    /// Whether the node is a voter.
     pub voter: bool,
-    /// Whether it replied.
+    /// Whether the node responded.
     pub alive: bool,
-    /// Where it listens.
+    /// The node's announced addresses.
     pub addresses: Addresses,
-    /// Its own report; `None` if it did not reply.
+    /// The node's own status. Null if the node is unreachable.
     pub report: Option<NodeReport>,
-    /// Why it did not reply, as far as the queried node knows; empty if it did.
+    /// Why the node is unreachable, if the responding node knows. Empty if the node responded.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub trouble: String,
-    /// For a voter: how many milliseconds its wall clock is ahead of cluster time (negative if behind), if the queried
-    /// node knows.
+    /// The offset of the node's wall clock from cluster time in milliseconds: positive if ahead, negative if behind.
+    /// Reported only for voters, and only if the responding node knows it.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// A node's report on itself.
+/// A node's own status.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct NodeReport {
-    /// The version of its binary.
+    /// The Quorate version.
     pub version: String,
-    /// Seconds since it started.
+    /// Seconds since the process started.
     pub uptime_seconds: u64,
-    /// How many times it has started.
+    /// The node's start counter, which is stored on its disk.
     pub incarnation: u64,
-    /// Its term.
+    /// The node's current Raft term.
     pub term: u64,
-    /// The leader that it follows.
+    /// The id of the leader, if the node knows one.
     pub leader: Option<u64>,
-    /// The last entry in its log.
+    /// The index of the last log entry.
     pub last_log: u64,
-    /// The last entry that it applied.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// The last entry in its newest snapshot.
+    /// The index of the last entry in the newest snapshot.
     pub snapshot: u64,
-    /// The first entry that its log still has.
+    /// The index of the oldest retained log entry.
     pub first_log: u64,
-    /// Bytes of log on disk.
+    /// The size of the log on disk, in bytes.
     pub log_bytes: u64,
-    /// Keys in all databases.
+    /// The number of keys in all databases.
     pub keys: u64,
-    /// Accounted bytes of the data.
+    /// The accounted size of the dataset, in bytes.
     pub memory_bytes: u64,
-    /// Open client connections.
+    /// The number of open client connections.
     pub clients: u64,
-    /// Whether it serves clients.
+    /// Whether the node is ready to serve clients.
     pub ready: bool,
-    /// Why it does not serve, or what is wrong; empty if all is well.
+    /// Why the node is not ready, or another problem. Empty if the node is healthy.
     pub trouble: String,
-    /// Whether it is draining for a graceful shutdown.
+    /// Whether the node is draining for a graceful shutdown.
     pub draining: bool,
-    /// The highest feature level that its binary supports.
+    /// The highest feature level that the node's version supports.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub feature_level: u32,
@@ -359,7 +359,7 @@ impl Acknowledge {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Durability {
-    /// The setting that the node has applied: `disk` or `memory`.
+    /// The cluster setting `acknowledge`: `disk` or `memory`.
     #[cfg_attr(feature = "openapi", schema(required, value_type = String))]
     pub acknowledge: Acknowledge,
     /// Whether the node crashed while it may have held acknowledged writes only in memory, and has not caught up yet.
@@ -368,7 +368,7 @@ pub struct Durability {
     /// Entries that the node has committed from memory as the leader, since it started.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub memory_commits: u64,
-    /// The cluster's latest loss report.
+    /// The latest loss report. Null if there is none.
     pub loss: Option<LossReport>,
 }
 

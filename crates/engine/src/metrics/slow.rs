@@ -13,12 +13,12 @@ use super::{MissingReport, Reports};
 #[serde(default)]
 #[non_exhaustive]
 pub struct SlowRequests {
-    /// The setting `slowlog-log-slower-than`, in microseconds. `None` if it disables recording.
+    /// The setting `slowlog-log-slower-than`, in microseconds. Null if it disables recording.
     pub threshold_us: Option<u64>,
     /// The requests, newest first.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub requests: Vec<SlowRequest>,
-    /// The members whose requests are missing, by node ID.
+    /// The members whose requests are missing, by id.
     #[cfg_attr(feature = "openapi", schema(required, value_type = BTreeMap<String, MissingReportSchema>))]
     pub missing: BTreeMap<u64, MissingReport>,
 }

@@ -68,13 +68,14 @@ impl ClientError {
 /// ```
 pub struct Client {
     node: Arc<Node>,
+    read_mode: ReadMode,
     /// `None` after an unknown outcome: the next command opens a new session.
     session: Mutex<Option<Session<Node>>>,
 }
 
 impl Clone for Client {
     fn clone(&self) -> Client {
-        Client { node: self.node.clone(), session: Mutex::new(None) }
+        Client { node: self.node.clone(), read_mode: self.read_mode, session: Mutex::new(None) }
     }
 }
 
@@ -87,7 +88,14 @@ impl std::fmt::Debug for Client {
 impl Node {
     /// Returns an in-process client of this node.
     pub fn client(&self) -> Client {
-        Client { node: Arc::new(self.clone()), session: Mutex::new(None) }
+        // Released applications rely on linearizable reads, even on a node whose default is `local`.
+        let read_mode = self.read_mode();
+        self.client_with(if read_mode == ReadMode::Local { ReadMode::Index } else { read_mode })
+    }
+
+    /// Returns an in-process client that starts in this read mode.
+    pub fn client_with(&self, read_mode: ReadMode) -> Client {
+        Client { node: Arc::new(self.clone()), read_mode, session: Mutex::new(None) }
     }
 }
 
@@ -114,10 +122,7 @@ impl Client {
         let origin = ClientOrigin { local: true, fd: -1, ..ClientOrigin::default() };
         let mut session = Session::new(self.node.clone(), origin);
         session.trust();
-        // Released applications and the admin API rely on linearizable reads, even on a node whose default is `local`.
-        if self.node.read_mode() == ReadMode::Local {
-            session.set_read_mode(ReadMode::Index);
-        }
+        session.set_read_mode(self.read_mode);
         let mut hello = VecDeque::from([Request::from_args([&b"HELLO"[..], b"3"])]);
         // Switch to RESP3, and discard the reply.
         let _ = session.execute(&mut hello).await;

@@ -49,13 +49,13 @@ pub struct LogRange {
     /// The first entry. From 0, a replay needs no snapshot. It is `last + 1` if only a snapshot is left.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub first: u64,
-    /// The last entry.
+    /// The index of the last entry. It includes every write that was acknowledged before the request.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub last: u64,
     /// The current cluster time, in milliseconds since the Unix epoch.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub time_ms: u64,
-    /// The snapshots, oldest first.
+    /// The snapshots from which the log continues, oldest first. `GET /v1/backups/{id}` serves them.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub snapshots: Vec<Backup>,
 }

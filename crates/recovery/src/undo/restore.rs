@@ -28,7 +28,7 @@ pub struct KeyRestore {
     pub payload: Bytes,
 }
 
-/// The result of a request.
+/// The result of restoring keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
@@ -38,7 +38,7 @@ pub struct RestoreOutcome {
     /// The number of keys that were restored.
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub restored: usize,
-    /// The number of keys whose version had changed.
+    /// The number of keys that were left alone, because their version had changed.
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub changed: usize,
     /// The keys that got an error reply.
@@ -50,7 +50,7 @@ pub struct RestoreOutcome {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct FailedRestore {
-    /// Its position in the request.
+    /// Its position in the request, from 0.
     #[cfg_attr(feature = "openapi", schema(value_type = u64))]
     pub position: usize,
     /// The error reply.

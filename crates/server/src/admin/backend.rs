@@ -44,7 +44,8 @@ impl LocalNode {
         tls: Vec<Arc<dyn Reload>>,
         archiver: Option<Arc<Archiver>>,
     ) -> Local {
-        let (client, key_browser) = (node.client(), KeyBrowser::new(Arc::new(node.clone())));
+        let (client, key_browser) =
+            (node.client_with(ReadMode::Index), KeyBrowser::new(Arc::new(node.clone())));
         Extension(Arc::new(LocalNode { node, client, key_browser, hooks, tls, archiver }))
     }
 }

@@ -8,8 +8,7 @@ use serde_json::Value;
 use utoipa::openapi::{OpenApi, RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-/// The cluster status as seen by one node. `failures_tolerated` is how many more voters can fail before the cluster
-/// loses its quorum; only ready voters count.
+/// The cluster status as seen by one node.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[schema(as = ClusterStatus)]
 #[serde(try_from = "Value")]
@@ -19,14 +18,14 @@ pub struct StatusResponse {
     #[serde(flatten)]
     #[schema(ignore)]
     pub status: ClusterStatus,
-    /// The `leader-priority` of each member that has one above 0, by id.
+    /// The last reported `leader-priority` of each member that has one above 0, by id. Absent if none has.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, u64>)]
     pub leader_priorities: BTreeMap<u64, u64>,
-    /// The durability of acknowledged writes. `None` from an older version.
+    /// The durability of acknowledged writes, as the responding node sees it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
-    /// The number in the responding node's `voters-file`, if it has one.
+    /// The number in the responding node's `voters-file`. Absent without that setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub voters_wanted: Option<u64>,
 }
@@ -51,7 +50,13 @@ pub(super) fn complete_schema(document: &mut OpenApi) {
     response.properties.extend(status.properties);
     response.required.extend(status.required);
     // `ClusterStatus` computes this field when it is serialised.
-    response.properties.insert("failures_tolerated".to_owned(), u32::schema());
+    let mut tolerated = u32::schema();
+    if let RefOr::T(Schema::Object(number)) = &mut tolerated {
+        let text =
+            "How many more voters can fail before the cluster loses its quorum. Only ready voters count.";
+        number.description = Some(text.to_owned());
+    }
+    response.properties.insert("failures_tolerated".to_owned(), tolerated);
     response.required.push("failures_tolerated".to_owned());
 }
 

@@ -45,8 +45,11 @@ async fn a_restore_may_exceed_the_body_limit_but_must_be_complete() {
     let body = String::from_utf8(body).expect("all bytes are ASCII");
     let binary = ["Content-Type: application/octet-stream"];
 
+    let before = node.node.applied_writes();
     let truncated = send(&node.api(), "POST /v1/undo", &binary, &body[..body.len() - 1]).await.problem();
     assert_eq!(truncated.status, 400, "{}", truncated.detail);
+    assert_eq!(node.node.applied_writes(), before);
     // The key does not have that version.
     assert_eq!(send(&node.api(), "POST /v1/undo", &binary, &body).await.json()["changed"], 1);
+    assert!(node.node.applied_writes() > before);
 }
