@@ -65,6 +65,7 @@ struct ScriptedLog {
     completions: Arc<Mutex<Option<Vec<IOFlushed<TypeConfig>>>>>,
     /// Saving a vote needs the only permit.
     vote_gate: Arc<Semaphore>,
+    committed: Arc<Mutex<Option<OLogId>>>,
 }
 
 impl RaftLogStorage<TypeConfig> for ScriptedLog {
@@ -84,7 +85,8 @@ impl RaftLogStorage<TypeConfig> for ScriptedLog {
     }
 
     async fn save_committed(&mut self, committed: Option<OLogId>) -> Result<(), io::Error> {
-        self.log.save_committed(committed).await
+        *self.committed.lock() = committed;
+        Ok(())
     }
 
     async fn append<I>(&mut self, entries: I, mut callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -217,7 +219,8 @@ impl Node {
         let options = RaftOptions { heartbeat, election_min, election_max, ..RaftOptions::default() };
         let config = Arc::new(crate::raft::config(&options).expect("the options are valid"));
         let (log, machine, _) = stores(&SimDisk::new(1), Executor::Inline);
-        let log = ScriptedLog { log, completions: Arc::default(), vote_gate: Arc::new(Semaphore::new(1)) };
+        let vote_gate = Arc::new(Semaphore::new(1));
+        let log = ScriptedLog { log, completions: Arc::default(), vote_gate, committed: Arc::default() };
         let (sender, streams) = mpsc::unbounded_channel();
         let peer = ScriptedPeer { is_heartbeat: false, heartbeats: Arc::default(), streams: sender };
         let raft = openraft::Raft::new(1, config, peer.clone(), log.clone(), machine).await;
@@ -261,7 +264,7 @@ impl Node {
     }
 
     fn committed(&self) -> u64 {
-        self.log.log.replication.committed_index()
+        self.log.committed.lock().map_or(0, |id| id.index)
     }
 }
 
