@@ -40,6 +40,9 @@ async fn the_log_is_served_from_an_index() {
 async fn a_restore_may_exceed_the_body_limit_but_must_be_complete() {
     let node = TestNode::start().await;
     let mut body = Vec::new();
+    // This one has no condition, so it runs unless the whole request is rejected.
+    KeyRestore { db: 0, key: "j".into(), version: None, expires_ms: 0, payload: "v".into() }
+        .encode(&mut body);
     let payload = vec![b'v'; 2 * Limits::default().body_bytes_max].into();
     KeyRestore { db: 0, key: "k".into(), version: Some(2), expires_ms: 0, payload }.encode(&mut body);
     let body = String::from_utf8(body).expect("all bytes are ASCII");
