@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
-"""Counts the instructions per SET and GET on three nodes, with callgrind.
+"""Counts the instructions per SET and GET on all nodes of a cluster, with callgrind.
 
-    benches/cost/instructions.py [--rounds 5] BINARY...
+    benches/cost/instructions.py [--nodes 3] [--rounds 5] BINARY...
 
 One connection to the leader sends single requests, and pipelines of 100, with 128-byte values and lease reads. Prints
 the median of the rounds for each binary, and its ratio to the first one. Needs valgrind.
 
 Periodic work follows the clock, and not the requests. So the allocator's statistics are not counted, and the rate of the
-idle cluster is subtracted. The data is in /dev/shm, to keep the rounds short. Use a quiet machine.
+idle cluster is subtracted. The data is in /dev/shm, to keep the rounds short. Use a quiet machine. Lease renewals
+make the counts for GET vary by several percent; compare those with `--nodes 1`.
 """
 
 import argparse
@@ -56,7 +57,7 @@ class Counter:
         return total, self.since - before
 
 
-def measure(binary: pathlib.Path, rounds: int) -> dict[str, float]:
+def measure(binary: pathlib.Path, nodes: int, rounds: int) -> dict[str, float]:
     counts: dict[str, list[float]] = {work: [] for work in WORK}
     with tempfile.TemporaryDirectory(dir="/dev/shm") as directory, Servers(directory) as servers:
         # /dev/shm may be mounted with noexec.
@@ -64,7 +65,7 @@ def measure(binary: pathlib.Path, rounds: int) -> dict[str, float]:
         valgrind = [*CALLGRIND, f"--callgrind-out-file={directory}/callgrind.%p", str(binary.resolve())]
         wrapper.write_text(f'#!/bin/sh\nexec {shlex.join(valgrind)} "$@"\n')
         wrapper.chmod(0o755)
-        cluster = Cluster(servers, wrapper, *FLAGS)
+        cluster = Cluster(servers, wrapper, *FLAGS, size=nodes)
         cluster.wait_until_ready()
         counter = Counter(cluster)
         with cluster.leader().client() as client:
@@ -85,9 +86,10 @@ def measure(binary: pathlib.Path, rounds: int) -> dict[str, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binaries", nargs="+", type=pathlib.Path, metavar="BINARY")
+    parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--rounds", type=int, default=5)
     options = parser.parse_args()
-    results = [measure(binary, options.rounds) for binary in options.binaries]
+    results = [measure(binary, options.nodes, options.rounds) for binary in options.binaries]
     rows = [
         [binary.name, *(f"{result[work]:,.0f} ({result[work] / results[0][work]:.3f})" for work in WORK)]
         for binary, result in zip(options.binaries, results, strict=True)
