@@ -89,15 +89,18 @@ impl RaftLogStorage<TypeConfig> for ScriptedLog {
         Ok(())
     }
 
-    async fn append<I>(&mut self, entries: I, mut callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = OEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        if let Some(completions) = self.completions.lock().as_mut() {
-            completions.push(std::mem::replace(&mut callback, IOFlushed::noop()));
+        // The log would defer the completion until one of the adapters releases it.
+        self.log.append(entries, IOFlushed::noop()).await?;
+        match self.completions.lock().as_mut() {
+            Some(completions) => completions.push(callback),
+            None => callback.io_completed(Ok(())),
         }
-        self.log.append(entries, callback).await
+        Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<OLogId>) -> Result<(), io::Error> {
