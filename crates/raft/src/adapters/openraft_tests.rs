@@ -48,9 +48,10 @@ use crate::{
 type Request = AppendEntriesRequest<TypeConfig>;
 type Response = Result<AppendResult<TypeConfig>, RpcError>;
 
-/// Returns the result of `future`, or `None` if all tasks are idle before it has one.
+/// Returns the result of `future`, or `None` if all tasks are idle before it has one. openraft itself sleeps for a few
+/// milliseconds in places.
 async fn unless_idle<T>(future: impl Future<Output = T>) -> Option<T> {
-    timeout(Duration::from_millis(1), future).await.ok()
+    timeout(Duration::from_millis(100), future).await.ok()
 }
 
 async fn until_idle() {
