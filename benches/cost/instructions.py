@@ -35,7 +35,13 @@ WORK = {
 }
 IDLE_SECONDS = 5
 FLAGS = ("--read-mode=lease", "--heartbeat=1s", "--election=5s")
-CALLGRIND = ("valgrind", "--tool=callgrind", "--toggle-collect=_rjem_mallctl*", "--collect-atstart=yes")
+CALLGRIND = (
+    "valgrind",
+    "--tool=callgrind",
+    "--fair-sched=yes",
+    "--toggle-collect=_rjem_mallctl*",
+    "--collect-atstart=yes",
+)
 
 
 class Counter:
