@@ -32,6 +32,7 @@ impl CachedTunables {
 impl Deref for CachedTunables {
     type Target = Tunables;
 
+    #[inline]
     fn deref(&self) -> &Tunables {
         &self.tunables
     }

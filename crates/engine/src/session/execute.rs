@@ -254,7 +254,9 @@ impl<B: Backend> Session<B> {
         &mut self,
         requests: impl Iterator<Item = (&'static Command, &'r Request)>,
     ) {
-        self.tracking.push_slots(requests, &mut self.pending, &self.client, &self.tunables);
+        if self.tracking.is_on() {
+            self.tracking.push_slots(requests, &mut self.pending, &self.client, &self.tunables);
+        }
     }
 
     /// Returns whether `CLIENT PAUSE WRITE` applies to a request. A script may declare that it does not write.

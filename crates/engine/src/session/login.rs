@@ -38,6 +38,7 @@ impl Login {
     }
 
     /// Whether the user lacks any permission.
+    #[inline]
     pub(super) fn is_restricted(&self) -> bool {
         self.is_restricted
     }
@@ -48,15 +49,18 @@ impl Login {
     }
 
     /// Whether the client connected before the node had caught up, so that its authentication is still undecided.
+    #[inline]
     pub(super) fn awaits_startup(&self) -> bool {
         self.awaits_startup
     }
 
     /// Whether `protected-mode` rejects the client, or may do so once the node has caught up.
+    #[inline]
     pub(super) fn is_protected(&self) -> bool {
         self.is_protected
     }
 
+    #[inline]
     pub(super) fn must_authenticate(&self, tunables: &Tunables) -> bool {
         !self.is_authenticated && !tunables.default_is_open
     }

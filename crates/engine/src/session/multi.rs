@@ -48,6 +48,7 @@ pub(super) struct Multi {
 
 impl Multi {
     /// Whether commands are queued now.
+    #[inline]
     pub(super) fn is_open(&self) -> bool {
         self.open
     }

@@ -46,6 +46,7 @@ impl Output {
     }
 
     /// The output that may gather before the connection must take it.
+    #[inline]
     pub(super) fn allowance_bytes(&self) -> usize {
         self.allowance_bytes
     }
@@ -149,6 +150,7 @@ impl Output {
     }
 
     /// Returns whether `CLIENT REPLY` suppresses the next reply.
+    #[inline]
     pub(super) fn is_silent(&self) -> bool {
         self.mode != ReplyMode::On
     }

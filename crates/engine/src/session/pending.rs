@@ -48,6 +48,7 @@ impl Pending {
         &mut self.slots
     }
 
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
@@ -67,6 +68,7 @@ impl Pending {
     }
 
     /// Whether a write may change settings or users.
+    #[inline]
     pub(super) fn changes_settings(&self) -> bool {
         self.changes_settings
     }
@@ -138,6 +140,7 @@ impl Pending {
         self.deferred_at = Some(now);
     }
 
+    #[inline]
     pub(super) fn is_deferred(&self) -> bool {
         self.deferred_at.is_some()
     }

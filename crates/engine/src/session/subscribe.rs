@@ -179,6 +179,7 @@ impl<B: Backend> Session<B> {
 }
 
 impl Subscriptions {
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_none()
     }

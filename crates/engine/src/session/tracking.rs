@@ -66,6 +66,7 @@ impl Drop for TrackingMode {
 }
 
 impl Tracking {
+    #[inline]
     pub(super) fn is_on(&self) -> bool {
         self.0.is_some()
     }
