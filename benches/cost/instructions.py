@@ -7,8 +7,8 @@ One connection to the leader sends single requests, and pipelines of 100, with 1
 the median of the rounds for each binary, and its ratio to the first one. Needs valgrind.
 
 Periodic work follows the clock, and not the requests. So the allocator's statistics are not counted, and the rate of the
-idle cluster is subtracted. The data is in /dev/shm, to keep the rounds short. Use a quiet machine. Lease renewals
-make the counts for GET vary by several percent; compare those with `--nodes 1`.
+idle cluster is subtracted. The data is in /dev/shm, to keep the rounds short. Even so, the counts vary by a few
+percent, and those of pipelined GET by more. Use a quiet machine, and repeat the run.
 """
 
 import argparse
