@@ -52,7 +52,7 @@ pub struct Command {
     /// Its arguments are ACL rules, whose passwords are hashed before they enter the log.
     pub has_acl_rules: bool,
     /// The command needs the calling user, because its arguments do not determine what it accesses.
-    pub needs_user: bool,
+    pub asks_user: bool,
     /// It runs a script or a function, whose own commands decide what it does.
     pub runs_script: bool,
     /// The command's behaviour inside `MULTI`.
@@ -211,7 +211,7 @@ impl Command {
         narrow_key_flags: None,
         hidden: Redaction::None,
         has_acl_rules: false,
-        needs_user: false,
+        asks_user: false,
         runs_script: false,
         in_multi: InMulti::Queued,
         waits: BlockMode::Never,

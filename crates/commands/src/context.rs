@@ -35,7 +35,7 @@ pub struct Read<'a> {
     pub node: Option<&'a dyn LocalNode>,
     /// The counters for key lookups, if they are counted.
     pub lookups: Option<&'a Lookups>,
-    /// The calling user, if it is restricted and the command [needs it](Command::needs_user).
+    /// The calling user, if it is restricted and the command [needs it](Command::asks_user).
     pub user: Option<&'a User>,
     /// The memory limit of the node, if the read runs on that node alone. With `None`, the voters' limits bound it.
     pub memory_limit: Option<u64>,

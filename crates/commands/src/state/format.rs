@@ -324,7 +324,7 @@ impl StateDecoder {
             users,
             subscriptions,
             waiters,
-            deliveries,
+            hand_overs: deliveries,
             clock,
             feature_level,
             memory: crate::MemoryCeiling::default(),

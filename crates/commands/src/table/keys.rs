@@ -20,7 +20,7 @@ const ROW: Command =
 
 /// `SORT` and `SORT_RO`.
 const SORTS: Command = Command {
-    needs_user: true,
+    asks_user: true,
     arity: -2,
     categories: Categories::of(&[Category::Set, Category::SortedSet, Category::List, Category::Dangerous]),
     cost: Cost::of(Sum(&[

@@ -19,7 +19,7 @@ const FLUSH_TYPE: &[Argument] = &[Argument::word("async", "ASYNC"), Argument::wo
 
 /// A script or function that may write.
 const RUNS: Command = Command {
-    needs_user: true,
+    asks_user: true,
     runs_script: true,
     arity: -3,
     flags: Flags::of(&[NoScript, Stale, SkipMonitor, MayReplicate, NoMandatoryKeys, MovableKeys]),
@@ -29,7 +29,7 @@ const RUNS: Command = Command {
 
 /// A read-only script or function.
 const RUNS_READ_ONLY: Command = Command {
-    needs_user: true,
+    asks_user: true,
     runs_script: true,
     arity: -3,
     flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),

@@ -85,7 +85,7 @@ impl Machine {
 
     fn observe(&mut self) -> Observed {
         let used_bytes = self.state.used_bytes();
-        let State { keyspace, waiters, deliveries, .. } = &mut self.state;
+        let State { keyspace, waiters, hand_overs: deliveries, .. } = &mut self.state;
         let lens = |db| (keyspace.db(db).expiring_len(), keyspace.db(db).expiring_fields_len());
         Observed {
             digest: keyspace.digest(),

@@ -37,7 +37,7 @@ impl DataSummary {
             data_bytes: keyspace.memory_bytes() as u64,
             ceiling_bytes: state.memory.ceiling(),
             blocked_clients: state.waiters.len(),
-            pending_deliveries: state.deliveries.len(),
+            pending_deliveries: state.hand_overs.len(),
             awaited_keys: keyspace.indexes().map(|db| keyspace.db(db).awaited_len()).sum(),
             databases: keyspace.indexes().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect(),
             subscriptions: SubscriptionKind::ALL.map(|kind| state.subscriptions.len(kind)),

@@ -200,7 +200,7 @@ impl TestNode {
 
 /// Builds delivery acks: some deliveries are received, some lost.
 fn acks(state: &State, number: usize) -> Slot {
-    let open = state.deliveries.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
+    let open = state.hand_overs.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
     let acks: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
     Slot::Internal(ack_deliveries(&acks))
 }

@@ -36,7 +36,7 @@ pub enum Slot {
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// The calling user, if it is restricted and the command [checks permissions](Command::needs_user). A logged
+        /// The calling user, if it is restricted and the command [checks permissions](Command::asks_user). A logged
         /// request uses the user's definition at its position in the log.
         caller: Option<Arc<User>>,
     },
@@ -72,7 +72,7 @@ pub enum Slot {
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// The calling user, if it is restricted and the command [checks permissions](Command::needs_user).
+        /// The calling user, if it is restricted and the command [checks permissions](Command::asks_user).
         caller: Option<Arc<User>>,
     },
     /// A transaction. It goes through the log if it writes.

@@ -54,7 +54,7 @@ impl Transaction {
 
     /// Returns the calling user, if this command checks permissions.
     pub(crate) fn user_of(&self, queued: &Queued) -> Option<&User> {
-        self.caller.as_deref().filter(|_| queued.command.needs_user)
+        self.caller.as_deref().filter(|_| queued.command.asks_user)
     }
 
     /// Whether it may change settings.

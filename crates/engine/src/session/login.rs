@@ -73,7 +73,7 @@ impl Login {
     /// Returns the user, if the command needs it and the user is restricted.
     #[inline]
     pub(super) fn caller(&self, command: &Command) -> Option<Arc<User>> {
-        if command.needs_user { self.restricted_user() } else { None }
+        if command.asks_user { self.restricted_user() } else { None }
     }
 
     pub(super) fn authenticate(&mut self, client: &ConnectedClient, user: Arc<User>) {

@@ -106,7 +106,7 @@ impl<B: Backend> Session<B> {
         let (mut db, mut protocol) = (self.db, style.protocol);
         let elements = queue.len();
         let (mut commands, mut parts) = (Vec::new(), Vec::new());
-        let mut needs_user = false;
+        let mut asks_user = false;
         for (command, request) in queue {
             if self.login.is_restricted() {
                 let args: Vec<&[u8]> = request.args().collect();
@@ -116,7 +116,7 @@ impl<B: Backend> Session<B> {
                     continue;
                 }
             }
-            needs_user |= command.needs_user;
+            asks_user |= command.asks_user;
             match command.route {
                 Route::Session(kind) => {
                     if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
@@ -138,7 +138,7 @@ impl<B: Backend> Session<B> {
                 }
             }
         }
-        let caller = needs_user.then(|| self.login.restricted_user()).flatten();
+        let caller = asks_user.then(|| self.login.restricted_user()).flatten();
         (Transaction { command, watched, commands, elements, style, caller }, parts)
     }
 

@@ -107,7 +107,7 @@ fn add_request(request: &BatchRequest<'_>, hashes: &mut Vec<u64>) -> Option<bool
 
 /// Returns the keys that a request accesses, or `None` if its arguments do not determine them.
 pub fn named_keys(command: &Command, args: &[&[u8]]) -> Option<KeyPositions> {
-    if command.runs_script || command.needs_user {
+    if command.runs_script || command.asks_user {
         return None;
     }
     let args = Args::new(args);
