@@ -140,7 +140,7 @@ def select(titles: set[str]) -> Selection:
     return [(scene, shapes) for scene, shapes in selection if shapes]
 
 
-def measure(contenders: Contenders, selection: Selection, lists_all: bool) -> list[str]:
+def measure(contenders: Contenders, selection: Selection, lists_all: bool, allows_misses: bool) -> list[str]:
     """Prints the report, and returns the failures."""
     results: dict[str, Result] = {}
     problems = run(contenders, selection, results)
@@ -154,7 +154,7 @@ def measure(contenders: Contenders, selection: Selection, lists_all: bool) -> li
     print(f"{text}\n\nNot included: {per_kilobyte} µs per kB of new log segments, to fill them with zeros.\n")
     for name, reason in server_scenes.UNMEASURED.items():
         print(f"Not measured: {name.upper()} {reason}.")
-    return problems if is_met else [*problems, "a target is missed"]
+    return problems if is_met or allows_misses else [*problems, "a target is missed"]
 
 
 def main() -> None:
@@ -163,6 +163,7 @@ def main() -> None:
     parser.add_argument("--only", default="", metavar="REGEX", help="list the shapes whose `scene: calls` matches")
     parser.add_argument("--all", action="store_true", help="list every shape, not only those that miss a target")
     parser.add_argument("--check", action="store_true", help="only verify that every command has a working shape")
+    parser.add_argument("--allow-misses", action="store_true", help="report a missed target, but exit with 0")
     parser.add_argument("--port", type=int, default=19001, help="the first of 20 ports")
     options = parser.parse_args()
     titles = {title(scene, shape) for scene in SCENES for shape in scene.shapes}
@@ -177,7 +178,7 @@ def main() -> None:
         if options.check:
             problems += run(contenders, selection, None)
         else:
-            problems += measure(contenders, selection, options.all or bool(options.only))
+            problems += measure(contenders, selection, options.all or bool(options.only), options.allow_misses)
     if problems:
         sys.exit("\n".join(dict.fromkeys(problems)))
     if options.check:

@@ -10,13 +10,14 @@ Exits with 1 if an idiom misses the target: at most 3 times Redis' CPU time, gro
 
 import argparse
 import pathlib
+import statistics
 import sys
 import time
 from dataclasses import dataclass
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from harness import UNAVAILABLE, ErrorReply, call, until
-from servers import START_TIMEOUT, Testbed, table
+from servers import START_TIMEOUT, Testbed, rounded, table
 
 RATIO_MAX = 3.0
 # Growth counts as faster only beyond this factor, which covers noise and CPU cache effects.
@@ -168,6 +169,7 @@ def main() -> None:
     parser.add_argument("--redis", default="redis-server")
     parser.add_argument("--port", type=int, default=7201)
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--allow-misses", action="store_true", help="report a missed target, but exit with 0")
     parser.add_argument("idioms", nargs="*", metavar="IDIOM", help="measure only idioms whose name contains this")
     options = parser.parse_args()
     names = [name for name in IDIOMS if not options.idioms or any(part in name for part in options.idioms)]
@@ -180,7 +182,11 @@ def main() -> None:
         rows = [compare(name, redis, quorate, followers, options.rounds) for name in names]
     head = ["idiom", "n", "Redis at n, µs", "ratio at n", "ratio at 4n", "growth, Redis", "growth, Quorate", "target"]
     print(table(head, rows))
-    sys.exit(any(row[-1] != "met" for row in rows))
+    if ratios := [float(ratio) for row in rows for ratio in row[3:5] if ratio]:
+        print(f"\nThe median ratio of {len(rows)} idioms, over both sizes, is {rounded(statistics.median(ratios))}.")
+    # An idiom that fails has the error in this cell.
+    accepted = ("met", "missed") if options.allow_misses else ("met",)
+    sys.exit(any(row[-1] not in accepted for row in rows))
 
 
 if __name__ == "__main__":

@@ -101,7 +101,8 @@ fn main() {
         );
     }
     rows.sort_by(|a, b| b.0.total_cmp(&a.0));
-    for (seconds, group, call) in rows {
-        println!("{seconds:8.1} s  {:12} {call}", format!("{group:?}"));
+    println!("| loop of | CPU time until the abort, s |\n|---|---|");
+    for (seconds, _, call) in rows {
+        println!("| `{call}` | {seconds:.0} |");
     }
 }
