@@ -22,6 +22,8 @@ LOGS = ROOT / "target/release-check"
 # As in `.ci/steps`.
 PARALLEL_MAX = 4
 SUMMARY_LINES_MAX = 25
+# The results page quotes the output of these steps.
+BENCHMARK, BENCHMARK_LINES_MAX = "benchmark: ", 400
 SUMMARY_LINE_CHARS_MAX = 400
 # A variable such as QUORATE_SEED would make a step test less, or something else, than its command says.
 REMOVED_VARIABLES = re.compile(r"QUORATE(?!_CACHE$)|CHAOS_|SITES_|CARGO_(PROFILE|TARGET)_|RUSTFLAGS$|RELEASED$|TAGS$")
@@ -107,7 +109,8 @@ class Runner:
                 process.terminate()
         status = process.wait()
         seconds = round(time.monotonic() - started)
-        result, summary, not_run = evaluate(status, log.read_text(errors="replace"))
+        lines_max = BENCHMARK_LINES_MAX if step.name.startswith(BENCHMARK) else SUMMARY_LINES_MAX
+        result, summary, not_run = evaluate(status, log.read_text(errors="replace"), lines_max)
         with self.lock:
             self.processes.remove(process)
             if self.is_stopped or (status != 0 and self.time_left() <= 0):
@@ -150,10 +153,10 @@ def start(step: Step, seconds: float, log: pathlib.Path) -> subprocess.Popen[byt
         )
 
 
-def evaluate(status: int, output: str) -> tuple[str, list[str], list[str]]:
+def evaluate(status: int, output: str, lines_max: int) -> tuple[str, list[str], list[str]]:
     """Returns a step's result, its summary, and what it could not run."""
-    lines = [relative(line)[:SUMMARY_LINE_CHARS_MAX] for line in output.splitlines() if line.strip()]
-    summary = lines[-SUMMARY_LINES_MAX:]
+    lines = [line[:SUMMARY_LINE_CHARS_MAX] for line in without_local_paths(output).splitlines() if line.strip()]
+    summary = lines[-lines_max:]
     not_run = [line.removeprefix("NOT RUN: ") for line in lines if line.startswith("NOT RUN: ")]
     # Cargo prints a total for each test binary, and none for all of them.
     if totals := re.findall(r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored", output, re.MULTILINE):
@@ -162,12 +165,22 @@ def evaluate(status: int, output: str) -> tuple[str, list[str], list[str]]:
     if status == 77:
         return NOT_RUN, summary, lines[-1:]
     if status != 0:
-        causes = [line for line in lines[:-SUMMARY_LINES_MAX] if re.search("panicked at|^test .* FAILED$|^error", line)]
+        causes = [line for line in lines[:-lines_max] if re.search("panicked at|^test .* FAILED$|^error", line)]
         ending = "timed out" if status == 124 else f"failed with status {status}"
         return FAILED, [*causes[:SUMMARY_LINES_MAX], *summary, ending], not_run
     return INCOMPLETE if not_run else PASSED, summary, not_run
 
 
+def without_local_paths(output: str) -> str:
+    output = relative(output)
+    for variable in ("QUORATE_CACHE", "HOME"):
+        if directory := os.environ.get(variable, "").rstrip("/"):
+            output = re.sub(rf"(?<![\w/]){re.escape(directory)}/", f"${variable}/", output)
+    return output
+
+
 def describe_machine() -> str:
     compiler = subprocess.getoutput("rustc --version") if shutil.which("rustc") else "no rustc"
-    return f"{platform.machine()}, {len(os.sched_getaffinity(0))} cores, {compiler}"
+    models = re.findall(r"^model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    cpu = models[0] if models else "unknown CPU"
+    return f"{platform.machine()}, {cpu}, {len(os.sched_getaffinity(0))} cores, {compiler}"

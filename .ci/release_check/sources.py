@@ -9,9 +9,11 @@ from collections.abc import Callable
 
 from plan import ROOT, Step
 
-RECORD = ".ci/record.json"
+RECORD, PAGE, README = ".ci/record.json", "docs/results.md", "README.md"
 # Files that are made from the results. No step depends on them, or each result would outdate itself.
-OUTPUTS = (RECORD,)
+OUTPUTS = (RECORD, PAGE, "docs/failover.svg")
+# The same holds for this part of the README.
+SUMMARY = re.compile(r"(?<=<!-- generated: summary -->\n).*?(?=<!-- end: summary -->)", re.DOTALL)
 RULES = tomllib.loads((ROOT / ".ci/sources.toml").read_text())
 
 
@@ -22,6 +24,7 @@ class Sources:
         self.commit = git("rev-parse", "HEAD").strip()
         entries = (entry.split("\t", 1) for entry in paths("ls-tree", "-r", self.commit))
         self.objects = {path: mode_and_id for mode_and_id, path in entries}
+        self.objects[README] = readme_digest(git("show", f"{self.commit}:{README}"))
         self.digests: dict[str | None, str] = {}
 
     def hash(self, step: Step, commands: list[str]) -> str:
@@ -34,7 +37,10 @@ class Sources:
 
     def changed(self) -> set[str]:
         """The tracked files that now differ from the commit."""
-        return set(paths("diff", "--name-only", "--no-renames", self.commit)) - set(OUTPUTS)
+        changed = set(paths("diff", "--name-only", "--no-renames", self.commit)) - set(OUTPUTS)
+        if (ROOT / README).exists() and readme_digest((ROOT / README).read_text()) == self.objects[README]:
+            changed.discard(README)
+        return changed
 
     def untracked(self) -> set[str]:
         return set(paths("ls-files", "--others", "--exclude-standard", "--exclude=__pycache__")) - set(OUTPUTS)
@@ -62,6 +68,10 @@ def compile_patterns(patterns: list[str]) -> Callable[[str], bool]:
 
     tests = [(matcher(pattern.removeprefix("!")), not pattern.startswith("!")) for pattern in reversed(patterns)]
     return lambda path: next((includes for matches, includes in tests if matches(path)), False)
+
+
+def readme_digest(text: str) -> str:
+    return digest([SUMMARY.sub("", text)])
 
 
 def digest(lines: list[str]) -> str:

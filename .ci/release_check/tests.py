@@ -12,7 +12,8 @@ import time
 import unittest
 
 from plan import ROOT
-from sources import RULES, compile_patterns
+from results import readme_with_summary
+from sources import PAGE, README, RULES, compile_patterns
 
 HEAD = """#!/usr/bin/env bash
 set -euo pipefail
@@ -37,6 +38,11 @@ AGAIN=yes retry suite 60 ./fake retry
 check faults 600 tests/chaos/hour faults
 """
 ALL = ["format", "build", "suite", "faults"]
+TEMPLATE = ".ci/release_check/results.template.md"
+
+
+def with_summary(summary: str) -> str:
+    return f"before\n<!-- generated: summary -->\n{summary}\n<!-- end: summary -->\nafter\n"
 
 
 class Repository(unittest.TestCase):
@@ -44,6 +50,7 @@ class Repository(unittest.TestCase):
         self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "first"
         shutil.copytree(ROOT / ".ci", self.root / ".ci", ignore=shutil.ignore_patterns("record.json", "__pycache__"))
         self.write({"target/ran": "", ".gitignore": "/target\n", "fake": FAKE, "tests/chaos/hour": FAKE})
+        self.write({README: with_summary(""), TEMPLATE: with_summary("{{ overview }}")})
         self.git("init")
         self.commit({".ci/run": HEAD + STEPS, "crates/a/src/lib.rs": "", "docs/page.md": ""})
 
@@ -173,6 +180,50 @@ class Release(Repository):
         self.release(0, ["build", "suite", "faults"], "--again")
 
 
+class Pages(Repository):
+    def setUp(self) -> None:
+        super().setUp()
+        self.commit({TEMPLATE: with_summary("{{ faults ~ ^output of (.*) }}")})
+
+    def pages(self) -> list[str]:
+        return [(self.root / name).read_text() for name in (PAGE, README)]
+
+    def test_only_current_results_are_cited(self) -> None:
+        self.release(0, ALL)
+        cited = with_summary(f"`tests/chaos/hour faults` at `{self.git('rev-parse', 'HEAD')[:8]}`:\n\nfaults")
+        self.assertEqual(self.pages(), [cited, cited])
+        self.commit({"crates/a/src/lib.rs": "new"})
+        withdrawn = with_summary("*No current result: faults.*")
+        self.release(75, [], minutes=0)
+        self.assertEqual(self.pages(), [withdrawn, withdrawn])
+        self.write({"target/faults.sh": "exit 1"})
+        self.release(1, ALL)
+        self.assertEqual(self.pages(), [withdrawn, withdrawn])
+
+    def test_the_summary_outdates_no_step_but_the_rest_of_the_readme_does(self) -> None:
+        self.release(0, ALL)
+        self.release(0, [])
+        self.commit({})
+        self.release(0, [])
+        self.write({README: with_summary("") + "more\n"})
+        self.assertIn(README, self.release(2, []))
+        self.commit({})
+        self.release(0, ["format", "build", "suite"])
+
+    def test_a_benchmark_keeps_its_tables(self) -> None:
+        first, second = "| a |\n|---|\n" + "\n".join(f"| {row} |" for row in range(50)), "| b |\n| --- |\n| 1 |"
+        self.write({"target/table.sh": f"echo '{first}'; echo; echo '{second}'; echo \"in $HOME/file\""})
+        template = with_summary(r"{{ benchmark: table ~ ^(?:\||in ).* }}")
+        self.commit({".ci/run": HEAD + "check 'benchmark: table' 60 ./fake table", TEMPLATE: template})
+        self.release(0, ["table"])
+        self.assertIn(f":\n\n{first}\n\n{second}\n\nin $HOME/file\n", self.pages()[0])
+
+    def test_output_that_the_page_cannot_quote_is_an_error(self) -> None:
+        self.commit({TEMPLATE: with_summary("{{ faults ~ ^other output }}")})
+        self.assertIn("the output of 'faults' does not match", self.release(1, ALL))
+        self.assertEqual(list(self.record()), ["format", "suite", "faults"])
+
+
 class Gate(Repository):
     def test_a_retry_decides_the_result(self) -> None:
         self.assertNotIn("SKIPPED", self.expect(0, ALL, ".ci/run"))
@@ -185,17 +236,23 @@ class Gate(Repository):
 
 class RealSteps(Repository):
     def test_the_list_is_valid_and_runs_nothing(self) -> None:
-        self.commit(
-            {name: (ROOT / name).read_text() for name in (".ci/run", "fuzz/run", "fuzz/fuzz_targets/parser.rs")}
-        )
-        output = self.expect(75, [], sys.executable, ".ci/release", "--status")
+        files = (".ci/run", "fuzz/run", "fuzz/fuzz_targets/parser.rs", TEMPLATE)
+        self.commit({name: (ROOT / name).read_text() for name in files})
+        # It also writes the page, which fails if the template names an unknown step.
+        output = self.release(75, [], minutes=0)
+        self.assertNotIn("{{", (self.root / PAGE).read_text())
         names = re.findall(r"^missing +(.*) \(", output, re.MULTILINE)
-        self.assertEqual((names[0], names[-1]), ("format", "an hour of faults: level memory"))
+        self.assertEqual(names[0], "format")
+        self.assertLess(names.index("simulation: seeds 18001 to 20000"), names.index("an hour of faults: level disk"))
         parsers = (ROOT / "fuzz/fuzz_targets/parser.rs").read_text().count("::fuzzing::")
         self.assertEqual(sum(name.startswith("guided fuzzing: ") for name in names), parsers)
 
 
 class RealSources(unittest.TestCase):
+    def test_the_readme_has_the_figures_of_the_results_page(self) -> None:
+        readme, page = ((ROOT / name).read_text() for name in (README, PAGE))
+        self.assertEqual(readme, readme_with_summary(readme, page), "run .ci/release --minutes 0")
+
     def test_every_pattern_matches_a_file(self) -> None:
         patterns = {pattern for table in RULES.values() for patterns in table.values() for pattern in patterns}
         self.assertEqual([p for p in patterns if p[0] != "@" and not any(ROOT.glob(p.removeprefix("!")))], [])

@@ -1,0 +1,180 @@
+"""Writes docs/results.md from the record and `results.template.md`, and copies its summary to the README.
+
+Invariant: only results for the current sources appear. A step that has none is named.
+
+Between double braces, the template has one of these:
+
+    STEP ~ PATTERN  the step's command, and the parts of its output that the regular expression matches
+    FUNCTION        the text that a method of `Results` returns
+"""
+
+import collections
+import pathlib
+import re
+from collections.abc import Iterator
+
+from plan import ROOT, Plan
+from record import INCOMPLETE, MISSING, OUTDATED, PASSED, Entry, Record
+from sources import PAGE, README, SUMMARY
+
+TEMPLATE = pathlib.Path(__file__).with_name("results.template.md")
+PLACEHOLDER = re.compile(r"\{\{ (.*?)(?: ~ (.*?))? \}\}")
+# All suites have these, so the page leaves them out of the commands.
+COMMON_VARIABLES = re.compile(r"\b(CARGO_INCREMENTAL|CARGO_TERM_COLOR|QUORATE|QUORATE_FUZZ)=\S+ ")
+# The summary's title for some rows of the local benchmark.
+HEADLINES = {
+    "SET with 200 connections": "`SET` throughput, 200 connections",
+    "GET with 200 connections": "`GET` throughput, 200 connections",
+    "50 BullMQ jobs at a time": "BullMQ throughput, producers wait for their jobs",
+    "BullMQ backlog": "BullMQ throughput, with a backlog",
+    "SET with 1 connection": "`SET` latency, 1 connection",
+    "GET on a follower during writes": "`GET` latency on a follower",
+}
+
+STALE = (MISSING, OUTDATED)
+
+
+class NoResult(Exception):
+    """A step has not passed on the current sources. The message is for the page."""
+
+
+class Results:
+    """The current results, as Markdown."""
+
+    def __init__(self, plan: Plan, record: Record) -> None:
+        self.states = {name: record.state(name) for name in plan.checks}
+        self.entries = {name: record.entries[name] for name, state in self.states.items() if state not in STALE}
+
+    def page(self, template: str) -> str:
+        def fill(placeholder: re.Match[str]) -> str:
+            name, pattern = placeholder.groups()
+            try:
+                return self.quote(name, pattern) if pattern else str(getattr(self, name)())
+            except NoResult as reason:
+                return str(reason)
+
+        return PLACEHOLDER.sub(fill, template)
+
+    def passed(self, name: str) -> Entry:
+        if name not in self.states:
+            raise SystemExit(f"{TEMPLATE.name} cites '{name}': expected a step of .ci/run --list")
+        if self.states[name] not in (PASSED, INCOMPLETE):
+            raise NoResult(f"*No current result: {name}.*")
+        return self.entries[name]
+
+    def find(self, name: str, pattern: str) -> list[str]:
+        """The matches in a step's output. `^` and `$` match at each line."""
+        if found := re.findall(pattern, "\n".join(self.passed(name).summary), re.MULTILINE):
+            return found
+        raise SystemExit(f"the output of '{name}' does not match {pattern!r}: correct {TEMPLATE.name} or the step")
+
+    def group(self, prefix: str) -> list[str]:
+        return [name for name in self.states if name.startswith(prefix)]
+
+    def quote(self, name: str, pattern: str) -> str:
+        lines = "\n".join(self.find(name, pattern)).splitlines()
+        return "\n\n".join([f"{method(self.entries[name])}:", *paragraphs(lines)])
+
+    def overview(self) -> str:
+        counts = collections.Counter("not yet run" if state in STALE else state for state in self.states.values())
+        text = (
+            f"Of {len(self.states)} checks: {', '.join(f'{count} {state}' for state, count in counts.most_common())}."
+        )
+        machines = sorted({entry.machine for entry in self.entries.values()})
+        return text + "".join(f" Machine: {machine}." for machine in machines)
+
+    def not_run(self) -> str:
+        lines = [f"- {line} (“{name}”)" for name, entry in self.entries.items() for line in entry.not_run]
+        return "\n".join(lines) or "- nothing so far"
+
+    def ratios(self) -> str:
+        rows = ["| workload | defaults | `acknowledge = memory`, lease reads |", "|---|---:|---:|"]
+        for workload, title in HEADLINES.items():
+            (row,) = self.find("benchmark: HA Redis, local", rf"^\| {workload}, .*")
+            rows.append(f"| {title} | {' | '.join(re.findall(r'[0-9.]+×', row))} |")
+        return "\n".join(rows)
+
+    def safe_redis(self) -> str:
+        name = "benchmark: other Redis setups"
+        ratio = self.find(name, r"^\| SET, 50 connections (?:\| [^|]* ){2}\| (\S+) \(")[0]
+        rival = "HA Redis with `appendfsync always` and `WAIT 1`"
+        return f"Against {rival}, the defaults have {ratio} times the `SET` throughput."
+
+    def pauses(self) -> str:
+        killed, silent = (self.find(f"benchmark: {how} leader", r"^median (\S+) s")[0] for how in ("killed", "silent"))
+        return (
+            f"Clients typically pause for {killed} s when the leader crashes, "
+            f"and for {silent} s when its host stops responding."
+        )
+
+    def no_lost_write(self) -> str:
+        crashes = int(self.find("a thousand leader crashes", r"^ok: (\d+) deaths")[-1])
+        hours = self.group("an hour of faults")
+        faults = sum(int(self.find(name, r"^ok: (\d+) faults")[0]) for name in hours)
+        return f"No write was lost in {crashes:,} leader crashes, nor in {len(hours)} hours with {faults:,} faults."
+
+    def seeds(self) -> str:
+        names = self.group("simulation: seeds ")
+        totals = [self.find(name, r"^\d+ seeds, 0 failed: .*")[-1] for name in names]
+
+        def total(unit: str) -> str:
+            return f"{sum(float(re.findall(rf'([0-9.]+) {unit}', line)[0]) for line in totals):,.0f}"
+
+        return (
+            f"{method(self.entries[names[0]])}, and so on: all {total('seeds')} seeds passed. They cover "
+            f"{total('simulated hours')} simulated hours, {total('faults')} faults and {total('requests')} answered "
+            f"requests, with {total('losses')} permitted losses in {total('at level memory')} runs at level `memory`."
+        )
+
+    def fuzzing(self) -> str:
+        names = self.group("guided fuzzing: ")
+        inputs = [int(self.find(name, r"^#(\d+)\s+DONE")[0]) for name in names]
+        return (
+            f"{method(self.entries[names[0]])}, and so on: no failure in {len(names)} parsers, "
+            f"with {min(inputs):,} to {max(inputs):,} inputs each."
+        )
+
+    def checks(self) -> str:
+        rows = ["| check | result | seconds | commit | command |", "|---|---|---:|---|---|"]
+        for name in self.states:
+            cells = ["not yet run", "", "", ""]
+            if entry := self.entries.get(name):
+                result = entry.result + (f", after {len(entry.failures)} failed" if entry.failures else "")
+                cells = [result, f"{entry.seconds:,}", f"`{entry.commit[:8]}`", command(entry).replace("|", r"\|")]
+            rows.append(f"| {name} | {' | '.join(cells)} |")
+        return "\n".join(rows)
+
+
+def command(entry: Entry) -> str:
+    return f"`{COMMON_VARIABLES.sub('', entry.command)}`"
+
+
+def method(entry: Entry) -> str:
+    return f"{command(entry)} at `{entry.commit[:8]}`"
+
+
+def paragraphs(lines: list[str]) -> Iterator[str]:
+    """Joins the rows of each table. Any other line is a paragraph."""
+    block: list[str] = []
+    for line, following in zip(lines, [*lines[1:], ""], strict=True):
+        starts_table = re.match(r"\| ?---", following)
+        if block and (starts_table or not (line.startswith("|") and block[0].startswith("|"))):
+            yield "\n".join(block)
+            block = []
+        block.append(line.strip())
+    yield "\n".join(block)
+
+
+def readme_with_summary(readme: str, page: str) -> str:
+    """The README, with the page's summary in place of its own."""
+    (summary,) = SUMMARY.findall(page)
+    updated, count = SUMMARY.subn(lambda _: summary, readme)
+    if count != 1:
+        raise SystemExit(f"{README} has {count} generated summaries: expected one, marked as in {PAGE}")
+    return updated
+
+
+def write_results(plan: Plan, record: Record) -> None:
+    page = Results(plan, record).page(TEMPLATE.read_text())
+    (ROOT / PAGE).write_text(page)
+    (ROOT / README).write_text(readme_with_summary((ROOT / README).read_text(), page))
