@@ -70,6 +70,15 @@ def broken_released_links(manual: pathlib.Path, pages: dict[pathlib.Path, Page])
                 yield f"the released link {link} leads to no remedy"
 
 
+def scripts_without_notice(site: pathlib.Path) -> Iterator[str]:
+    notices = (site / "NOTICES.txt").read_text()
+    for path in site.glob("*.js"):
+        name = re.sub(r"-[0-9a-f]{8}", "", path.name)
+        # The index holds only the manual's own text.
+        if name != "searchindex.js" and name not in notices:
+            yield f"{name} is not in packaging/manual-notices.txt"
+
+
 def main() -> int:
     manual = pathlib.Path(sys.argv[1]).resolve()
     site = manual / "html"
@@ -77,7 +86,7 @@ def main() -> int:
     sources = [path for path in manual.rglob("*.md") if not path.is_symlink() and path.name != "SUMMARY.md"]
     names = sorted(path.relative_to(manual) for path in sources)
     problems = [f"{name} is not in the site" for name in names if (site / name).with_suffix(".html") not in pages]
-    problems += [*broken_links(site, pages), *broken_released_links(manual, pages)]
+    problems += [*broken_links(site, pages), *broken_released_links(manual, pages), *scripts_without_notice(site)]
     for problem in problems:
         print(f"FAILED {problem}")
     print(f"links: {len(pages)} pages, {sum(len(page.links) for page in pages.values())} links, {len(problems)} failed")
