@@ -206,9 +206,12 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<Typ
     if count > body.len() / ENTRY_HEADER_BYTES {
         return Err(truncated());
     }
-    let first = prev_log_id.map_or(0, |id: OLogId| id.index.saturating_add(1));
+    let after = |index: u64, count: u64| {
+        index.checked_add(count).ok_or_else(|| malformed("the indexes of the entries exceed 64 bits"))
+    };
+    let first = prev_log_id.map_or(Ok(0), |id: OLogId| after(id.index, 1))?;
     let mut entries = Vec::with_capacity(count);
-    for next in (first..).take(count) {
+    for next in first..after(first, count as u64)? {
         let id = LogId::new(u64_of(&mut body)?, u64_of(&mut body)?, u64_of(&mut body)?);
         if id.index != next {
             return Err(malformed(format!("found entry {id} where index {next} was expected")));

@@ -102,6 +102,19 @@ fn the_additions_for_receipts_leave_the_released_fields_in_place() {
 }
 
 #[test]
+fn an_append_needs_an_index_after_its_last_entry() {
+    for (previous, count, is_valid) in
+        [(u64::MAX, 0, false), (u64::MAX, 1, false), (u64::MAX - 1, 1, false), (u64::MAX - 2, 1, true)]
+    {
+        let entry = || OEntry { log_id: id(previous.saturating_add(1)), payload: EntryPayload::Blank };
+        let entries = std::iter::repeat_with(entry).take(count).collect();
+        let append = AppendEntriesRequest { prev_log_id: Some(id(previous)), entries, ..request() };
+        let decoded = decode_append(encode_append(append, AppendOptions::default()).concat().into());
+        assert_eq!(decoded.is_ok(), is_valid, "{count} entries after {previous}");
+    }
+}
+
+#[test]
 fn corrupt_messages_are_errors() {
     let body = Bytes::from(encode_append(request(), AppendOptions::default()).concat());
     for cut in (0..body.len()).step_by(7) {
