@@ -87,19 +87,20 @@ pub fn json(text: &[u8]) -> bool {
 /// Checks that decoded `MessagePack` survives encoding and decoding again.
 pub fn msgpack(bytes: &[u8]) -> bool {
     script_accepts(
-        "-- Tables as keys have no order that survives decoding.
-         local function check_keys(value)
+        "-- Tables as keys have no order that survives decoding. As in Redis, tables below 16 levels are packed as nil.
+         local function check_keys(value, depth)
              if type(value) ~= 'table' then return end
+             assert(depth <= 16)
              local tables = 0
              for key, inner in pairs(value) do
                  if type(key) == 'table' then tables = tables + 1 end
-                 check_keys(key) check_keys(inner)
+                 check_keys(key, depth + 1) check_keys(inner, depth + 1)
              end
              assert(tables <= 1)
          end
          local function packed(bytes)
              local all = {cmsgpack.unpack(bytes)}
-             check_keys(all)
+             check_keys(all, 1)
              return cmsgpack.pack(all)
          end
          local read, bytes = pcall(packed, ARGV[1])
