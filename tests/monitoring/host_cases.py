@@ -102,11 +102,11 @@ class CpuQuota(Cause):
         (self.group / file).write_text(str(micros or unlimited))
 
     def tick(self):
-        # A fixed number of requests could fit into the quota of a fast build.
+        # The script takes longer than the quota in any build, and costs the client nothing, however busy it is.
         end = time.monotonic() + 1
         while time.monotonic() < end:
             with contextlib.suppress(ErrorReply):
-                self.client.pipeline([("COMMAND", "INFO", "get")] * 300)
+                self.client("EVAL_RO", "for _ = 1, 2000000 do end", 0)
 
     def repair(self):
         self.set_quota(None)
