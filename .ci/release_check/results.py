@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator
 
 from plan import ROOT, Plan
-from record import INCOMPLETE, MISSING, OUTDATED, PASSED, Entry, Record
+from record import MISSING, OUTDATED, PASSED, Entry, Record
 from sources import PAGE, README, SUMMARY
 
 TEMPLATE = pathlib.Path(__file__).with_name("results.template.md")
@@ -27,8 +27,8 @@ HEADLINES = {
     "GET with 200 connections": "`GET` throughput, 200 connections",
     "50 BullMQ jobs at a time": "BullMQ throughput, producers wait for their jobs",
     "BullMQ backlog": "BullMQ throughput, with a backlog",
-    "SET with 1 connection": "`SET` latency, 1 connection",
-    "GET on a follower during writes": "`GET` latency on a follower",
+    "SET with 1 connection": "`SET` latency, 1 connection (lower is better)",
+    "GET on a follower during writes": "`GET` latency on a follower (lower is better)",
 }
 
 STALE = (MISSING, OUTDATED)
@@ -58,7 +58,7 @@ class Results:
     def passed(self, name: str) -> Entry:
         if name not in self.states:
             raise SystemExit(f"{TEMPLATE.name} cites '{name}': expected a step of .ci/run --list")
-        if self.states[name] not in (PASSED, INCOMPLETE):
+        if self.states[name] != PASSED:
             raise NoResult(f"*No current result: {name}.*")
         return self.entries[name]
 
@@ -111,7 +111,10 @@ class Results:
         crashes = int(self.find("a thousand leader crashes", r"^ok: (\d+) deaths")[-1])
         hours = self.group("an hour of faults")
         faults = sum(int(self.find(name, r"^ok: (\d+) faults")[0]) for name in hours)
-        return f"No write was lost in {crashes:,} leader crashes, nor in {len(hours)} hours with {faults:,} faults."
+        return (
+            f"No write was lost in {crashes:,} leader crashes, nor in {len(hours)} hours with {faults:,} injected "
+            "faults, which at level `memory` exclude a crash of all nodes."
+        )
 
     def seeds(self) -> str:
         names = self.group("simulation: seeds ")

@@ -252,6 +252,8 @@ class RealSources(unittest.TestCase):
     def test_the_readme_has_the_figures_of_the_results_page(self) -> None:
         readme, page = ((ROOT / name).read_text() for name in (README, PAGE))
         self.assertEqual(readme, readme_with_summary(readme, page), "run .ci/release --minutes 0")
+        for pause in re.findall(r"pause for (\S+) s when the leader crashes", page):
+            self.assertIn(f"wait for {pause} s", (ROOT / "docs/failover.svg").read_text())
 
     def test_every_pattern_matches_a_file(self) -> None:
         patterns = {pattern for table in RULES.values() for patterns in table.values() for pattern in patterns}

@@ -68,8 +68,8 @@ def column(used: collections.Counter[str], requests: float, batches: int | None)
     figures = {f"µs: {part}": used[part] / requests / 1e3 for part in (*PARTS, "all")}
     figures["% of it in the kernel"] = 100 * used["kernel"] / used["ticks"]
     if batches:
-        figures["requests in a batch"] = requests / batches
-        figures["switches to a thread for a batch"] = used["turns"] / batches
+        figures["requests per batch"] = requests / batches
+        figures["context switches per batch"] = used["turns"] / batches
     return figures
 
 

@@ -186,23 +186,25 @@ def main():
     parser.add_argument("--quorate", default="target/dist/quorate")
     parser.add_argument("--port", type=int, default=7101)
     parser.add_argument("--clients", type=int, default=8, help="of each node")
-    parser.add_argument("--svg", type=pathlib.Path, help="write the chart to this file")
+    parser.add_argument("--svg", type=pathlib.Path, help="write the chart of the median run to this file")
     parser.add_argument("--runs", type=int, default=1, help="each with a new cluster")
     parser.add_argument("--silent", action="store_true", help="stop the leader with SIGSTOP in place of SIGKILL")
     options = parser.parse_args()
     end = signal.SIGSTOP if options.silent else signal.SIGKILL
-    program, pauses = str(pathlib.Path(options.quorate).resolve()), []
+    program, pauses, charts = str(pathlib.Path(options.quorate).resolve()), [], {}
     for _ in range(options.runs):
         killed, moved, others = measure(program, options.port, options.clients, end)
         start, until = longest_pause(killed, others)
         pauses.append(until - start)
         if options.svg:
-            options.svg.write_text(draw(killed, moved, others))
+            charts[pauses[-1]] = draw(killed, moved, others)
         count = sum(client.value for client in (*moved, *others))
         print(
             f"{count:,} writes; clients of the other nodes waited for {until - start:.2f} s, and saw no error",
             flush=True,
         )
+    if options.svg:
+        options.svg.write_text(charts[statistics.median_high(pauses)])
     if options.runs > 1:
         print(f"median {statistics.median(pauses):.2f} s, longest {max(pauses):.2f} s")
 
