@@ -21,6 +21,8 @@ class Fault:
     is_about_cluster = False
     # The time in which each source must report the fault.
     report_seconds = 60
+    # Whether the node itself ends the fault soon after that time, so that the sources need not keep reporting it.
+    ends_by_itself = False
     # Whether `inject` restarts all nodes, so that any finding may appear until they serve again.
     has_outage = False
     # Findings about the whole cluster that are true as well.
@@ -219,6 +221,8 @@ class PausedApply(Fault):
     standing = ("node-too-small",)
     # The alert is pending for 30 s, once the lag has reached 5 s.
     report_seconds = 75
+    # The node aborts a download that has held up writes for a minute.
+    ends_by_itself = True
     PAGES, PAGE_BYTES = 150, 800_000
 
     def __init__(self, cluster: hosts.Cluster) -> None:

@@ -133,6 +133,8 @@ class Case:
             if missing and elapsed > deadline:
                 raise Failed(f"after {elapsed:.0f} s, {missing} do not report {fault.cause}: {seen}")
             reported = {source: reported.get(source, elapsed) for source in SOURCES - missing}
+            if fault.ends_by_itself and not missing:
+                break
         if set(reported) != SOURCES or max(reported.values()) > deadline:
             raise Failed(f"{fault.cause} is reported late: {times(reported)}")
 
