@@ -28,6 +28,9 @@ RULES = [
     # Helm stores its revisions in Secrets.
     {"apiGroups": [""], "resources": ["secrets"], "verbs": ["list", "update"]},
 ]
+# Helm 4 watches the objects of hooks. Without this right, it fails only if the rejection arrives before the object.
+if subprocess.check_output(["helm", "version", "--short"], text=True).startswith("v4"):
+    RULES.append({"apiGroups": [""], "resources": ["secrets"], "verbs": ["watch"]})
 
 
 class Upgrades(unittest.TestCase):
