@@ -1,5 +1,9 @@
 """Writes the third-party notices and a CycloneDX SBOM for the binary that these sources build.
 
+The input is Cargo's own dependency graph and the licence files of the crates. cargo-cyclonedx is no substitute: it
+omits Lua, jemalloc, zstd, BoringSSL and the standard library, adds crates of disabled features, and writes the
+checkout's path into the SBOM.
+
 Exits with status 77 if Cargo cannot list the dependencies, or if the sources have another version.
 """
 
