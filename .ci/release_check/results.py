@@ -28,10 +28,11 @@ HEADLINES = {
     "50 BullMQ jobs at a time": "BullMQ throughput, producers wait for their jobs",
     "BullMQ backlog": "BullMQ throughput, with a backlog",
     "SET with 1 connection": "`SET` latency, 1 connection (lower is better)",
-    "GET on a follower during writes": "`GET` latency on a follower (lower is better)",
+    "application's GET": "`GET` latency on a follower (lower is better)",
 }
 
 STALE = (MISSING, OUTDATED)
+NO_RESULT = "no current result"
 
 
 class NoResult(Exception):
@@ -76,7 +77,7 @@ class Results:
         return "\n\n".join([f"{method(self.entries[name])}:", *paragraphs(lines)])
 
     def overview(self) -> str:
-        counts = collections.Counter("not yet run" if state in STALE else state for state in self.states.values())
+        counts = collections.Counter(f"with {NO_RESULT}" if state in STALE else state for state in self.states.values())
         text = (
             f"Of {len(self.states)} checks: {', '.join(f'{count} {state}' for state, count in counts.most_common())}."
         )
@@ -96,14 +97,18 @@ class Results:
 
     def safe_redis(self) -> str:
         name = "benchmark: other Redis setups"
-        ratio = self.find(name, r"^\| SET, 50 connections (?:\| [^|]* ){2}\| (\S+) \(")[0]
-        rival = "HA Redis with `appendfsync always` and `WAIT 1`"
-        return f"Against {rival}, the defaults have {ratio} times the `SET` throughput."
+        row = self.find(name, r"^Throughput of 'Quorate',.*(?:\n\|.*)*?\n\| SET, 50 connections (.*)")[0]
+        _, usual, safe, *_ = re.findall(r"\| (\S+) \(", row)
+        return (
+            "The table's `SET` and `GET` clients run on the leader's host, except in the last row. "
+            f"With 50 connections to a follower, the defaults have {usual} times the `SET` throughput of HA Redis, "
+            f"and {safe} times that of HA Redis with `appendfsync always` and `WAIT 1`."
+        )
 
     def pauses(self) -> str:
         killed, silent = (self.find(f"benchmark: {how} leader", r"^median (\S+) s")[0] for how in ("killed", "silent"))
         return (
-            f"Clients typically pause for {killed} s when the leader crashes, "
+            f"With the defaults, clients typically pause for {killed} s when the leader crashes, "
             f"and for {silent} s when its host stops responding."
         )
 
@@ -113,7 +118,7 @@ class Results:
         faults = sum(int(self.find(name, r"^ok: (\d+) faults")[0]) for name in hours)
         return (
             f"No write was lost in {crashes:,} leader crashes, nor in {len(hours)} hours with {faults:,} injected "
-            "faults, which at level `memory` exclude a crash of all nodes."
+            "faults. The hour with `acknowledge = memory` never crashed all nodes at once."
         )
 
     def seeds(self) -> str:
@@ -140,7 +145,7 @@ class Results:
     def checks(self) -> str:
         rows = ["| check | result | seconds | commit | command |", "|---|---|---:|---|---|"]
         for name in self.states:
-            cells = ["not yet run", "", "", ""]
+            cells = [NO_RESULT, "", "", ""]
             if entry := self.entries.get(name):
                 result = entry.result + (f", after {len(entry.failures)} failed" if entry.failures else "")
                 cells = [result, f"{entry.seconds:,}", f"`{entry.commit[:8]}`", command(entry).replace("|", r"\|")]

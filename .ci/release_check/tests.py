@@ -107,6 +107,12 @@ class Release(Repository):
         self.release(0, ["build", "faults"])
         self.release(0, [])
 
+    def test_arguments_that_would_have_no_effect_are_rejected(self) -> None:
+        for minutes in (-1, float("nan")):
+            self.assertIn("expected 0 or more", self.release(2, [], minutes=minutes))
+        for flags in (["--only", "suite"], ["--again"]):
+            self.assertIn("need --minutes", self.expect(2, [], sys.executable, ".ci/release", "--status", *flags))
+
     def test_a_change_outdates_only_the_steps_that_depend_on_it(self) -> None:
         self.release(0, ALL)
         self.commit({"docs/page.md": "new", "crates/a/tests/a.rs": "", "tests/chaos/run": ""})
