@@ -45,6 +45,8 @@ class Results:
     def __init__(self, plan: Plan, record: Record) -> None:
         self.states = {name: record.state(name) for name in plan.checks}
         self.entries = {name: record.entries[name] for name, state in self.states.items() if state not in STALE}
+        machines = dict.fromkeys(entry.machine for entry in self.entries.values())
+        self.machines = {machine: number for number, machine in enumerate(machines, 1)}
 
     def page(self, template: str) -> str:
         def fill(placeholder: re.Match[str]) -> str:
@@ -81,8 +83,7 @@ class Results:
         text = (
             f"Of {len(self.states)} checks: {', '.join(f'{count} {state}' for state, count in counts.most_common())}."
         )
-        machines = sorted({entry.machine for entry in self.entries.values()})
-        return text + "".join(f" Machine: {machine}." for machine in machines)
+        return text + "\n" + "".join(f"\n- Machine {number}: {machine}" for machine, number in self.machines.items())
 
     def not_run(self) -> str:
         lines = [f"- {line} (“{name}”)" for name, entry in self.entries.items() for line in entry.not_run]
@@ -143,12 +144,13 @@ class Results:
         )
 
     def checks(self) -> str:
-        rows = ["| check | result | seconds | commit | command |", "|---|---|---:|---|---|"]
+        rows = ["| check | result | seconds | machine | commit | command |", "|---|---|---:|---:|---|---|"]
         for name in self.states:
-            cells = [NO_RESULT, "", "", ""]
+            cells = [NO_RESULT, "", "", "", ""]
             if entry := self.entries.get(name):
                 result = entry.result + (f", after {len(entry.failures)} failed" if entry.failures else "")
-                cells = [result, f"{entry.seconds:,}", f"`{entry.commit[:8]}`", command(entry).replace("|", r"\|")]
+                machine, commit = str(self.machines[entry.machine]), f"`{entry.commit[:8]}`"
+                cells = [result, f"{entry.seconds:,}", machine, commit, command(entry).replace("|", r"\|")]
             rows.append(f"| {name} | {' | '.join(cells)} |")
         return "\n".join(rows)
 

@@ -13,7 +13,7 @@ import unittest
 
 from plan import ROOT
 from results import readme_with_summary
-from sources import PAGE, README, RULES, compile_patterns
+from sources import PAGE, README, RECORD, RULES, compile_patterns
 
 HEAD = """#!/usr/bin/env bash
 set -euo pipefail
@@ -215,6 +215,18 @@ class Pages(Repository):
         self.assertIn(README, self.release(2, []))
         self.commit({})
         self.release(0, ["format", "build", "suite"])
+
+    def test_each_result_names_its_machine(self) -> None:
+        self.commit({TEMPLATE: with_summary("{{ overview }}\n\n{{ checks }}")})
+        self.release(0, ALL)
+        record = self.record()
+        record["suite"]["machine"] = "another"
+        self.write({RECORD: json.dumps(record)})
+        self.release(0, [])
+        page = self.pages()[0]
+        self.assertIn(f"- Machine 1: {record['format']['machine']}\n- Machine 2: another\n", page)
+        rows = re.findall(r"^\| (\w+) \| passed \| \d+ \| (\d) \|", page, re.MULTILINE)
+        self.assertEqual(rows, [("format", "1"), ("suite", "2"), ("faults", "1")])
 
     def test_a_benchmark_keeps_its_tables(self) -> None:
         first, second = "| a |\n|---|\n" + "\n".join(f"| {row} |" for row in range(50)), "| b |\n| --- |\n| 1 |"
