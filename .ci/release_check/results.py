@@ -130,7 +130,8 @@ class Results:
             return f"{sum(float(re.findall(rf'([0-9.]+) {unit}', line)[0]) for line in totals):,.0f}"
 
         return (
-            f"{method(self.entries[names[0]])}, and so on: all {total('seeds')} seeds passed. They cover "
+            f"{method(self.entries[names[0]])}, and likewise for each range: "
+            f"all {total('seeds')} seeds passed. They cover "
             f"{total('simulated hours')} simulated hours, {total('faults')} faults and {total('requests')} answered "
             f"requests, with {total('losses')} permitted losses in {total('at level memory')} runs at level `memory`."
         )
@@ -139,7 +140,7 @@ class Results:
         names = self.group("guided fuzzing: ")
         inputs = [int(self.find(name, r"^#(\d+)\s+DONE")[0]) for name in names]
         return (
-            f"{method(self.entries[names[0]])}, and so on: no failure in {len(names)} parsers, "
+            f"{method(self.entries[names[0]])}, and likewise for each parser: no failure in {len(names)} parsers, "
             f"with {min(inputs):,} to {max(inputs):,} inputs each."
         )
 
