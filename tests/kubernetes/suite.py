@@ -398,6 +398,7 @@ def run_step(suite, step):
     step(suite)
     if not suite.workload.stopping.is_set():
         suite.workload.progress()
+        suite.workload.forget_failed_connections()
     for (kind, text), count in sorted(suite.workload.errors(start).items()):
         print(f"    {count} × {kind}: {text}")
     print(f"    {suite.workload.verify()} acknowledged writes verified", flush=True)

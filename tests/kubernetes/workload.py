@@ -1,12 +1,14 @@
 """The verifying client. Each writer appends numbers to its own list, so every single write can be checked."""
 
 import collections
+import contextlib
 import itertools
 import threading
 import time
 
+from daemon import run
 from release import TIMEOUT
-from resp import Client, Closed, Failed, Late, Refused, until
+from resp import Client, Closed, Failed, Late, Refused, expect, until
 
 WRITE_INTERVAL = 0.05
 CONNECT_TIMEOUT = 5
@@ -103,6 +105,20 @@ class Workload:
                 stored = [int(number) for number in self.release.call("LRANGE", writer.key, 0, -1)]
                 check_list(writer.key, stored, writer.acknowledged, writer.unknown)
         return sum(len(writer.acknowledged) for writer in self.writers)
+
+    def forget_failed_connections(self):
+        """Deletes the conntrack entries of connection attempts to pods that are gone.
+
+        They last two minutes, and send a writer that reuses the source port to the same pod, where it waits for 3 s.
+        """
+        entries = ("--proto", "tcp", "--state", "SYN_SENT", "--orig-dst", self.address)
+        with contextlib.ExitStack() as paused:
+            for writer in self.writers:
+                paused.enter_context(writer.lock)
+            # Its status is 1 if there is nothing to delete, so check the outcome instead.
+            with contextlib.suppress(Failed):
+                run("conntrack", "--delete", *entries)
+            expect("stale conntrack entries", "", run("conntrack", "--dump", *entries))
 
     def errors(self, since):
         return collections.Counter((kind, text) for w in self.writers for at, kind, text in w.errors if at >= since)
