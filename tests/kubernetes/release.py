@@ -1,6 +1,7 @@
 """A Helm release in the test cluster. This module runs inside the cluster's namespaces."""
 
 import base64
+import contextlib
 import http.client
 import json
 import os
@@ -81,8 +82,21 @@ class Release:
         self.helm("rollback", "quorate")
         self.values = values
 
-    def delete_pods(self):
-        self.kubectl("delete", "pods", "--selector=app.kubernetes.io/component=node")
+    def delete_pods(self, *names):
+        """Deletes these pods, or those of all nodes."""
+        with self.deleting(*names):
+            self.kubectl("delete", "pods", *(names or self.pods()), "--wait=false")
+
+    @contextlib.contextmanager
+    def deleting(self, *names):
+        """Waits until the pods are gone. kubectl's own wait can hang when a new pod takes the name at once."""
+
+        def uids():
+            return {pod["metadata"]["uid"] for name, pod in self.pods().items() if not names or name in names}
+
+        old = uids()
+        yield
+        eventually("the deleted pods are gone", lambda: not old & uids())
 
     def deliver_files(self):
         """A changed annotation makes the kubelet update the mounted files at once."""

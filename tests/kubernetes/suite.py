@@ -132,7 +132,7 @@ def delete_a_volume(suite):
     ids = release.wait_for_members()
     # Node 1 founds new clusters, so it is the node that could start a second one.
     release.kubectl("delete", "persistentvolumeclaim", "data-quorate-0", "--wait=false")
-    release.kubectl("delete", "pod", "quorate-0")
+    release.delete_pods("quorate-0")
     now = release.wait_for_members()
     expect("nodes with a new id", [1], [number for number in ids if now[number] != ids[number]])
 
@@ -243,7 +243,8 @@ def bad_value(suite):
     eventually("a pod crashes", has_crashed)
     release.values = good
     notes = release.apply("upgrade", {})
-    run(*next(line for line in notes.splitlines() if "delete pods" in line).split(), seconds=120)
+    with release.deleting():
+        run(*next(line for line in notes.splitlines() if "delete pods" in line).split(), "--wait=false")
     release.wait_until_ready()
 
 
@@ -284,7 +285,7 @@ def recover_from_one_volume(suite):
             writers.enter_context(writer.lock)
         release.call("SET", "caught-up", "yes", address=release.pods()["quorate-2"]["status"]["podIP"])
         release.kubectl("delete", "persistentvolumeclaims", "data-quorate-0", "data-quorate-1", "--wait=false")
-        release.kubectl("delete", "pods", "quorate-0", "quorate-1")
+        release.delete_pods("quorate-0", "quorate-1")
     expect_failure("without a pause", Failed, "needs a paused cluster", lambda: release.apply("upgrade", recovery))
     pause()
     empty = recovery | {"recovery.ordinal": 0}
