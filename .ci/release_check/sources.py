@@ -64,7 +64,7 @@ def compile_patterns(patterns: list[str]) -> Callable[[str], bool]:
         if pattern.startswith("@"):
             return compile_patterns(RULES["sets"][pattern[1:]])
         end = "" if pattern.endswith("/") else "(/|$)"
-        return re.compile(re.escape(pattern).replace(r"\*", "[^/]*") + end).match
+        return re.compile(re.escape(pattern).replace(r"\*\*/", "(.+/)?").replace(r"\*", "[^/]*") + end).match
 
     tests = [(matcher(pattern.removeprefix("!")), not pattern.startswith("!")) for pattern in reversed(patterns)]
     return lambda path: next((includes for matches, includes in tests if matches(path)), False)

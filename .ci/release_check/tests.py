@@ -287,6 +287,16 @@ class RealSources(unittest.TestCase):
         # Only tests include kept.rs.
         self.assertEqual({path for path in included if not is_source(path)}, {"tests/released/kept.rs"})
 
+    def test_the_binary_depends_on_every_module_that_is_not_for_tests(self) -> None:
+        is_source = compile_patterns(["@binary"])
+        files = {str(file.relative_to(ROOT)): file for file in ROOT.glob("crates/*/src/**/*.rs")}
+        left_out = {path for path in files if not is_source(path)}
+        self.assertLessEqual({"crates/archive/src/tests/mod.rs", "crates/keyspace/src/db/journal/tests.rs"}, left_out)
+        self.assertEqual([path for path in left_out if not re.search(r"/(tests|fuzzing)(/|\.rs$)", path)], [])
+        for path in files.keys() - left_out:
+            for attributes in re.findall(r"((?:#\[.*\n)*).*\bmod (?:tests|fuzzing);", files[path].read_text()):
+                self.assertRegex(attributes, r"#\[cfg\((test|any\(test, fuzzing\))\)\]", path)
+
 
 if __name__ == "__main__":
     unittest.main()
