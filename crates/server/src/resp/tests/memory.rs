@@ -153,6 +153,8 @@ async fn many_slow_readers_stay_within_the_share() {
         let value = "v".repeat(8000);
         served.pipe().check(&["SET", "k", &value], "+OK\r\n").await;
         let (mut clients, peak) = (served.pipes(100), served.watch_peak());
+        // The reply allowance divides the free memory among the connections that are open.
+        until("all are connected", || served.backend.context().clients.len() == 100).await;
         for client in &mut clients {
             client.send(request.repeat(100)).await;
         }
@@ -169,6 +171,28 @@ async fn many_slow_readers_stay_within_the_share() {
         drop(clients);
         served.stop_empty().await;
     }
+}
+
+#[tokio::test]
+async fn slow_readers_that_connect_one_by_one_evict_the_first_and_largest() {
+    let served = TestServer::with_share(SHARE).await;
+    let value = "v".repeat(8000);
+    served.pipe().check(&["SET", "k", &value], "+OK\r\n").await;
+    let (mut clients, peak) = (Vec::new(), served.watch_peak());
+    while closed(&clients) == 0 {
+        assert!(clients.len() < 1000, "nobody is evicted");
+        let mut client = served.pipe();
+        client.send("GET k\r\n".repeat(100)).await;
+        client.expect(&bulk(&value)).await;
+        clients.push(client);
+    }
+    // The first ones have had all of their requests executed, and the others were paused.
+    for client in &mut clients[10..] {
+        client.expect(&bulk(&value).repeat(99)).await;
+    }
+    assert!(peak.load(Relaxed) <= SHARE + SHARE / 8, "{peak:?}");
+    drop(clients);
+    served.stop_empty().await;
 }
 
 #[tokio::test]
