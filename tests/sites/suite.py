@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 import traceback
+from statistics import median
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "containers"))
 from journals import Told
@@ -21,6 +22,8 @@ SECONDS = float(os.environ.get("SITES_SECONDS", "5"))
 LARGE_MB = int(os.environ.get("SITES_LARGE", "32"))
 # With less data a snapshot is over too soon for its delays to be a condition.
 IS_LARGE = LARGE_MB >= 1000
+# The p99 of one round rests on few requests, and varies threefold on a shared disk.
+SNAPSHOT_ROUNDS = 7 if IS_LARGE else 1
 # The longest answer on a surviving host when another loses its power, in elections. Two go by until somebody stands; the
 # rest is for a machine that runs three hosts, their balancers and their applications on a few cores.
 PAUSE_ELECTIONS = float(os.environ.get("SITES_PAUSE", "4"))
@@ -214,7 +217,7 @@ def all_hosts_start_again_in_any_order(site: Site):
 
 
 def delays_beside_a_snapshot(site: Site):
-    """P2 while all nodes write a snapshot of much data: p99 not above three times that without."""
+    """P2 while one node writes a snapshot of much data: p99 not above three times that without."""
     addresses = ",".join(f"10.9.0.{n}:{REDIS}" for n in NUMBERS)
     base = ["ip", "netns", "exec", "host1", site.quorate, "bench", addresses, "--password", site.password, "--json"]
     base += ["--timeout", "60s"]
@@ -235,15 +238,26 @@ def delays_beside_a_snapshot(site: Site):
             raise Failed(f"the load: {found['verified']}, {found['errors']}")
         return found
 
-    calm = report(load())
-    busy = load()
-    with site.hosts[2].client() as client:
-        client("BGSAVE")
-        found = report(busy)
-    figures = [round(run["requests"]["write batch"]["delays"]["p99"], 2) for run in (calm, found)]
-    print(f"    {LARGE_MB} MB: p99 of a batch of writes {figures[0]} ms, beside a snapshot {figures[1]} ms; longest pause"
-          f" {found['longest_pause_ms']:.0f} ms", flush=True)  # fmt: skip
-    if IS_LARGE and figures[1] > 3 * figures[0]:
+    def is_saving(n: int) -> bool:
+        with site.hosts[n].client() as client:
+            return "rdb_bgsave_in_progress:1" in client("INFO", "persistence")
+
+    calm, busy, pauses = [], [], []
+    for _ in range(SNAPSHOT_ROUNDS):
+        until("no node writes a snapshot", 600, lambda: not any(map(is_saving, NUMBERS)))
+        calm.append(report(load())["requests"]["write batch"]["delays"]["p99"])
+        process = load()
+        with site.hosts[2].client() as client:
+            client("BGSAVE")
+            until("the snapshot starts", 60, lambda: not IS_LARGE or is_saving(2))
+            found = report(process)
+        busy.append(found["requests"]["write batch"]["delays"]["p99"])
+        pauses.append(found["longest_pause_ms"])
+    ratios = [during / without for during, without in zip(busy, calm)]
+    print(f"    {LARGE_MB} MB: p99 of a batch of writes is {median(calm):.1f} ms, and {median(busy):.1f} ms during a"
+          f" snapshot, as medians. The ratio in each round: {', '.join(f'{ratio:.1f}' for ratio in ratios)}."
+          f" The longest pause is {max(pauses):.0f} ms.", flush=True)  # fmt: skip
+    if IS_LARGE and median(ratios) > 3:
         raise Failed("p99 beside a snapshot is more than three times that without")
 
 
