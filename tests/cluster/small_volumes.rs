@@ -148,23 +148,36 @@ fn restart_full(cluster: &mut Cluster) {
 
 fn deleting_data_ends_a_full_disk(engine: &str) {
     let Some((_disks, cluster)) = start(engine) else { return };
-    assert_eq!(cluster.client(0).integer(&["RPUSH", "list", "a", "b", "c"]), 3);
+    assert_eq!(cluster.client(0).integer(&["RPUSH", "list", "a", "b", "c", "d"]), 4);
     let pages = outgrow(&cluster, 0);
-    // A follower whose disk filled up well before the others needs a snapshot, which fits only after the deletions.
-    let pops = |node: &usize| matches!(cluster.client(*node).call(&["LPOP", "list"]), Ok(Value::Bulk(_)));
-    let serving: Vec<usize> = (0..3).filter(pops).collect();
-    assert!(serving.len() >= 2, "only nodes {serving:?} accept a deletion");
-    let mut client = cluster.client(serving[0]);
-    for command in [&["MULTI"][..], &["EXPIRE", "page:0", "1000"], &["GET", "list"]] {
-        client.text(command);
+    // One node may be left behind at any time: a follower whose disk filled up before the others needs a snapshot.
+    let (mut turns, mut left_behind) = ((0..3).cycle(), None);
+    let mut call_next_node = |commands: &[&[&str]]| loop {
+        let node = turns.find(|node| Some(*node) != left_behind).expect("two nodes serve");
+        let mut client = cluster.client(node);
+        let replies: std::io::Result<Vec<_>> = commands.iter().map(|command| client.call(command)).collect();
+        match replies.map(|mut replies| replies.pop().expect("a command")) {
+            Ok(reply) if error_text(&reply).is_none() => break reply,
+            failure => assert_eq!(left_behind.replace(node), None, "node {node} fails too: {failure:?}"),
+        }
+    };
+    for _ in 0..3 {
+        assert!(matches!(call_next_node(&[&["LPOP", "list"]]), Value::Bulk(_)));
     }
-    assert!(matches!(client.call(&["EXEC"]), Ok(Value::Array(replies)) if replies[0] == Value::Integer(1)));
-    for page in 0..pages * 2 / 3 {
-        let node = serving[page as usize % serving.len()];
-        assert_eq!(cluster.client(node).integer(&["DEL", &format!("page:{page}")]), 1);
+    let replies = call_next_node(&[&["MULTI"], &["EXPIRE", "page:0", "1000"], &["LLEN", "list"], &["EXEC"]]);
+    assert!(matches!(replies, Value::Array(replies) if replies[0] == Value::Integer(1)));
+    let deleted = pages * 2 / 3;
+    for page in 0..deleted {
+        call_next_node(&[&["DEL", &format!("page:{page}")]]);
     }
     (0..3).for_each(|node| wait_writable(&cluster, node));
-    assert_eq!(client.integer(&["STRLEN", &format!("page:{}", pages - 1)]), PAGE_BYTES as i64);
+    for node in 0..3 {
+        let mut client = cluster.client(node);
+        for page in 0..pages {
+            let bytes = if page < deleted { 0 } else { PAGE_BYTES as i64 };
+            assert_eq!(client.integer(&["STRLEN", &format!("page:{page}")]), bytes, "page {page}");
+        }
+    }
 }
 
 #[test]

@@ -22,7 +22,7 @@ SECONDS = float(os.environ.get("SITES_SECONDS", "5"))
 LARGE_MB = int(os.environ.get("SITES_LARGE", "32"))
 # With less data a snapshot is over too soon for its delays to be a condition.
 IS_LARGE = LARGE_MB >= 1000
-# The p99 of one round rests on few requests, and varies threefold on a shared disk.
+# The p99 of one round rests on few requests, and varies widely on a shared disk.
 SNAPSHOT_ROUNDS = 7 if IS_LARGE else 1
 # The longest answer on a surviving host when another loses its power, in elections. Two go by until somebody stands; the
 # rest is for a machine that runs three hosts, their balancers and their applications on a few cores.

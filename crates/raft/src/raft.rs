@@ -413,6 +413,18 @@ impl Raft {
     /// # Errors
     /// [`Error::Unavailable`] if nothing is applied yet or the disk is full; [`Error::Timeout`].
     pub fn snapshot(&self) -> BoxFuture<'_, Result<LogId, Error>> {
+        self.request_snapshot(true)
+    }
+
+    /// Like [`snapshot`](Self::snapshot), but paced while the log is in use, like an automatic snapshot.
+    ///
+    /// # Errors
+    /// As for [`snapshot`](Self::snapshot).
+    pub fn snapshot_in_background(&self) -> BoxFuture<'_, Result<LogId, Error>> {
+        self.request_snapshot(false)
+    }
+
+    fn request_snapshot(&self, is_urgent: bool) -> BoxFuture<'_, Result<LogId, Error>> {
         Box::pin(async move {
             // The metrics may lag behind replies that the state machine has already sent.
             let applied = self.metrics().applied.max(self.raft.replication.committed());
@@ -433,7 +445,10 @@ impl Raft {
                     }
                     // A snapshot that was already running may be too old: trigger again after it.
                     if triggered_after != Some(newest) {
-                        self.raft.storage.is_snapshot_paced.store(false, Relaxed);
+                        // A running snapshot may be urgent for another reason.
+                        if is_urgent || !self.raft.storage.snapshot_stats.lock().is_running {
+                            self.raft.storage.is_snapshot_paced.store(!is_urgent, Relaxed);
+                        }
                         self.raft.trigger().snapshot().await.map_err(|fatal| self.stopped(&fatal))?;
                         triggered_after = Some(newest);
                     }

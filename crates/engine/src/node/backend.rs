@@ -219,6 +219,11 @@ impl Backend for Node {
         taken.map(drop).map_err(|refusal| refusal.to_string())
     }
 
+    async fn snapshot_in_background(&self) -> Result<(), String> {
+        let replication = self.replication_if_serving().map_err(|failure| failure.to_string())?;
+        replication.cluster.take_snapshot_in_background().await.map(drop).map_err(|error| error.to_string())
+    }
+
     async fn durable(&self, here: bool, others: usize, until: Option<tokio::time::Instant>) -> (bool, usize) {
         let Ok(replication) = self.replication_if_serving() else { return (false, 0) };
         replication.wait_applied_durable(here, others, until).await

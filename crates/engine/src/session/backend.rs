@@ -158,6 +158,11 @@ pub trait Backend: Send + Sync + 'static {
     /// error code.
     fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send;
 
+    /// Like [`snapshot`](Self::snapshot), but may take longer in order to keep the latency of writes low.
+    fn snapshot_in_background(&self) -> impl Future<Output = Result<(), String>> + Send {
+        self.snapshot()
+    }
+
     /// Waits until this node's acknowledged writes are fsynced on `others` other nodes, and locally if `here`, or until
     /// the deadline. Returns whether they are durable locally, and on how many other nodes: with
     /// `acknowledge = disk`, at least a majority minus this node.

@@ -112,7 +112,7 @@ impl<B: Backend> Session<B> {
 }
 
 async fn snapshot(backend: &impl Backend) {
-    if let Err(reason) = backend.snapshot().await {
+    if let Err(reason) = backend.snapshot_in_background().await {
         tracing::warn!(%reason, "the snapshot requested by a client failed");
     }
 }

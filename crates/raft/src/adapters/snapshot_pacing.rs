@@ -1,4 +1,4 @@
-//! Paces an automatic snapshot, so that the log's fsyncs keep their latency.
+//! Paces a snapshot that nothing waits for, so that the log's fsyncs keep their latency.
 //!
 //! An fsync of the log waits behind whatever the snapshot has just sent to the device. So while the log is in use, the
 //! snapshot is fsynced in small steps, and pauses after each for as long as it took.

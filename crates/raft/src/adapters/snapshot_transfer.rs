@@ -80,6 +80,8 @@ pub(super) async fn send(client: &Client, vote: OVote, snapshot: OSnapshot) -> S
         }
         offset = next;
     }
+    // The install can take minutes, and a snapshot that is deleted meanwhile must free its disk space.
+    drop(reader);
     let end = vec![message::encode_plain_vote(&vote)];
     let response = call(message::SNAPSHOT_END, end, options.snapshot_install_timeout).await?;
     let vote = message::decode_plain_vote(response).map_err(unreadable)?;
@@ -213,13 +215,20 @@ impl Inbound {
         let mut current = self.current.lock().await;
         *current = None;
         let mine = raft.metrics().borrow_watched().snapshot;
-        let vote = types::o_vote(raft.storage.log.state().vote.unwrap_or_default());
+        let log = raft.storage.log.state();
+        let vote = types::o_vote(log.vote.unwrap_or_default());
         if begin.last.is_none() || mine.map(|id| id.index) >= begin.last.map(|id| id.index) {
             return Ok(message::encode_begin_response(&BeginResponse { vote, offset: None }));
         }
+        // openraft would ignore the snapshot, and respond only once those entries are written. On a full disk that
+        // would block the next snapshot, which can replace them.
+        let last = begin.last.as_ref().map(types::log_id);
+        if log.durable < last && last <= log.last {
+            return Err(RequestError::UnwrittenEntries.into());
+        }
         let id = SnapshotId::parse(&begin.name)?;
         // The policy task frees the space for it. If that takes a moment, the leader's next attempt succeeds.
-        let (last, active) = (begin.last.map_or(0, |id| id.index), Some(Instant::now()));
+        let (last, active) = (last.map_or(0, |id| id.index), Some(Instant::now()));
         *self.progress.lock() = Progress { last, total_bytes: begin.total_bytes, received_bytes: 0, active };
         raft.storage.space.wake.notify_one();
         let store = raft.storage.snapshots.clone();

@@ -36,10 +36,10 @@ pub(crate) struct Storage {
     /// Limits the snapshots that are streamed from a capture.
     pub(crate) streamed_snapshots: Arc<Semaphore>,
     pub(crate) snapshot_turns: Mutex<Turns>,
-    /// Whether the current snapshot is an automatic one that nothing waits for.
+    /// Whether nothing waits for the current snapshot.
     pub(crate) is_snapshot_paced: AtomicBool,
     /// Snapshot statistics, except `newest_ms`, which comes from the store.
-    pub(super) snapshot_stats: Mutex<SnapshotStats>,
+    pub(crate) snapshot_stats: Mutex<SnapshotStats>,
     pub(super) replay: Mutex<ReplayTime>,
     /// The last applied entry; openraft may learn of it later.
     pub(super) applied: Mutex<Option<LogId>>,

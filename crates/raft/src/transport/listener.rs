@@ -59,6 +59,8 @@ pub(crate) enum RequestError {
     UnknownSnapshotKind(u8),
     #[error("no snapshot transfer from this sender is in progress")]
     NoTransfer,
+    #[error("this node has the entries of the snapshot, and is waiting for its disk")]
+    UnwrittenEntries,
 }
 
 /// Handles Raft's own messages, which are opaque to the transport.

@@ -18,6 +18,7 @@ use quorate_raft::{
     StateMachine, TcpNet, Transport, TransportOptions,
 };
 use quorate_storage::{LogEngineKind, LogOptions, WhenFull, disk::sim::SimDisk};
+use tokio::sync::oneshot;
 
 /// Longest wait for a condition before a test fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,14 +41,37 @@ pub(crate) struct Counter {
     pub(crate) ballast_bytes: Arc<AtomicU64>,
     /// Apply waits while this is locked.
     pub(crate) pause: Arc<tokio::sync::Mutex<()>>,
+    /// The next snapshot that is written or installed waits here.
+    checkpoint: Arc<Mutex<Option<Checkpoint>>>,
+}
+
+impl Counter {
+    /// Stops the next snapshot that is written or installed. Once it has stopped, the future returns a guard whose drop
+    /// resumes it.
+    pub(crate) fn stop_next_snapshot(&self) -> impl Future<Output = impl Sized + use<>> + use<> {
+        let (sender, reached) = oneshot::channel();
+        *self.checkpoint.lock() = Some(sender);
+        async { tokio::time::timeout(TEST_TIMEOUT, reached).await.expect("a snapshot").expect("a guard") }
+    }
+}
+
+type Checkpoint = oneshot::Sender<std::sync::mpsc::Sender<()>>;
+
+fn wait_at(checkpoint: Option<Checkpoint>) {
+    if let Some(reached) = checkpoint {
+        let (guard, dropped) = std::sync::mpsc::channel();
+        drop(reached.send(guard));
+        let _ = dropped.recv();
+    }
 }
 
 const BLOCK_BYTES: u64 = 1 << 20;
 
-struct Blocks(VecDeque<Bytes>);
+struct Blocks(VecDeque<Bytes>, Option<Checkpoint>);
 
 impl Capture for Blocks {
     fn next_block(&mut self) -> Option<Bytes> {
+        wait_at(self.1.take());
         self.0.pop_front()
     }
 }
@@ -84,7 +108,7 @@ impl StateMachine for Counter {
         let ballast = self.ballast_bytes.load(Ordering::Relaxed) / BLOCK_BYTES;
         let block = Bytes::from(vec![0x5a; BLOCK_BYTES as usize]);
         let blocks = std::iter::once(head.into()).chain((0..ballast).map(|_| block.clone()));
-        Box::new(Blocks(blocks.collect()))
+        Box::new(Blocks(blocks.collect(), self.checkpoint.lock().take()))
     }
 
     fn install(
@@ -93,6 +117,8 @@ impl StateMachine for Counter {
         members: &Members,
         blocks: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
     ) -> Result<(), Fault> {
+        let checkpoint = self.checkpoint.lock().take();
+        wait_at(checkpoint);
         let head = blocks.next().ok_or_else(|| Fault::new("no block"))??;
         for block in blocks {
             block?;
@@ -292,6 +318,10 @@ impl Cluster {
 
     /// Starts a node on its disk, at its old address.
     pub(crate) async fn boot(&mut self, id: u64) {
+        self.boot_with(id, Counter::default()).await;
+    }
+
+    pub(crate) async fn boot_with(&mut self, id: u64, counter: Counter) {
         let at = id as usize - 1;
         assert!(self.nodes[at].is_none());
         let disk: Arc<SimDisk> = Arc::new(self.disks[at].clone());
@@ -306,7 +336,6 @@ impl Cluster {
             .expect("it is bound");
         self.addrs[at] = Some(transport.local_addr());
         transport.set_identity(PeerIdentity { cluster: 1, node: NodeId(id), incarnation: 1 });
-        let counter = Counter::default();
         counter.ballast_bytes.store(self.ballast_bytes, Ordering::Relaxed);
         let components = Components {
             log: log.clone(),

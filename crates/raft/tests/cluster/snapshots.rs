@@ -1,10 +1,10 @@
 //! Snapshots, purges, and nodes that lag.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use quorate_raft::RaftOptions;
 
-use crate::harness::{Cluster, TEST_TIMEOUT, test_options};
+use crate::harness::{Cluster, Counter, TEST_TIMEOUT, test_options};
 
 fn small_logs() -> RaftOptions {
     RaftOptions {
@@ -133,7 +133,7 @@ async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_resu
     cluster.stop(lagging).await;
     let node = cluster.node(leader);
     let ballast = 24 << 20;
-    node.counter.ballast_bytes.store(ballast, std::sync::atomic::Ordering::Relaxed);
+    node.counter.ballast_bytes.store(ballast, Relaxed);
     node.commit(0, 500).await;
     node.raft.snapshot().await.expect("there is room");
     node.until("a purged log", |now| now.purged.is_some()).await;
@@ -189,5 +189,56 @@ async fn an_automatic_snapshot_waits_for_a_peer_until_it_is_overdue() {
     tokio::time::timeout(TEST_TIMEOUT, ticket).await.expect("the node takes a ticket");
     node.propose(ENTRIES, ENTRIES).await;
     node.until("the overdue snapshot", |metrics| metrics.snapshots.written > 0).await;
+    cluster.shutdown().await;
+}
+
+/// A deleted file keeps its disk space while it is open, and an install can take minutes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_closes_its_snapshot_before_the_follower_installs_it() {
+    const BALLAST_BYTES: u64 = 16 << 20;
+    let options = RaftOptions { keep_log_bytes: 0, snapshots_kept: 1, ..test_options() };
+    let mut cluster = Cluster::formed(3, options).await;
+    let leader = cluster.leader().await.id.0;
+    let lagging = leader % 3 + 1;
+    cluster.stop(lagging).await;
+    let node = cluster.node(leader);
+    node.counter.ballast_bytes.store(BALLAST_BYTES, Relaxed);
+    node.commit(0, 10).await;
+    let covered = node.raft.snapshot().await.expect("there is room");
+    node.until("a purged log", |now| now.purged >= Some(covered)).await;
+
+    let counter = Counter::default();
+    let installing = counter.stop_next_snapshot();
+    cluster.boot_with(lagging, counter).await;
+    let install = installing.await;
+    let node = cluster.node(leader);
+    node.commit(10, 10).await;
+    node.raft.snapshot().await.expect("there is room");
+    assert!(cluster.disk(leader).deleted_open_bytes() < BALLAST_BYTES);
+    drop(install);
+    cluster.agree(20).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_requested_snapshot_is_paced_only_if_nobody_waits_for_it() {
+    const BLOCKS: u64 = 32;
+    let cluster = Cluster::formed(1, test_options()).await;
+    let (node, syncs) = (cluster.node(1), || cluster.disk(1).counters().file_syncs);
+    node.counter.ballast_bytes.store(BLOCKS << 20, Relaxed);
+    node.commit(0, 1).await;
+    for (count, is_background) in [(1, true), (2, false), (3, true)] {
+        let writing = node.counter.stop_next_snapshot();
+        let snapshot = if is_background { node.raft.snapshot_in_background() } else { node.raft.snapshot() };
+        let use_the_log = async {
+            let _stopped = writing.await;
+            node.commit(count, 1).await;
+            syncs()
+        };
+        let (covered, before) = tokio::join!(snapshot, use_the_log);
+        covered.expect("there is room");
+        let syncs = syncs() - before;
+        assert_eq!(syncs >= BLOCKS / 2, is_background, "{syncs} fsyncs in round {count}");
+    }
     cluster.shutdown().await;
 }

@@ -1,9 +1,11 @@
 //! Snapshots and purges by free space, and elections on full disks.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use bytes::Bytes;
 use quorate_raft::{Metrics, NodeId, RaftOptions};
 
-use crate::harness::{Cluster, Node, test_options};
+use crate::harness::{Cluster, Node, propose_until_applied, test_options};
 
 const VOLUME_BYTES: u64 = 6 << 20;
 const ENTRY_BYTES: u64 = 64 << 10;
@@ -71,6 +73,40 @@ async fn a_follower_with_a_full_disk_does_not_fill_the_leaders() {
     overrun(leader).await;
     full.set_capacity(Some(VOLUME_BYTES));
     cluster.agree(3 * VOLUME_ENTRIES).await;
+    cluster.shutdown().await;
+}
+
+/// A follower applies entries that wait for its disk. openraft would ignore a snapshot of them, and respond only once
+/// they are written.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_follower_that_has_applied_the_leaders_snapshot_gets_the_next_one() {
+    let cluster = small_cluster().await;
+    let leader = cluster.leader().await;
+    let full = cluster.node(leader.id.0 % 3 + 1);
+    // Only the leader's snapshots fit.
+    full.counter.ballast_bytes.store(2 * VOLUME_BYTES, Relaxed);
+    let mut count = 0;
+    while !full.log.state().disk_full {
+        propose_large(leader, 1).await;
+        count += 1;
+        full.until_count(count).await;
+    }
+    let disk = cluster.disk(full.id.0);
+    disk.set_capacity(Some(disk.used_bytes() + ENTRY_BYTES));
+    let applied = leader.raft.snapshot().await.expect("there is room");
+    // The leader purges the entries that a follower lacks only when it is short of space.
+    let disk = cluster.disk(leader.id.0);
+    disk.set_capacity(Some(0));
+    leader.until("a purged log", |now| now.purged >= Some(applied)).await;
+    disk.set_capacity(Some(VOLUME_BYTES));
+    // For an election timeout, in which the leader offers its snapshot.
+    let end = tokio::time::Instant::now() + test_options().election_max;
+    leader.until("the end of the observation", |_| tokio::time::Instant::now() >= end).await;
+    assert!(full.log.state().disk_full);
+
+    propose_until_applied(&cluster, 0).await;
+    cluster.leader().await.raft.snapshot().await.expect("there is room");
+    cluster.agree(count + 1).await;
     cluster.shutdown().await;
 }
 

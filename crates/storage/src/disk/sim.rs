@@ -11,7 +11,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::Path,
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
 use parking_lot::Mutex;
@@ -64,6 +64,8 @@ struct Inner {
     name_changes: Vec<NameChange>,
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
+    /// The files that were opened, with their inodes.
+    handles: Vec<(u64, Weak<SimFile>)>,
     /// The state of a [`SplitMix64`], which has no `Default`.
     rng_state: [u8; 8],
     /// Incremented at each restart, which invalidates open files.
@@ -181,6 +183,15 @@ impl SimDisk {
         self.inner.lock().used_bytes()
     }
 
+    /// Bytes of the deleted files that are still open. Only a real disk counts them as used.
+    #[must_use]
+    pub fn deleted_open_bytes(&self) -> u64 {
+        let inner = self.inner.lock();
+        let is_open = |id: u64| inner.handles.iter().any(|(of, file)| *of == id && file.strong_count() > 0);
+        let is_held = |id: u64| is_open(id) && !inner.names.values().any(|named| *named == id);
+        inner.inodes.iter().filter(|(id, _)| is_held(**id)).map(|(_, inode)| inode.current.len() as u64).sum()
+    }
+
     /// Flips the bits of `mask` in one byte (bit rot). Returns false if there is no such byte.
     pub fn corrupt(&self, path: &str, offset: usize, mask: u8) -> bool {
         let mut inner = self.inner.lock();
@@ -248,6 +259,13 @@ impl Inner {
         self.next_inode += 1;
         self.inodes.insert(self.next_inode, Inode::default());
         self.next_inode
+    }
+
+    fn add_handle(&mut self, disk: &SimDisk, inode: u64) -> Arc<SimFile> {
+        let file = Arc::new(SimFile { disk: disk.clone(), inode, epoch: self.epoch });
+        self.handles.retain(|(_, file)| file.strong_count() > 0);
+        self.handles.push((inode, Arc::downgrade(&file)));
+        file
     }
 
     fn next_random(&mut self) -> u64 {
@@ -401,15 +419,14 @@ impl Disk for SimDisk {
         inner.check_fault(Operation::Name)?;
         let inode = inner.add_inode();
         inner.change_name(NameChange::Set(path.to_owned(), inode))?;
-        let epoch = inner.epoch;
-        Ok(Arc::new(SimFile { disk: self.clone(), inode, epoch }))
+        Ok(inner.add_handle(self, inode))
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
-        let inner = self.inner.lock();
+        let mut inner = self.inner.lock();
         inner.check_power()?;
         let inode = inner.names.get(path).copied().ok_or(io::ErrorKind::NotFound)?;
-        Ok(Arc::new(SimFile { disk: self.clone(), inode, epoch: inner.epoch }))
+        Ok(inner.add_handle(self, inode))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -21,6 +21,12 @@ impl Cluster {
         self.raft.snapshot().await
     }
 
+    /// The same for a snapshot that no client waits for, which is paced.
+    pub(crate) async fn take_snapshot_in_background(&self) -> Result<LogId, quorate_raft::Error> {
+        self.refresh_old_timestamp().await;
+        self.raft.snapshot_in_background().await
+    }
+
     /// Gives an idle log a new timestamp, if there is a leader. `LASTSAVE` and backups report the last one as their time.
     pub(crate) async fn refresh_old_timestamp(&self) {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
