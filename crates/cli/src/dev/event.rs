@@ -144,7 +144,8 @@ impl Summary {
         let leader = status.and_then(|s| s.nodes.get(&s.leader?)).map(|node| node.number);
         Self {
             event: "status",
-            nodes,
+            // Other nodes may have joined.
+            nodes: nodes.max(members().count()),
             ready: reports().filter(|report| report.ready).count(),
             leader,
             quorum: status.is_some_and(|s| s.quorum),

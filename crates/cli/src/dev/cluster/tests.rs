@@ -85,6 +85,13 @@ fn status() -> Value {
             "joint": false, "nodes": nodes })
 }
 
+#[test]
+fn the_summary_counts_a_node_that_has_joined() {
+    let status = serde_json::from_value(status()).expect("a status");
+    let summary = Summary::new(usize::from(NODES) - 1, Some(&status)).to_string();
+    assert!(summary.starts_with("3/3 ready"), "{summary}");
+}
+
 /// Captures the JSON events.
 #[derive(Clone, Default)]
 struct Captured(Arc<Mutex<Vec<u8>>>);
