@@ -110,8 +110,8 @@ pub(crate) fn check_voters(target: &BTreeSet<NodeId>, view: &LeaderView) -> Resu
     }
     if target.len().is_multiple_of(2) {
         let detail = format!(
-            "the change would leave {} voters, an even number, which tolerates no more failures than {}; \
-             keep the number odd, or force the change if this is an intermediate step",
+            "the change would leave {} voters, an even number, which tolerates no more failures than a cluster \
+             of {}; keep the number odd, or force the change if this is an intermediate step",
             target.len(),
             target.len() - 1
         );

@@ -136,7 +136,7 @@ fn parse(bytes: &[u8]) -> Result<u32, OptionsError> {
     match number.map(u32::from) {
         Some(number) if number <= VOTERS_MAX && !number.is_multiple_of(2) => Ok(number),
         Some(number @ 2..VOTERS_MAX) => Err(OptionsError(format!(
-            "invalid number of voters {number}, which tolerates no more failures than {}: {expected}",
+            "invalid number of voters {number}, which tolerates no more failures than a cluster of {}: {expected}",
             number - 1
         ))),
         Some(number) => Err(OptionsError(format!("invalid number of voters {number}: {expected}"))),
@@ -153,7 +153,9 @@ mod tests {
         for (text, number) in [("1", 1), ("3\n", 3), (" 9\r\n", 9)] {
             assert_eq!(parse(text.as_bytes()), Ok(number));
         }
-        for (text, reason) in [("4", "no more failures than 3"), ("0", "voters 0:"), ("11", "voters 11:")] {
+        for (text, reason) in
+            [("4", "no more failures than a cluster of 3"), ("0", "voters 0:"), ("11", "voters 11:")]
+        {
             assert!(parse(text.as_bytes()).unwrap_err().0.contains(reason), "{text}");
         }
         for text in [&b""[..], b"-3", b"3 5", b"three", b"\xff", b"123456789"] {
