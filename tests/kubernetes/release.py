@@ -37,14 +37,14 @@ def api(path):
     return body
 
 
-def eventually(what, condition):
+def eventually(what, condition, seconds: float = TIMEOUT):
     """`until` for slow changes: it checks about once a second."""
 
     def paced():
         time.sleep(1)
         return condition()
 
-    return until(what, TIMEOUT, paced)
+    return until(what, seconds, paced)
 
 
 def is_ready(pod):
@@ -88,7 +88,7 @@ class Release:
             self.kubectl("delete", "pods", *(names or self.pods()), "--wait=false")
 
     @contextlib.contextmanager
-    def deleting(self, *names):
+    def deleting(self, *names, seconds: float = TIMEOUT):
         """Waits until the pods are gone. kubectl's own wait can hang when a new pod takes the name at once."""
 
         def uids():
@@ -96,7 +96,7 @@ class Release:
 
         old = uids()
         yield
-        eventually("the deleted pods are gone", lambda: not old & uids())
+        eventually("the deleted pods are gone", lambda: not old & uids(), seconds)
 
     def deliver_files(self):
         """A changed annotation makes the kubelet update the mounted files at once."""

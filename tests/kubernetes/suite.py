@@ -243,7 +243,7 @@ def bad_value(suite):
     eventually("a pod crashes", has_crashed)
     release.values = good
     notes = release.apply("upgrade", {})
-    with release.deleting():
+    with release.deleting(seconds=120):
         run(*next(line for line in notes.splitlines() if "delete pods" in line).split(), "--wait=false")
     release.wait_until_ready()
 

@@ -186,7 +186,7 @@ async fn slow_readers_that_connect_one_by_one_evict_the_first_and_largest() {
         client.expect(&bulk(&value)).await;
         clients.push(client);
     }
-    // The first ones have had all of their requests executed, and the others were paused.
+    // Only the first ones could grow large before the share was reached.
     for client in &mut clients[10..] {
         client.expect(&bulk(&value).repeat(99)).await;
     }
