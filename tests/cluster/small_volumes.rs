@@ -167,6 +167,10 @@ fn deleting_data_ends_a_full_disk(engine: &str) {
     let replies = call_next_node(&[&["MULTI"], &["EXPIRE", "page:0", "1000"], &["LLEN", "list"], &["EXEC"]]);
     assert!(matches!(replies, Value::Array(replies) if replies[0] == Value::Integer(1)));
     let deleted = pages * 2 / 3;
+    // Checked first, because a `DEL` that is repeated after a lost reply returns 0.
+    for page in 0..deleted {
+        assert_eq!(call_next_node(&[&["EXISTS", &format!("page:{page}")]]), Value::Integer(1));
+    }
     for page in 0..deleted {
         call_next_node(&[&["DEL", &format!("page:{page}")]]);
     }

@@ -413,7 +413,7 @@ impl Raft {
     /// # Errors
     /// [`Error::Unavailable`] if nothing is applied yet or the disk is full; [`Error::Timeout`].
     pub fn snapshot(&self) -> BoxFuture<'_, Result<LogId, Error>> {
-        self.request_snapshot(true)
+        Box::pin(async move { self.snapshot_urgently(self.last_applied()?).await })
     }
 
     /// Like [`snapshot`](Self::snapshot), but paced while the log is in use, like an automatic snapshot.
@@ -421,49 +421,59 @@ impl Raft {
     /// # Errors
     /// As for [`snapshot`](Self::snapshot).
     pub fn snapshot_in_background(&self) -> BoxFuture<'_, Result<LogId, Error>> {
-        self.request_snapshot(false)
+        Box::pin(async move {
+            let applied = self.last_applied()?;
+            match self.snapshot_covering(applied).await {
+                // Pacing must not be the cause of a timeout.
+                Err(Error::Timeout(_)) => self.snapshot_urgently(applied).await,
+                result => result,
+            }
+        })
     }
 
-    fn request_snapshot(&self, is_urgent: bool) -> BoxFuture<'_, Result<LogId, Error>> {
-        Box::pin(async move {
-            // The metrics may lag behind replies that the state machine has already sent.
-            let applied = self.metrics().applied.max(self.raft.replication.committed());
-            let Some(applied) = applied else {
-                return Err(Error::Unavailable("no entry has been applied yet".to_owned()));
-            };
-            let limit = self.raft.options.snapshot_install_timeout;
-            let mut failures = self.raft.storage.snapshot_failed.subscribe();
-            failures.mark_unchanged();
-            let mut reports = self.raft.data_metrics();
-            let written = async {
-                // The newest snapshot at the last trigger. Triggering again before it changes could write a second one.
-                let mut triggered_after = None;
-                loop {
-                    let newest = reports.borrow_and_update().snapshot;
-                    if let Some(covered) = newest.filter(|covered| covered.index >= applied.index) {
-                        return Ok(types::log_id(&covered));
+    fn last_applied(&self) -> Result<LogId, Error> {
+        // The metrics may lag behind replies that the state machine has already sent.
+        let applied = self.metrics().applied.max(self.raft.replication.committed());
+        applied.ok_or_else(|| Error::Unavailable("no entry has been applied yet".to_owned()))
+    }
+
+    async fn snapshot_urgently(&self, applied: LogId) -> Result<LogId, Error> {
+        let _waiter = self.raft.storage.snapshot_waiters.subscribe();
+        self.snapshot_covering(applied).await
+    }
+
+    async fn snapshot_covering(&self, applied: LogId) -> Result<LogId, Error> {
+        let (storage, limit) = (&self.raft.storage, self.raft.options.snapshot_install_timeout);
+        let mut failures = storage.snapshot_failed.subscribe();
+        failures.mark_unchanged();
+        let mut reports = self.raft.data_metrics();
+        let written = async {
+            // The newest snapshot at the last trigger. Triggering again before it changes could write a second one.
+            let mut triggered_after = None;
+            loop {
+                let newest = reports.borrow_and_update().snapshot;
+                if let Some(covered) = newest.filter(|covered| covered.index >= applied.index) {
+                    return Ok(types::log_id(&covered));
+                }
+                // A snapshot that was already running may be too old: trigger again after it.
+                if triggered_after != Some(newest) {
+                    if !storage.snapshot_stats.lock().is_running {
+                        storage.is_snapshot_paced.store(true, Relaxed);
                     }
-                    // A snapshot that was already running may be too old: trigger again after it.
-                    if triggered_after != Some(newest) {
-                        // A running snapshot may be urgent for another reason.
-                        if is_urgent || !self.raft.storage.snapshot_stats.lock().is_running {
-                            self.raft.storage.is_snapshot_paced.store(!is_urgent, Relaxed);
-                        }
-                        self.raft.trigger().snapshot().await.map_err(|fatal| self.stopped(&fatal))?;
-                        triggered_after = Some(newest);
-                    }
-                    tokio::select! {
-                        changed = reports.changed() => if changed.is_err() {
-                            return Err(self.stopped(&Fatal::Stopped));
-                        },
-                        _ = failures.changed() => {
-                            return Err(Error::Unavailable(failures.borrow().1.clone()));
-                        }
+                    self.raft.trigger().snapshot().await.map_err(|fatal| self.stopped(&fatal))?;
+                    triggered_after = Some(newest);
+                }
+                tokio::select! {
+                    changed = reports.changed() => if changed.is_err() {
+                        return Err(self.stopped(&Fatal::Stopped));
+                    },
+                    _ = failures.changed() => {
+                        return Err(Error::Unavailable(failures.borrow().1.clone()));
                     }
                 }
-            };
-            timeout(limit, written).await.map_err(|_| Error::Timeout(limit))?
-        })
+            }
+        };
+        timeout(limit, written).await.map_err(|_| Error::Timeout(limit))?
     }
 
     /// Lets purges remove the entries before `index`, which are archived ([`RaftOptions::is_archived`]).

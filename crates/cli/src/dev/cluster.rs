@@ -202,8 +202,9 @@ impl<'a> Nodes<'a> {
                 _ = ticker.tick() => {
                     let summary = self.poll_status().await;
                     let due = options.kill_leader_every.is_some_and(|every| last_kill.elapsed() >= every);
-                    // Only while all nodes are ready: a second node down could cost the quorum.
+                    // A node that has joined is no child of this process.
                     let leader = summary.leader.filter(|node| self.controls.contains_key(node));
+                    // Only while all nodes are ready: a second node down could cost the quorum.
                     if let (true, Some(node)) = (due && summary.ready == summary.nodes, leader) {
                         last_kill = Instant::now();
                         self.send(node, Control::Kill);

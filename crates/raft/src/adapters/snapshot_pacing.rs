@@ -57,8 +57,9 @@ impl<'a> Pacer<'a> {
     }
 
     fn is_paced(&self) -> bool {
-        let Storage { executor, is_snapshot_paced, stopped, .. } = self.storage;
-        executor.has_threads() && is_snapshot_paced.load(Relaxed) && !stopped.is_cancelled()
+        let Storage { executor, is_snapshot_paced, snapshot_waiters, stopped, .. } = self.storage;
+        let is_urgent = snapshot_waiters.receiver_count() > 0 || stopped.is_cancelled();
+        executor.has_threads() && is_snapshot_paced.load(Relaxed) && !is_urgent
     }
 
     fn is_log_in_use(&mut self) -> bool {

@@ -220,10 +220,10 @@ impl Inbound {
         if begin.last.is_none() || mine.map(|id| id.index) >= begin.last.map(|id| id.index) {
             return Ok(message::encode_begin_response(&BeginResponse { vote, offset: None }));
         }
-        // openraft would ignore the snapshot, and respond only once those entries are written. On a full disk that
-        // would block the next snapshot, which can replace them.
+        // The entries of the snapshot may be waiting for the disk. openraft would then ignore it, and respond only once
+        // they are written. On a full disk that would block the next snapshot, which can replace them.
         let last = begin.last.as_ref().map(types::log_id);
-        if log.durable < last && last <= log.last {
+        if log.durable < last && last.is_some_and(|last| raft.storage.has_entry(last)) {
             return Err(RequestError::UnwrittenEntries.into());
         }
         let id = SnapshotId::parse(&begin.name)?;

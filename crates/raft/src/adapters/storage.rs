@@ -36,8 +36,10 @@ pub(crate) struct Storage {
     /// Limits the snapshots that are streamed from a capture.
     pub(crate) streamed_snapshots: Arc<Semaphore>,
     pub(crate) snapshot_turns: Mutex<Turns>,
-    /// Whether nothing waits for the current snapshot.
+    /// Whether the current snapshot is paced, unless it has waiters.
     pub(crate) is_snapshot_paced: AtomicBool,
+    /// Each caller that needs a snapshot at full speed holds a receiver.
+    pub(crate) snapshot_waiters: watch::Sender<()>,
     /// Snapshot statistics, except `newest_ms`, which comes from the store.
     pub(crate) snapshot_stats: Mutex<SnapshotStats>,
     pub(super) replay: Mutex<ReplayTime>,
@@ -66,6 +68,7 @@ impl Storage {
             streamed_snapshots: Arc::new(Semaphore::new(STREAMS_MAX)),
             snapshot_turns: Mutex::default(),
             is_snapshot_paced: AtomicBool::new(false),
+            snapshot_waiters: watch::Sender::default(),
             snapshot_stats: Mutex::default(),
             replay: Mutex::default(),
             applied: Mutex::default(),

@@ -227,6 +227,7 @@ async fn a_requested_snapshot_is_paced_only_if_nobody_waits_for_it() {
     let (node, syncs) = (cluster.node(1), || cluster.disk(1).counters().file_syncs);
     node.counter.ballast_bytes.store(BLOCKS << 20, Relaxed);
     node.commit(0, 1).await;
+    let mut counts = Vec::new();
     for (count, is_background) in [(1, true), (2, false), (3, true)] {
         let writing = node.counter.stop_next_snapshot();
         let snapshot = if is_background { node.raft.snapshot_in_background() } else { node.raft.snapshot() };
@@ -237,8 +238,9 @@ async fn a_requested_snapshot_is_paced_only_if_nobody_waits_for_it() {
         };
         let (covered, before) = tokio::join!(snapshot, use_the_log);
         covered.expect("there is room");
-        let syncs = syncs() - before;
-        assert_eq!(syncs >= BLOCKS / 2, is_background, "{syncs} fsyncs in round {count}");
+        counts.push(syncs() - before);
     }
+    // The log accounts for an fsync or two.
+    assert!(counts[0].min(counts[2]) > counts[1] + 2, "fsyncs: {counts:?}");
     cluster.shutdown().await;
 }

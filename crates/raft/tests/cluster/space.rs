@@ -83,7 +83,9 @@ async fn a_full_follower_that_has_applied_the_leaders_snapshot_gets_the_next_one
     let cluster = small_cluster().await;
     let leader = cluster.leader().await;
     let full = cluster.node(leader.id.0 % 3 + 1);
-    // Only the leader's snapshots fit.
+    // Only the leader's snapshots fit, and no further segment.
+    let disk = cluster.disk(full.id.0);
+    disk.set_capacity(Some(disk.used_bytes() + ENTRY_BYTES));
     full.counter.ballast_bytes.store(2 * VOLUME_BYTES, Relaxed);
     let mut count = 0;
     while !full.log.state().disk_full {
@@ -91,8 +93,6 @@ async fn a_full_follower_that_has_applied_the_leaders_snapshot_gets_the_next_one
         count += 1;
         full.until_count(count).await;
     }
-    let disk = cluster.disk(full.id.0);
-    disk.set_capacity(Some(disk.used_bytes() + ENTRY_BYTES));
     let applied = leader.raft.snapshot().await.expect("there is room");
     // The leader purges the entries that a follower lacks only when it is short of space.
     let disk = cluster.disk(leader.id.0);
