@@ -83,7 +83,7 @@ pub(super) struct Reclaimer {
     waiting_since: Option<Instant>,
     /// When the last snapshot was requested, and the free space then.
     requested: Option<(Instant, u64)>,
-    /// When the last snapshot was requested, and the size of the data then.
+    /// When the last snapshot was requested, and the largest size of the data then or since, with an exhausted log.
     attempted: Option<(Instant, u64)>,
     /// After a failed snapshot: no attempt before this time, unless more than this space is free.
     backoff: Option<(Instant, u64)>,
@@ -145,10 +145,11 @@ impl Reclaimer {
     }
 
     /// Whether the data has shrunk since the last attempt, so that a snapshot may fit now, or lower the reserve.
-    fn has_shrunk(&self, usage: &Usage, now: Instant) -> bool {
-        self.attempted.is_some_and(|(at, bytes)| {
-            usage.data_bytes < bytes - bytes / SHRINK_DIVISOR && now - at >= SNAPSHOT_BACKOFF_MIN
-        })
+    fn has_shrunk(&mut self, usage: &Usage, now: Instant) -> bool {
+        // The newest snapshot may be that of a backup, or from before a restart.
+        let (at, bytes) = self.attempted.get_or_insert((now, 0));
+        *bytes = usage.data_bytes.max(*bytes);
+        usage.data_bytes < *bytes - *bytes / SHRINK_DIVISOR && now - *at >= SNAPSHOT_BACKOFF_MIN
     }
 
     /// Whether a snapshot may be attempted.
@@ -261,6 +262,17 @@ mod tests {
         let shrunk = Usage { data_bytes: 98 * MIB, ..failed };
         assert!(reclaimer.update(&shrunk, false, later));
         assert!(!reclaimer.update(&shrunk, false, later + SNAPSHOT_BACKOFF_MIN), "once");
+    }
+
+    #[test]
+    fn deleting_data_starts_a_snapshot_after_a_restart_and_a_backup() {
+        let (mut reclaimer, now) = (Reclaimer::default(), Instant::now());
+        let loading = Usage { has_new_state: false, ..usage(100, MIB) };
+        assert!(!reclaimer.update(&loading, false, now));
+        let backed_up = Usage { data_bytes: 100 * MIB, snapshots_written: 1, ..usage(100, MIB) };
+        let later = now + SNAPSHOT_BACKOFF_MIN;
+        assert!(!reclaimer.update(&backed_up, false, later));
+        assert!(reclaimer.update(&Usage { data_bytes: 98 * MIB, ..backed_up }, false, later));
     }
 
     #[test]
