@@ -107,11 +107,13 @@ class Case:
 
     def wait_out_outage(self, allowed: set[tuple[str, int | None]]) -> set[tuple[str, int | None]]:
         """Waits until the sources have seen the nodes return. Returns the alerts that the outage has fired."""
-        until(
-            "the findings of the outage to clear",
-            lambda: all(found <= allowed for found in self.observe().values()),
-            explain=self.observe,
-        )
+
+        def is_over() -> bool:
+            seen = self.observe()
+            # The page lags: until it shows the cause, it may not have shown the outage yet.
+            return self.fault.cause in seen["console"] and all(found <= allowed for found in seen.values())
+
+        until("the console to show the cause, and the findings of the outage to clear", is_over, explain=self.observe)
         return {alert for alert in self.prometheus.alerts(self.cluster_id, ever=True) if alert[0] in OUTAGE_ALERTS}
 
     def run_fault(self):
@@ -227,7 +229,9 @@ def run_round(cases: list[Case], arguments: argparse.Namespace) -> bool:
             raise Failed(f"errors in the console: {chromium.errors}")
 
     prometheus.check_rules_evaluate()
-    if strays := prometheus.alerts(cluster_id="", ever=True):
+    # A node that was last scraped while it started has no IDs.
+    unnamed = {("scrape-failing", None)} if any(case.fault and case.fault.has_outage for case in cases) else set()
+    if strays := prometheus.alerts(cluster_id="", ever=True) - unnamed:
         raise Failed(f"alerts that name no cluster: {strays}")
     prometheus.stop()
     return all(passed)
