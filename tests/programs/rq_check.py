@@ -11,7 +11,7 @@ import redis
 from rq import Queue, Retry
 
 import rq_jobs
-from programs import PORTS, WORK, Kills, count, expect, until
+from programs import PATIENCE, PORTS, WORK, Kills, count, expect, until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 DB = 3
@@ -36,8 +36,9 @@ def main():
     finally:
         for worker in workers:
             worker.terminate()
+        # A worker takes 60 s to exit if its UNSUBSCRIBE is confirmed before it stops its listener, with Redis too.
         for worker in workers:
-            worker.wait(60)
+            worker.wait(PATIENCE)
 
 
 def run(nodes, workers):
