@@ -51,7 +51,8 @@ def a_replaced_host_does_not_warn_of_its_former_id(cluster):
     node.start()
     cluster.wait_until_ready()
     stay_down(leader, 5)
-    if lines := complaints(node):
+    # The node logs its readiness periodically, so it may report the short time before it votes.
+    if lines := [line for line in complaints(node) if "has not yet taken over the vote" not in line]:
         raise Failed("\n".join(lines))
 
 
