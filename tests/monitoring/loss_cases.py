@@ -106,6 +106,8 @@ class LostWrites(LastCopy):
         self.write()
         # A follower applies a write before it serves a later read.
         witness.redis("GET", KEY)
+        # It saves the commit index with its next write to the log.
+        self.write()
         self.revert([reverted], started=[reverted, lagging])
         witness.start()
         until("the witness to exit", lambda: witness.process.poll() is not None)
