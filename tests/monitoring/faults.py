@@ -229,9 +229,7 @@ def run_round(cases: list[Case], arguments: argparse.Namespace) -> bool:
             raise Failed(f"errors in the console: {chromium.errors}")
 
     prometheus.check_rules_evaluate()
-    # A node that was last scraped while it started has no IDs.
-    unnamed = {("scrape-failing", None)} if any(case.fault and case.fault.has_outage for case in cases) else set()
-    if strays := prometheus.alerts(cluster_id="", ever=True) - unnamed:
+    if strays := prometheus.alerts(cluster_id="", ever=True):
         raise Failed(f"alerts that name no cluster: {strays}")
     prometheus.stop()
     return all(passed)
