@@ -113,6 +113,13 @@ class Release(Repository):
         for flags in (["--only", "suite"], ["--again"]):
             self.assertIn("need --minutes", self.expect(2, [], sys.executable, ".ci/release", "--status", *flags))
 
+    def test_a_step_can_be_selected_although_another_name_contains_its_own(self) -> None:
+        self.commit({".ci/run": HEAD + STEPS + 'check "format of pages" 60 ./fake pages\n'})
+        self.release(75, ["format"], "--only", "^format$")
+        self.release(75, ["build", "pages"], "--only", "format")
+        self.assertIn("no step matches", self.release(2, [], "--only", "^pages"))
+        self.assertIn("invalid regular expression", self.release(2, [], "--only", "("))
+
     def test_a_change_outdates_only_the_steps_that_depend_on_it(self) -> None:
         self.release(0, ALL)
         self.commit({"docs/page.md": "new", "crates/a/tests/a.rs": "", "tests/chaos/run": ""})
