@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 use quorate_testkit::{Client, wait_until};
 
-use crate::{call_ok, finding_in, start_cluster, wait_for, wait_until_blocked};
+use crate::{call_ok, error_text, finding_in, start_cluster, wait_for, wait_until_blocked};
 
 /// A starting node holds requests for this long.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -86,4 +86,33 @@ fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script() {
         assert!(client.text(&["INFO"]).is_some_and(|info| info.contains("connected_clients:3")));
         cluster.stop(0);
     }
+}
+
+#[test]
+fn a_node_that_restarts_without_a_quorum_is_loading_and_ends_logins_promptly() {
+    const HOLD_MAX: Duration = Duration::from_secs(3);
+    let mut cluster = start_cluster(3, &[]);
+    cluster.kill_all();
+    cluster.add_args(0, &["--hold-max", "3s"]);
+    cluster.spawn(0);
+    let mut worker = cluster.client(0);
+    wait_until("the error names its cause", || {
+        let text = error_text(&worker.call(&["BLPOP", "jobs", "0"]).unwrap()).expect("an error");
+        assert!(text.starts_with("LOADING "), "{text}");
+        text.contains("no contact with a leader")
+    });
+    assert!(worker.text(&["INFO"]).is_some_and(|info| info.contains("\nloading:1")));
+    for login in [&["AUTH", "secret"][..], &["HELLO", "3", "AUTH", "default", "secret"]] {
+        // A busy machine may delay one attempt.
+        wait_until("a login ends before hold-max", || {
+            let sent = Instant::now();
+            let reply = cluster.client(0).call(login).map_err(|error| error.kind());
+            assert_eq!(reply, Err(std::io::ErrorKind::UnexpectedEof));
+            sent.elapsed() < HOLD_MAX
+        });
+    }
+    cluster.spawn(1);
+    wait_until("the worker's connection is served", || {
+        worker.call(&["LLEN", "jobs"]).unwrap() == Value::Integer(0)
+    });
 }

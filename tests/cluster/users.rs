@@ -156,14 +156,13 @@ fn a_restarted_node_accepts_no_stale_credentials() {
     assert_eq!(admin.integer(&["ACL", "DELUSER", "ann"]), 1);
     call_ok(&mut admin, &["CONFIG", "SET", "requirepass", "a-secret"]);
 
-    // Alone, the node cannot reach a leader. It replies `LOADING` first and `CLUSTERDOWN` later, with either in
-    // between.
+    // Alone, the node cannot reach a leader.
     others.iter().for_each(|node| cluster.pause(*node, true));
     cluster.spawn(late);
     let mut early = cluster.client(late);
     let rejected = |client: &mut Client, args: &[&str]| {
         let text = error(client, args);
-        assert!(text.starts_with("LOADING ") || text.starts_with("CLUSTERDOWN "), "{args:?}: {text}");
+        assert!(text.starts_with("LOADING "), "{args:?}: {text}");
         text
     };
     wait_until("the node has waited for a leader long enough", || {
@@ -176,7 +175,7 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         let info = client.text(&["INFO"]).expect("what clients wait by");
         assert!(info.contains("loading:1") && !info.contains("keys="), "{info}");
         rejected(&mut client, &["MONITOR"]);
-        rejected(&mut client, &["GET", "key"]).starts_with("CLUSTERDOWN ")
+        rejected(&mut client, &["GET", "key"]).contains("no contact with a leader")
     });
     assert!(cluster.nodes[late].get("/readyz").is_err(), "it is not ready");
 

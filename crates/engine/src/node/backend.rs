@@ -33,6 +33,10 @@ const RENAMED_TASKS: [(&str, &str); 5] = [
 ];
 
 impl Node {
+    fn has_leader(&self) -> bool {
+        self.inner.replication.get().is_some_and(|replication| replication.probe.has_quorum())
+    }
+
     fn replication_if_serving(&self) -> Result<&Replication, Failure> {
         let refusal = match self.inner.lifecycle.stage() {
             Stage::Leaderless | Stage::Serving | Stage::Reloading => {
@@ -164,11 +168,12 @@ impl Backend for Node {
 
     async fn wait_for_start(&self, wait: StartWait) {
         let hold = self.inner.config.options.limits.hold;
+        let uptime = self.inner.lifecycle.started.elapsed();
+        let lacks_leader = self.inner.lifecycle.stage() != Stage::Recovering && !self.has_leader();
         let remaining = match wait {
-            StartWait::Short => {
-                START_PAUSE_MAX.min(hold).saturating_sub(self.inner.lifecycle.started.elapsed())
-            }
-            StartWait::Long => hold,
+            StartWait::Short => START_PAUSE_MAX.min(hold).saturating_sub(uptime),
+            StartWait::Login if lacks_leader => hold.saturating_sub(uptime),
+            StartWait::Login | StartWait::Long => hold,
         };
         if !remaining.is_zero() {
             // After the timeout, the caller finds that the node is still starting.
@@ -187,9 +192,7 @@ impl Backend for Node {
             }
             Stage::Leaderless => {
                 // With a leader, the node is merely catching up.
-                let has_leader =
-                    self.inner.replication.get().is_some_and(|replication| replication.probe.has_quorum());
-                return if has_leader { Admission::Loading } else { Admission::NoLeader };
+                return if self.has_leader() { Admission::Loading } else { Admission::NoLeader };
             }
             Stage::Removed => return Admission::Removed,
             Stage::Ended => return Admission::Loading,

@@ -7,7 +7,7 @@
 //! In a new cluster, the node also waits for the first feature level. Without one, newer commands are rejected, and an
 //! element on its way to a client is lost if its node fails.
 //!
-//! The wait for a leader is bounded: after it, clients get `-CLUSTERDOWN` instead of `-LOADING`. Later readiness is in
+//! The wait for a leader is bounded: after it, the text of `-LOADING` names that cause. Later readiness is in
 //! [`crate::parts::Status`].
 
 use std::sync::Arc;

@@ -118,7 +118,7 @@ pub trait Backend: Send + Sync + 'static {
     fn wait_for_start(&self, wait: StartWait) -> impl Future<Output = ()> + Send {
         async move {
             let started = async {
-                while wait == StartWait::Long
+                while wait != StartWait::Short
                     && matches!(self.admission(), Admission::Loading | Admission::NoLeader)
                 {
                     tokio::time::sleep(START_POLL_INTERVAL).await;
@@ -206,6 +206,9 @@ pub enum StartWait {
     Short,
     /// For `hold-max`, because the only alternative is to close the connection.
     Long,
+    /// Like `Long`, but not on a node that is older than `hold-max` and still has no leader. Health checks log in, and so
+    /// do clients that try their nodes in turn.
+    Login,
 }
 
 /// Whether a node accepts requests.
@@ -216,7 +219,7 @@ pub enum Admission {
     Open,
     /// It has not caught up to its own commit point since it started: `-LOADING`.
     Loading,
-    /// It has had no leader since it started, for longer than a startup takes: `-CLUSTERDOWN`.
+    /// It has had no leader since it started, for longer than a startup takes: `-LOADING`, with that cause.
     NoLeader,
     /// It was removed from its cluster and will not serve again: `-CLUSTERDOWN`.
     Removed,
@@ -250,7 +253,7 @@ impl Admission {
         match self {
             Admission::Loading => Some(super::LOADING),
             Admission::NoLeader => Some(
-                "CLUSTERDOWN This node has had no contact with a leader since it started; the command was \
+                "LOADING This node has had no contact with a leader since it started; the command was \
                  not executed",
             ),
             Admission::Removed => Some(super::REMOVED),

@@ -7,6 +7,7 @@
 //! |---|---|---|---|
 //! | starts, in its first seconds | wait | wait | wait |
 //! | starts, later | run | wait for `hold-max`, then close | error |
+//! | starts, and has had no leader for `hold-max` | run | the same, but a login closes at once | error |
 //! | lacks a quorum, lags or is busy | run | run, or wait for `hold-max` and close | run, or wait and error |
 //! | was removed | run | run or close | run or error |
 //!
@@ -99,10 +100,10 @@ impl<B: Backend> Session<B> {
             let args = Args::new(&args);
             let would_close =
                 |command| sets_up_connection(command) && !self.runs_during_startup(command, args);
-            let wait = if quorate_commands::resolve(args).is_ok_and(would_close) {
-                StartWait::Long
-            } else {
-                StartWait::Short
+            let wait = match quorate_commands::resolve(args) {
+                Ok(command) if would_close(command) && command.flags.has(Flag::NoAuth) => StartWait::Login,
+                Ok(command) if would_close(command) => StartWait::Long,
+                _ => StartWait::Short,
             };
             self.backend.wait_for_start(wait).await;
             self.refresh();

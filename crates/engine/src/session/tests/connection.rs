@@ -178,7 +178,7 @@ async fn a_client_that_connects_during_startup_is_checked_against_the_later_user
         (Admission::Loading, "-LOADING Redis is loading the dataset in memory|"),
         (
             Admission::NoLeader,
-            "-CLUSTERDOWN This node has had no contact with a leader since it started; the command was not executed|",
+            "-LOADING This node has had no contact with a leader since it started; the command was not executed|",
         ),
         (
             Admission::Removed,
